@@ -1,6 +1,6 @@
-"""The reference interpreter. It is the specification of the machine: if another engine differs, that engine is wrong.
+"""The reference interpreter, which specifies the bytecode machine: any engine that differs from it is wrong.
 
-It is simple and not fast. `run` is a pure function of a verified contract, a call, a state and a context.
+It favours simplicity over speed. `run` is a pure function of a verified contract, a call, a state and a context.
 """
 
 from __future__ import annotations
@@ -27,8 +27,7 @@ INSTRUCTIONS: Final[dict[Op, Callable[[Machine], None]]] = {
 
 
 class TraceStep(NamedTuple):
-    """What a tracer gets before each instruction: the place in the code, the remaining cycles, and the cells of the
-    active function."""
+    """The machine's state before one instruction, for a tracer. `left` is the number of remaining cycles."""
 
     pc: int
     op: Op
@@ -43,7 +42,7 @@ Trace = Callable[[TraceStep], None]
 
 
 def start(contract: VerifiedContract, call: Call, state: ContractState | None, context: Context) -> Machine:
-    """A machine before its first instruction. Raises UnknownFunction, WrongArguments or TooLarge."""
+    """Return a machine that is ready to run `call`. Raises UnknownFunction, WrongArguments or TooLarge."""
     binary = contract.binary
     export = contract.export_named(call.function)
     if export is None:
@@ -82,7 +81,7 @@ def _step_of(machine: Machine) -> TraceStep:
 
 
 def finish(machine: Machine, limit: int, trace: Trace | None = None) -> CallEnd:
-    """Runs `machine` to its end. `limit` is the number of cycles that the run started with."""
+    """Run `machine` to its end. `limit` is the number of cycles that the run started with."""
     pc = machine.pc
     try:
         while not machine.ended:

@@ -1,7 +1,4 @@
-"""The reasons why a binary is refused. Their names are part of the conformance vectors.
-
-A refusal is `quorate.errors.BadContract` with the fault's name and, for a fault in the code, its place there.
-"""
+"""The reasons for rejecting a contract binary with `BadContract`. The conformance test vectors use their names."""
 
 from __future__ import annotations
 
@@ -11,8 +8,8 @@ from quorate.errors import BadContract
 
 
 class BinaryFault(StrEnum):
-    """If there are several faults, the first one found is named. The order is that of the steps in section 3 of
-    `docs/spec/bytecode.md`, and then of the two passes in section 4, each from the start of the code to its end."""
+    """A defect of a binary. Only the first is reported, in the order of the checks in `docs/spec/bytecode.md`: the
+    steps of section 3, and then the two passes of section 4, each from the start of the code to its end."""
 
     OVERSIZE = "oversize"
     TRUNCATED = "truncated"
@@ -58,7 +55,7 @@ class BinaryFault(StrEnum):
 
 
 def refusal(fault: BinaryFault, message: str, *, at: int = -1, limit: str = "") -> BadContract:
-    """The error to raise. `at` is an address in the code."""
+    """Return the BadContract error for a defect. `at` is its address in the code, or -1 if it is not in the code."""
     place = f"code byte {at}" if at >= 0 else "binary"
     error = BadContract(message, field=place, limit=limit, fix="build the contract again from its source")
     error.fault = fault.value

@@ -1,8 +1,8 @@
-"""Writes files of calls for programs that replay them (`device/checking/replay.c`), and reads the answers that these
-print.
+"""Writes files of contract calls for replay programs (`device/checking/replay.c`), and parses their output.
 
-A file is `QREQ`, the count, then each request (`flat.encode_request`) behind its size; numbers are 32 bits, little
-endian. An answer is a line `answer NUMBER INSTRUCTIONS HEX`; the last line is `requests COUNT`.
+A file is `QREQ`, the number of requests, and then each request (see `flat_call_encoding.py`) preceded by its size.
+Numbers have 32 bits, little-endian. Each response is a line `answer NUMBER INSTRUCTIONS HEX`, and the last line is
+`requests COUNT`.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ MAGIC: Final = b"QREQ"
 
 
 class ReplayedAnswer(NamedTuple):
-    """The machine's answer (`flat.decode_answer`), and the number of executed instructions, or 0 if they were not
-    counted."""
+    """An engine's encoded response, and the number of executed instructions, or 0 if they were not counted."""
 
     data: bytes
     instructions: int
@@ -36,7 +35,7 @@ def _number(value: int) -> bytes:
 
 
 def answers_in(text: str) -> list[ReplayedAnswer]:
-    """All answers in order. Raises EngineFault if the program stopped early or left out an answer."""
+    """Parse the responses in a replay program's output. Raises EngineFault if any is invalid or missing."""
     lines = [line.split() for line in text.splitlines() if line.startswith("answer ")]
     try:
         numbers = [int(number) for _, number, _, _ in lines]

@@ -1,8 +1,8 @@
-"""The state of a contract: keys and values. It has exactly one byte form, and its state key is the digest of this form.
+"""The key-value state of a contract. It has exactly one encoding, whose digest is called the state key.
 
-The form is a CBOR map from byte strings to byte strings in core deterministic encoding (RFC 8949, 4.2.1): shortest
-lengths, keys in the order of their encodings, which is by length and then by bytes. The state key is the BLAKE3-256 of
-that form, so that a blob store can store states like any other bytes.
+The encoding is a CBOR map from byte strings to byte strings in core deterministic encoding (RFC 8949, 4.2.1): lengths
+are as short as possible, and keys are sorted by length and then by bytes. The digest is BLAKE3-256, so that a blob
+store can store states like any other bytes.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ KEY_BYTES_MAX: Final = 128
 _MAP, _BYTES = 0xA0, 0x40
 
 Change = tuple[bytes, bytes | None]
-"""A key with its new value; None removes it."""
+"""A key with its new value, or with None if the key is removed."""
 
 
 def _order(key: bytes) -> tuple[int, bytes]:
@@ -27,7 +27,7 @@ def _order(key: bytes) -> tuple[int, bytes]:
 
 
 def _head(kind: int, size: int) -> bytes:
-    """The shortest head of a CBOR item of at most 2^32 - 1 elements."""
+    """Return the shortest header of a CBOR item with `size` elements, at most 2^32 - 1."""
     if size < 24:
         return bytes([kind | size])
     for code, width in ((24, 1), (25, 2), (26, 4)):
@@ -37,7 +37,7 @@ def _head(kind: int, size: int) -> bytes:
 
 
 def _read_head(data: bytes, at: int, kind: int) -> tuple[int, int]:
-    """The size in the head at `at`, and where the head ends. Only shortest heads are taken."""
+    """Return the size in the CBOR header at `at`, and the header's end. Rejects a header that is not the shortest."""
     low = data[at] & 0x1F if at < len(data) else 0
     width = {24: 1, 25: 2, 26: 4}.get(low, 0)
     end = at + 1 + width
@@ -133,11 +133,11 @@ class ContractState(msgspec.Struct, frozen=True):
 
 
 EMPTY_STATE: Final = ContractState().encode()
-"""The first state of contracts that declare no other."""
+"""The initial state of contracts that do not declare their own."""
 
 
 def changes_between(before: ContractState, after: Mapping[bytes, bytes]) -> tuple[Change, ...]:
-    """The changes that turn `before` into `after`, in the order of the byte form. Equal values are no change."""
+    """Return the entries that differ between `before` and `after`, with their new values, in encoding order."""
     old = dict(before.entries)
     keys = sorted(old.keys() | after.keys(), key=_order)
     return tuple((key, after.get(key)) for key in keys if old.get(key) != after.get(key))

@@ -1,10 +1,8 @@
-"""Verifies a contract when it is loaded. After that, no run can find an unknown opcode, leave its function or misuse
-the stack.
+"""Verifies a contract at load time, so that no run can meet an unknown opcode, leave its function or misuse the stack.
 
-There are two passes. The first decodes every function and checks the operands of its instructions. The second reads
-each function once, forward, and computes the height of the operand stack before each instruction, which must always be
-the same. Code that can be reached only by a backward jump is refused. So one pass is enough, and no compiler needs such
-code.
+The first pass decodes every function and checks the operands of its instructions. The second pass reads each function
+forward and computes the height of the operand stack before each instruction, which must be the same on every path. Code
+that only a backward jump can reach is rejected, so that a single reading is enough. No compiler needs such code.
 """
 
 from __future__ import annotations
@@ -31,15 +29,13 @@ from quorate.language.opcodes import (
 from quorate.language.refusal_reasons import BinaryFault, refusal
 
 HEIGHT_MAX: Final = 253
-"""The greatest height of an operand stack. Devices store the height in one byte, and two values of this byte have
-another meaning."""
+"""The maximum height of an operand stack. Devices store it in one byte, of which two values are reserved."""
 
 Instructions = dict[int, Instruction]
 
 
 class VerifiedContract(msgspec.Struct, frozen=True):
-    """A verified contract: its address, its declaration, its instructions by address, and the height of the stack
-    before each."""
+    """A verified contract. `code` has its instructions by address, and `heights` the stack height before each."""
 
     address: bytes
     binary: Binary
@@ -48,7 +44,7 @@ class VerifiedContract(msgspec.Struct, frozen=True):
 
     @property
     def container(self) -> Binary:
-        """The name of release 0.1.0 for `binary`."""
+        """An alias of `binary`, for compatibility with release 0.1.0."""
         return self.binary
 
     def export_named(self, name: str) -> Export | None:
@@ -59,7 +55,7 @@ _MODES: Final = {int(mode): mode for mode in Mode} | {Mode.LOCAL + slot: Mode.LO
 
 
 def mode_of(immediate: int) -> Mode | None:
-    """The mode in the operand of LOAD or STORE. None if it is invalid."""
+    """Return the mode in the operand of LOAD or STORE, or None if it is invalid."""
     return _MODES.get(immediate)
 
 
@@ -88,7 +84,7 @@ def _check_immediate(binary: Binary, index: int, instruction: Instruction) -> No
 
 
 def decode_function(binary: Binary, index: int) -> Instructions:
-    """The first pass over one function."""
+    """Decode function `index` and check the operands of its instructions. This is the first pass."""
     code: Instructions = {}
     pc, end = binary.functions[index].start, binary.end_of(index)
     while pc < end:
@@ -100,7 +96,7 @@ def decode_function(binary: Binary, index: int) -> Instructions:
 
 
 def effect_of(binary: Binary, index: int, instruction: Instruction) -> tuple[int, int]:
-    """How many cells the instruction, in function `index`, takes and leaves."""
+    """Return how many cells an instruction of function `index` pops and pushes."""
     op = instruction.op
     if op is Op.CALL:
         callee = binary.functions[instruction.immediate]
@@ -115,7 +111,7 @@ def effect_of(binary: Binary, index: int, instruction: Instruction) -> tuple[int
 
 
 class _Walk:
-    """The second pass over one function. `height` is None where the instruction before does not lead here."""
+    """The second pass over one function. `height` is None if the previous instruction does not fall through."""
 
     def __init__(self, binary: Binary, index: int, code: Instructions) -> None:
         self.binary, self.index, self.code = binary, index, code
@@ -125,8 +121,7 @@ class _Walk:
         self.highest = 0
 
     def arrive(self, pc: int) -> int:
-        """The height of the stack at `pc`. The run gets there from the instruction before, by an earlier jump, or
-        both."""
+        """Return the stack height at `pc`, on which the previous instruction and all earlier jumps must agree."""
         known = self.heights.get(pc)
         if known is None:
             if self.height is None:
@@ -199,14 +194,14 @@ class _Walk:
 
 
 def walk_function(binary: Binary, index: int, code: Instructions) -> tuple[dict[int, int], int]:
-    """The heights of one function, and the greatest."""
+    """Return the stack height before each instruction of a function, and the maximum height."""
     walk = _Walk(binary, index, code)
     walk.run()
     return walk.heights, walk.highest
 
 
 def verify(binary: Binary) -> tuple[Instructions, dict[int, int]]:
-    """All instructions and their heights. Raises BadContract."""
+    """Return all instructions and the stack height before each, both by address. Raises BadContract."""
     parts = [decode_function(binary, index) for index in range(len(binary.functions))]
     heights: dict[int, int] = {}
     for index, code in enumerate(parts):

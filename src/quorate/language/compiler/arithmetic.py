@@ -1,4 +1,4 @@
-"""Operators on ints, with Python's rules: division rounds down, `>>` keeps the sign, `<<` never loses bits."""
+"""Compiles arithmetic with Python's rules: division rounds down, `>>` keeps the sign, and `<<` never loses bits."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def _operand(scope: NameScope, node: ast.expr) -> None:
 
 
 def _power_of_two(scope: NameScope, node: ast.expr) -> int:
-    """The exponent if `node` is a constant power of two, otherwise -1."""
+    """Return the exponent if `node` is a constant power of two, or else -1."""
     value = scope.fold(node)
     if not isinstance(value, int) or value <= 0 or value & (value - 1):
         return -1
@@ -105,7 +105,7 @@ def _power_of_two(scope: NameScope, node: ast.expr) -> int:
 
 
 def _unsigned_left(scope: NameScope, node: ast.expr) -> None:
-    """Pushes a mask of the sign of `node`, and `node` with its bits turned by it: at least zero."""
+    """Push a mask that is -1 if `node` is negative and 0 otherwise, and then `node ^ mask`, which is not negative."""
     _operand(scope, node)
     scope.code.op(Op.DUP)
     scope.code.push(0)
@@ -113,7 +113,7 @@ def _unsigned_left(scope: NameScope, node: ast.expr) -> None:
 
 
 def _rounding_down(scope: NameScope, node: ast.BinOp, op: Op) -> None:
-    """`op` on an int of either sign and one that is at least zero: ~(~a op b) below zero."""
+    """Compile `a op b` for a non-negative `b` so that it rounds down. For a negative `a`, that is `~(~a op b)`."""
     if scope.naturals.holds(node.left):
         _operand(scope, node.left)
         _operand(scope, node.right)
@@ -153,7 +153,7 @@ def _modulo(scope: NameScope, node: ast.BinOp) -> None:
 
 
 def _modulo_of_constant(scope: NameScope, left: ast.expr, divisor: int) -> None:
-    """The remainder, and the divisor once more if it is below zero."""
+    """Compile Python's `left % divisor` for a positive constant, by adding the divisor to a negative remainder."""
     _operand(scope, left)
     scope.code.push(divisor)
     scope.code.ops(Op.MOD, Op.DUP)

@@ -1,4 +1,4 @@
-"""Names that a contract may import from `mhr`, with what each takes and gives, and the names that are always there."""
+"""The names that a contract can import from `mhr`, with their signatures, and the Python builtins that it can use."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _BYTES, _BUFFER = Kind.BYTES, Kind.BUFFER
 
 
 class Builtin(NamedTuple):
-    """`sizes` are the least lengths of the bytes arguments, 0 where any will do."""
+    """A builtin's signature and description. `sizes` has the minimum length of each argument, or 0 for no minimum."""
 
     parameters: dict[str, Kind]
     result: Declared
@@ -69,8 +69,8 @@ BUILTINS: Final[dict[str, Builtin]] = {
     "shift_right": Builtin({"value": _INT, "count": _INT}, _gives(_INT), "zeros come in at the top"),
 }
 OPTIONAL_OUT: Final = frozenset({"digest", "self_id", "sender"})
-"""Builtins that give their bytes as a value if `out` is left out."""
+"""The builtins that return their bytes if `out` is omitted."""
 RESERVED: Final = frozenset({"buffer", "nat", "stored", "limits", "export", "state"})
-"""Words of the subset that are no functions; imported so that editors know them."""
+"""Names in the contract language that are not functions. Contracts import them so that editors recognize them."""
 PLAIN: Final = frozenset({"len", "abs", "min", "max", "range", "int", "bool", "bytes"})
-"""Names of Python itself that a contract may use, and may not define."""
+"""The Python builtins that a contract may use, and may not redefine."""

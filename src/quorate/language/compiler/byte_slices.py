@@ -1,5 +1,4 @@
-"""Compiles subscripts of bytes: reading a byte, taking a part, writing a byte. Bounds are as in Python. An index out of
-range ends the run."""
+"""Compiles indexing, slicing and item assignment of bytes with Python's bounds. A bad index aborts the run."""
 
 from __future__ import annotations
 
@@ -27,7 +26,7 @@ def subscript(scope: NameScope, node: ast.Subscript) -> Pushed:
 
 
 def _entry(scope: NameScope, node: ast.Subscript) -> Pushed:
-    """`state[key]`. The key is tested here, so that a failure names the contract's own line."""
+    """Compile `state[key]`. The key is tested here, so that a KeyError points to the contract's own line."""
     scope.require_state(node)
     expressions.wanted(scope, node.slice, Kind.BYTES, "a key")
     scope.code.ops(Op.OVER, Op.OVER)
@@ -39,7 +38,7 @@ def _entry(scope: NameScope, node: ast.Subscript) -> Pushed:
 
 
 def _constant_place(scope: NameScope, node: ast.Subscript) -> int | None:
-    """The index if it and the buffer are known and it is in range, else None."""
+    """Return the offset for a constant, in-range index into a module-level buffer, or else None."""
     index = scope.fold(node.slice)
     if not isinstance(node.value, ast.Name) or node.value.id in scope.variables or not isinstance(index, int):
         return None
@@ -48,7 +47,7 @@ def _constant_place(scope: NameScope, node: ast.Subscript) -> int | None:
 
 
 def place(scope: NameScope, node: ast.Subscript, kind: Kind) -> None:
-    """Pushes the address of one byte."""
+    """Push the address of the byte that `node` indexes."""
     known = _constant_place(scope, node)
     if known is not None and isinstance(node.value, ast.Name):
         name = f"{scope.module.name}:{node.value.id}"
@@ -66,7 +65,7 @@ def place(scope: NameScope, node: ast.Subscript, kind: Kind) -> None:
 
 
 def write(scope: NameScope, target: ast.Subscript, value: ast.expr) -> None:
-    """`BUFFER[index] = value`: the value is computed first, as in Python."""
+    """Compile `BUFFER[index] = value`. The value is computed first, as in Python."""
     expressions.wanted(scope, value, Kind.INT, "a byte")
     if not _is_byte(scope, value):
         scope.code.ops(Op.DUP, Op.DUP)
@@ -79,7 +78,7 @@ def write(scope: NameScope, target: ast.Subscript, value: ast.expr) -> None:
 
 
 def _is_byte(scope: NameScope, node: ast.expr) -> bool:
-    """Whether `node` is known to be from 0 to 255."""
+    """Return whether `node` is known to be from 0 to 255."""
     value = scope.fold(node)
     if value is not None:
         return isinstance(value, int) and 0 <= value <= BYTE_MAX
@@ -117,7 +116,7 @@ def _part(scope: NameScope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
 
 
 def _cut(scope: NameScope, bounds: ast.Slice) -> None:
-    """Cuts a part whose bounds are not negative: first shortens the length, then moves the start."""
+    """Compile a slice whose bounds are not negative: first shorten the length, then move the start."""
     if bounds.lower is not None and bounds.upper is not None:
         scope.code.ops(Op.ROT, Op.MIN, Op.SWAP)
     elif bounds.upper is not None:
@@ -127,7 +126,7 @@ def _cut(scope: NameScope, bounds: ast.Slice) -> None:
 
 
 def _known_size(scope: NameScope, value: Pushed, bounds: ast.Slice) -> int:
-    """The length of the part if all bounds are known, else -1."""
+    """Return the length of the slice if it is known at compile time, or else -1."""
     lower = scope.fold(bounds.lower) if bounds.lower is not None else 0
     upper = scope.fold(bounds.upper) if bounds.upper is not None else value.size
     if value.size < 0 or not isinstance(lower, int) or not isinstance(upper, int):

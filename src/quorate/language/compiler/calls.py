@@ -1,4 +1,4 @@
-"""Calls: functions of the contract and of libraries, builtins that are opcodes, methods of the state."""
+"""Compiles calls of a contract's own functions, library functions, builtins and methods of `state`."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ _OPS: Final[dict[str, tuple[tuple[Op, int], ...]]] = {
 
 
 def call(scope: NameScope, node: ast.Call) -> Pushed:
-    """Compiles a call that returns one value, and pushes it."""
+    """Compile a call that returns at most one value."""
     kinds = results_of(scope, node)
     if len(kinds) > 1:
         raise scope.error(
@@ -61,7 +61,7 @@ def call(scope: NameScope, node: ast.Call) -> Pushed:
 
 
 def results_of(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
-    """Compiles a call that may give several values; their kinds."""
+    """Compile a call that may return several values, and return their kinds."""
     for argument in node.args:
         if isinstance(argument, ast.Starred):
             raise outside(scope.module.file, argument)
@@ -136,7 +136,7 @@ def _builtin(scope: NameScope, node: ast.Call, name: str) -> tuple[Kind, ...]:
 
 
 def _only_address(scope: NameScope, node: ast.expr, value: Pushed, least: int) -> None:
-    """Removes the length of bytes from the stack, after checking that there are enough of them."""
+    """Pop the length of a bytes value and leave its address, after checking that it has at least `size_min` bytes."""
     if value.size >= least:
         scope.code.op(Op.POP)
     elif value.size >= 0:
@@ -152,7 +152,7 @@ def _only_address(scope: NameScope, node: ast.expr, value: Pushed, least: int) -
 
 
 def _test_view(scope: NameScope) -> None:
-    """Checks that a length is not negative, because later checks would be wrong then."""
+    """Emit a check that a view's length is not negative, which later bounds checks rely on."""
     scope.code.op(Op.DUP)
     scope.code.push(0)
     scope.code.op(Op.GTE)
@@ -233,7 +233,7 @@ def _method(scope: NameScope, node: ast.Call, called: ast.Attribute) -> tuple[Ki
 
 
 _STATE: Final = {"get": "default", "read": "out", "number": "default", "set_number": "value"}
-"""The methods of the state, each with the parameter that follows the key."""
+"""The methods of `state`, each with the name of the parameter that follows the key."""
 
 
 def _methods_of(scope: NameScope, called: ast.Attribute) -> str:
@@ -246,7 +246,7 @@ def _methods_of(scope: NameScope, called: ast.Attribute) -> str:
 
 
 def _number(scope: NameScope, key: ast.expr, default: ast.expr) -> tuple[Kind, ...]:
-    """`state.number(key, default)`: the default waits where the value will come to lie."""
+    """Compile `state.number(key, default)`. The default goes into the scratch bytes, where an entry overwrites it."""
     expressions.wanted(scope, key, Kind.BYTES, "a key")
     expressions.checked(scope, default, Declared(Kind.INT), "a default")
     expressions.push_scratch(scope)
@@ -264,7 +264,7 @@ def _set_number(scope: NameScope, key: ast.expr, value: ast.expr) -> tuple[Kind,
 
 
 def store_number(scope: NameScope) -> None:
-    """Takes a key and an int, and puts the int into the state."""
+    """Emit code that pops a key and an int, and stores the int in the state."""
     expressions.push_scratch(scope)
     scope.code.op(Op.SWAP)
     scope.code.op(Op.STORE, Mode.I64)

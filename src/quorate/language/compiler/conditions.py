@@ -1,4 +1,4 @@
-"""Tests: jumps with short circuit, chained comparisons, and the truth of a value."""
+"""Compiles conditions: short-circuit jumps, chained comparisons, and the truth of a value."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ COMPARISONS: Final[dict[type[ast.cmpop], Op]] = {
 
 
 def jump(scope: NameScope, node: ast.expr, label: int, when: bool) -> None:
-    """Jumps to `label` if the truth of `node` is `when`, and goes on otherwise."""
+    """Emit a jump to `label` that is taken if the truth value of `node` equals `when`."""
     value = scope.fold(node)
     if value is not None:
         if bool(value) is when:
@@ -52,7 +52,7 @@ def _jump_either(scope: NameScope, node: ast.BoolOp, label: int, when: bool) -> 
 
 
 def truth(scope: NameScope, node: ast.expr) -> None:
-    """Pushes a cell that is zero if `node` is false; for bytes, the length."""
+    """Push a cell that is zero if `node` is false. For bytes, that is their length."""
     kind = expressions.expression(scope, node).kind
     if kind.cells == 2:
         scope.code.ops(Op.SWAP, Op.POP)
@@ -61,7 +61,7 @@ def truth(scope: NameScope, node: ast.expr) -> None:
 
 
 def unchained(scope: NameScope, node: ast.Compare) -> ast.expr:
-    """`a < b < c` as `a < b and b < c`, with b computed once."""
+    """Rewrite `a < b < c` as `a < b and b < c`, with b computed once."""
     left, parts = node.left, list[ast.expr]()
     for position, (op, right) in enumerate(zip(node.ops, node.comparators, strict=True)):
         last = position == len(node.ops) - 1
@@ -77,7 +77,7 @@ def unchained(scope: NameScope, node: ast.Compare) -> ast.expr:
 
 
 def compare(scope: NameScope, node: ast.Compare) -> Pushed:
-    """Pushes 1 or 0."""
+    """Compile a comparison, which pushes 1 or 0."""
     if len(node.ops) > 1:
         return expressions.expression(scope, unchained(scope, node))
     op, right = node.ops[0], node.comparators[0]
@@ -120,7 +120,7 @@ def _in_state(scope: NameScope, node: ast.Compare) -> Pushed:
 
 
 def either(scope: NameScope, node: ast.BoolOp) -> Pushed:
-    """`and` and `or` give the operand that decides, as in Python."""
+    """Compile `and` or `or`, whose value is the last operand that was evaluated, as in Python."""
     end = scope.code.label()
     kind = expressions.expression(scope, node.values[0]).kind
     assigned = scope.assigned

@@ -12,9 +12,9 @@ from quorate.language.binary import BINARY_BYTES_MAX
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 Constant = int | bytes
-"""A bool is an int here as in Python."""
+"""An int or bytes value. As in Python, a bool counts as an int."""
 Table = tuple["Constant | Table", ...]
-"""A constant tuple. A list is one too, since no contract can change a list."""
+"""A constant tuple or list. They are the same here, because a contract cannot change a list."""
 Lookup = Callable[[ast.expr], Constant | Table | None]
 """Returns the constant with this name or attribute, if there is one."""
 
@@ -37,7 +37,7 @@ _UNARY: Final[dict[type[ast.unaryop], Callable[[int], int]]] = {
 }
 _SHIFTS: Final = (ast.LShift, ast.RShift)
 COUNT_MAX: Final = 63
-"""The greatest count of a shift."""
+"""The maximum shift count."""
 _BITS_MAX: Final = 1024
 _LENGTH_MAX: Final = 0xFFFF
 
@@ -47,20 +47,20 @@ def in_cell(value: int) -> bool:
 
 
 def constant(node: ast.expr, lookup: Lookup) -> Constant | None:
-    """The value of `node`. None if it is not constant, or if computing it would trap."""
+    """Return the value of `node`, or None if it is not constant or if computing it would trap."""
     value = evaluate(node, lookup)
     return value if isinstance(value, bytes) or (isinstance(value, int) and in_cell(value)) else None
 
 
 def is_too_large(node: ast.expr, lookup: Lookup) -> bool:
-    """Whether `node` is a constant int that does not fit 64 bits."""
+    """Return whether `node` is a constant int that does not fit 64 bits."""
     value = evaluate(node, lookup, exact=True)
     return isinstance(value, int) and not in_cell(value)
 
 
 def evaluate(node: ast.expr, lookup: Lookup, exact: bool = False) -> Constant | Table | None:
-    """Literals and powers may leave 64 bits on the way, as in `2**63 - 1`. Other operations may only with `exact`:
-    inside a function they trap."""
+    """Return the value of a constant expression, or None. Literals and powers may exceed 64 bits, as in `2**63 - 1`.
+    Other operations may overflow only if `exact` is set, because they would trap at run time."""
     match node:
         case ast.Constant(int() | bytes() as value):
             return value

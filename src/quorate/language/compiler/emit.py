@@ -1,6 +1,6 @@
-"""The instructions of an unfinished function, with labels, symbols for addresses, and the source line of each.
+"""Collects the instructions of a function during compilation, with labels, symbolic addresses and source lines.
 
-Unreachable code is dropped at once, because the verifier refuses it.
+Unreachable code is dropped immediately, because the verifier rejects it.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from quorate.language.opcodes import ENDS, Mode, Op
 
 
 class Symbol(NamedTuple):
-    """An address that is known when the contract is linked."""
+    """A memory address that is not known until the contract is linked."""
 
     name: str
     offset: int = 0
@@ -22,8 +22,8 @@ Operand = int | str | Symbol
 
 
 class Item(NamedTuple):
-    """An instruction, or with `op` None the place of a label. The operand of a jump is a label, of CALL the key of a
-    function, of LOAD and STORE the byte of the mode."""
+    """An instruction, or the position of a label if `op` is None. The operand is a label for a jump, a function's key
+    for CALL, and the mode byte for LOAD and STORE."""
 
     op: Op | None
     operand: Operand
@@ -34,7 +34,7 @@ JUMP_OPS = frozenset({Op.JMP, Op.JZ, Op.JNZ})
 
 
 class EmittedCode:
-    """The instructions so far. `alive` is False where the next one would never be reached."""
+    """The instructions emitted so far. `alive` is False if the next instruction would be unreachable."""
 
     def __init__(self) -> None:
         self.items: list[Item] = []
@@ -65,7 +65,7 @@ class EmittedCode:
         self.op(op, label)
 
     def mark(self, label: int) -> bool:
-        """Puts `label` here; whether anything leads here."""
+        """Place `label` at the current position, and return whether that position is reachable."""
         self.alive = self.alive or label in self._targets
         if self.alive:
             self.items.append(Item(None, label, self.line))

@@ -1,4 +1,4 @@
-"""Compiles expressions. Each leaves its value on the stack, and returns the kind of this value."""
+"""Compiles expressions. The emitted code leaves the value on the stack, and the functions here return its kind."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SCRATCH: Final = "$scratch"
 
 
 def expression(scope: NameScope, node: ast.expr) -> Pushed:
-    """Pushes the value of `node`."""
+    """Push the value of `node`."""
     scope.code.line = getattr(node, "lineno", scope.code.line)
     value = scope.fold(node)
     if value is not None:
@@ -52,7 +52,7 @@ def _text_as_value(scope: NameScope, node: ast.expr) -> Exception:
 
 
 def held(scope: NameScope, node: ast.expr) -> ast.expr:
-    """Computes `node` now. The result gives that value again, as often as it is compiled."""
+    """Evaluate `node` once, and return a constant or temporary variable that can be reused in its place."""
     if scope.fold(node) is not None:
         return node
     value = hold_top(scope, node, expression(scope, node).kind)
@@ -62,7 +62,7 @@ def held(scope: NameScope, node: ast.expr) -> ast.expr:
 
 
 def hold_top(scope: NameScope, node: ast.expr, kind: Kind) -> ast.Name:
-    """Moves the value on top of the stack into a variable of the compiler."""
+    """Move the value on top of the stack into a temporary variable, and return that variable."""
     if kind is Kind.NONE:
         raise scope.error(node, "this expression has no value", "call it in a line of its own")
     hidden = scope.hidden(node, kind)
@@ -71,7 +71,7 @@ def hold_top(scope: NameScope, node: ast.expr, kind: Kind) -> ast.Name:
 
 
 def kind_of(scope: NameScope, node: ast.expr) -> Kind:
-    """The kind of what `held` has returned."""
+    """Return the kind of a node that `held` returned."""
     value = scope.fold(node)
     if value is not None:
         return kind_of_constant(value)
@@ -89,7 +89,7 @@ def push_constant(scope: NameScope, value: Constant) -> Pushed:
 
 
 def wanted(scope: NameScope, node: ast.expr, kind: Kind, what: str) -> Pushed:
-    """Pushes the value of `node`. Raises CompileError if it is not of `kind`."""
+    """Push the value of `node`. Raises CompileError, which calls the value `what`, if it is not of `kind`."""
     value = expression(scope, node)
     if not kind.accepts(value.kind):
         fix = conversion(scope, kind, value.kind)
@@ -98,7 +98,7 @@ def wanted(scope: NameScope, node: ast.expr, kind: Kind, what: str) -> Pushed:
 
 
 def conversion(scope: NameScope, kind: Kind, given: Kind) -> str:
-    """Advice on how to get `kind`. It names the byte order of the state, which is not Python's default."""
+    """Return advice on converting `given` to `kind`. For state values it names the byte order, as Python's differs."""
     if (kind, given) == (Kind.BOOL, Kind.INT):
         return "compare it: `x != 0`"
     if (kind, given) == (Kind.BUFFER, Kind.BYTES):
@@ -112,15 +112,14 @@ def conversion(scope: NameScope, kind: Kind, given: Kind) -> str:
 
 
 def checked(scope: NameScope, node: ast.expr, want: Declared, what: str) -> None:
-    """Pushes the value of `node` for a place of the declared type. If the type is `nat`, adds a test, unless the value
-    is known to be at least zero."""
+    """Push `node` as the declared type `want`. For `nat`, add a run-time test unless it cannot be negative."""
     wanted(scope, node, want.kind, what)
     if want.natural and want.kind is Kind.INT and not scope.naturals.holds(node):
         test_natural(scope)
 
 
 def test_natural(scope: NameScope) -> None:
-    """Writes code that ends the run if the int on top of the stack is negative."""
+    """Emit code that aborts the run if the int on top of the stack is negative."""
     scope.code.op(Op.DUP)
     scope.code.push(0)
     scope.code.op(Op.GTE)
@@ -159,7 +158,7 @@ def push_buffer(scope: NameScope, name: str) -> Pushed:
 
 
 def push_scratch(scope: NameScope) -> None:
-    """Pushes the address of the eight bytes through which ints of the state are read and written."""
+    """Push the address of the eight scratch bytes through which ints in the state are read and written."""
     scope.code.push(Symbol(scope.layout.buffer(_SCRATCH, INT_BYTES)))
 
 
@@ -168,7 +167,7 @@ def load_state(scope: NameScope) -> None:
 
 
 def test_key(scope: NameScope, comparison: Op) -> None:
-    """Takes a key, and compares the size of its entry with 0. The size is -1 if there is no entry."""
+    """Emit code that pops a key and compares the size of its state entry with 0. A missing entry has size -1."""
     scope.code.push(0)
     scope.code.push(0)
     load_state(scope)
@@ -177,8 +176,7 @@ def test_key(scope: NameScope, comparison: Op) -> None:
 
 
 def _field(scope: NameScope, field: Field) -> Pushed:
-    """Pushes the value of a state field. The default is put into the scratch bytes first. If the state has a
-    value, it overwrites the default."""
+    """Push the value of a state field. Its default goes into the scratch bytes, where a stored value overwrites it."""
     push_scratch(scope)
     scope.code.push(field.default)
     scope.code.op(Op.STORE, Mode.I64)
@@ -187,8 +185,7 @@ def _field(scope: NameScope, field: Field) -> Pushed:
 
 
 def fetch_number(scope: NameScope) -> Pushed:
-    """Takes a key from the stack and pushes its int in the state. Without an entry, pushes the int in the scratch
-    bytes."""
+    """Emit code that pops a key and pushes its int from the state, or the int in the scratch bytes if it has none."""
     push_scratch(scope)
     scope.code.push(INT_BYTES)
     load_state(scope)
@@ -205,7 +202,7 @@ def attribute(scope: NameScope, node: ast.Attribute) -> Pushed:
 
 
 def kept(scope: NameScope, node: ast.NamedExpr) -> Pushed:
-    """`name := value`. The compiler also makes such a node, for chained comparisons."""
+    """Compile `name := value`. Names that begin with `$` are the compiler's temporaries for chained comparisons."""
     if not node.target.id.startswith("$"):
         scope.block(scope, [at(node, assign(node.target.id, node.value))])
         return name(scope, node.target)
