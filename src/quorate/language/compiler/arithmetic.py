@@ -89,7 +89,7 @@ def _power(scope: NameScope, node: ast.BinOp) -> None:
         _operand(scope, node.left)
         scope.code.ops(Op.DUP, Op.MUL)
     else:
-        _called(scope, node, "power")
+        _call_prelude(scope, node, "power")
 
 
 def _operand(scope: NameScope, node: ast.expr) -> None:
@@ -104,7 +104,7 @@ def _power_of_two(scope: NameScope, node: ast.expr) -> int:
     return value.bit_length() - 1
 
 
-def _unsigned_left(scope: NameScope, node: ast.expr) -> None:
+def _push_sign_folded(scope: NameScope, node: ast.expr) -> None:
     """Push a mask that is -1 if `node` is negative and 0 otherwise, and then `node ^ mask`, which is not negative."""
     _operand(scope, node)
     scope.code.op(Op.DUP)
@@ -119,7 +119,7 @@ def _rounding_down(scope: NameScope, node: ast.BinOp, op: Op) -> None:
         _operand(scope, node.right)
         scope.code.op(op)
         return
-    _unsigned_left(scope, node.left)
+    _push_sign_folded(scope, node.left)
     _operand(scope, node.right)
     scope.code.ops(op, Op.XOR)
 
@@ -132,7 +132,7 @@ def _floor_divide(scope: NameScope, node: ast.BinOp) -> None:
     elif scope.naturals.holds(node.right):
         _rounding_down(scope, node, Op.DIV)
     else:
-        _called(scope, node, "floor_divide")
+        _call_prelude(scope, node, "floor_divide")
 
 
 def _modulo(scope: NameScope, node: ast.BinOp) -> None:
@@ -149,7 +149,7 @@ def _modulo(scope: NameScope, node: ast.BinOp) -> None:
     elif isinstance(divisor, int) and divisor > 0:
         _modulo_of_constant(scope, node.left, divisor)
     else:
-        _called(scope, node, "floor_modulo")
+        _call_prelude(scope, node, "floor_modulo")
 
 
 def _modulo_of_constant(scope: NameScope, left: ast.expr, divisor: int) -> None:
@@ -170,10 +170,10 @@ def _shift_left(scope: NameScope, node: ast.BinOp) -> None:
         scope.code.push(1 << count)
         scope.code.op(Op.MUL)
     else:
-        _called(scope, node, "shift_left_checked")
+        _call_prelude(scope, node, "shift_left_checked")
 
 
-def _called(scope: NameScope, node: ast.BinOp, name: str) -> None:
+def _call_prelude(scope: NameScope, node: ast.BinOp, name: str) -> None:
     _operand(scope, node.left)
     _operand(scope, node.right)
     scope.code.op(Op.CALL, scope.prelude(name))

@@ -79,11 +79,11 @@ def results_of(scope: NameScope, node: ast.Call) -> tuple[Kind, ...]:
     if name in _PYTHON:
         return (_PYTHON[name](scope, node).kind,)
     if name not in scope.module.builtins:
-        raise scope.error(node, f"{name} is not a function here", _instead_of(name))
+        raise scope.error(node, f"{name} is not a function here", _suggest_fix(name))
     return _builtin(scope, node, scope.module.builtins[name])
 
 
-def _instead_of(name: str) -> str:
+def _suggest_fix(name: str) -> str:
     if name in BUILTINS:
         return f"write `from mhr import {name}`"
     if name in sequences.ONLY_IN_LOOPS:
@@ -135,18 +135,18 @@ def _builtin(scope: NameScope, node: ast.Call, name: str) -> tuple[Kind, ...]:
     return () if builtin.result.kind is Kind.NONE else (builtin.result.kind,)
 
 
-def _only_address(scope: NameScope, node: ast.expr, value: Pushed, least: int) -> None:
+def _only_address(scope: NameScope, node: ast.expr, value: Pushed, size_min: int) -> None:
     """Pop the length of a bytes value and leave its address, after checking that it has at least `size_min` bytes."""
-    if value.size >= least:
+    if value.size >= size_min:
         scope.code.op(Op.POP)
     elif value.size >= 0:
         raise scope.error(
             node,
-            f"the argument has {value.size} bytes where {least} are needed by this built-in function of contracts",
-            f"give it {least} bytes",
+            f"the argument has {value.size} bytes where {size_min} are needed by this built-in function of contracts",
+            f"give it {size_min} bytes",
         )
     else:
-        scope.code.push(least)
+        scope.code.push(size_min)
         scope.code.op(Op.GTE)
         scope.abort_unless(TOO_SHORT)
 

@@ -73,7 +73,7 @@ def evaluate(node: ast.expr, lookup: Lookup, exact: bool = False) -> Constant | 
         case ast.Subscript():
             return _item(node, lookup)
         case ast.Call(keywords=[]):
-            return _called(node, lookup)
+            return _evaluate_call(node, lookup)
     return lookup(node) if isinstance(node, (ast.Name, ast.Attribute)) else None
 
 
@@ -128,7 +128,7 @@ def _item(node: ast.Subscript, lookup: Lookup) -> Constant | Table | None:
     return table[bounds] if bounds.step != 0 else None
 
 
-def _called(node: ast.Call, lookup: Lookup) -> Constant | None:
+def _evaluate_call(node: ast.Call, lookup: Lookup) -> Constant | None:
     with contextlib.suppress(ValueError):
         match node.func, node.args:
             case ast.Name("len"), [argument]:
