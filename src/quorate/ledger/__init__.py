@@ -1,7 +1,8 @@
 """The ledger: accounts, escrow, time windows and slashing as one pure state machine.
 
 core         `state`, `transactions` (maps each transaction to its rule), `rule`, `apply`, `status_codes`, `expiry`
-jobs         `escrow`, `cohort_draw`, `ballots`, `payouts`, `escrow_close`, `forced_rounds`, `slashing`, `jury`
-storage      `blocks`, `event_log`, `snapshot`, `archive`
-validators   `validator_set`, `validator_changes`, `beacon`, `consensus_entries`
+jobs         `escrows/`, `ballots`, `payouts`, `penalties/`
+storage      `blocks`, `storage/`
+members      `membership/`, `validator_set`, `beacon`, `consensus_entries`
+features     `contracts`, `channels`, `hosting/`, `anonymity/`
 """

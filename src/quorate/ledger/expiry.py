@@ -84,8 +84,8 @@ def release_due_funds(state: State, now_ms: int) -> State:
 def _sweep_services(state: State, now_ms: int) -> State:
     """End services that were idle for too long, refund ended ones, and finally remove them.
 
-    An ended service stays visible for a day, so that its members notice. A service that lapsed for unpaid rent stays
-    longer, because its owner may not know yet.
+    An ended service stays visible for a day, so that its members notice. One that lapsed, because it was stopped or
+    unpaid for too long, stays longer: its owner may not know yet.
     """
     for key, before in sorted(state.services.items(), key=lambda item: item[0]):
         row = before

@@ -1,7 +1,7 @@
-"""Hourly quotas for what costs its signer nothing. The ledger keeps each transaction in its blocks for days, and in
-memory for a day or longer, so nobody may add free ones without end.
+"""Hourly quotas for transactions that cost their signer nothing. The ledger keeps each transaction in its blocks for
+days, and in memory for a day or longer, so nobody may add an unlimited number of free ones.
 
-All counts start again with each full hour of the ledger's time. The limits are far above ordinary use.
+All counts are reset at each full hour of ledger time. The limits are far above ordinary use.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from quorate.model.units import Digest, NodeId
 
 
 class Quota(NamedTuple):
-    """An account may do this at most `most` times in an hour. `what` completes "256 ... an hour". Snapshots
-    have the `key`, so it must never change."""
+    """A limit of `most` uses per account and hour. `what` names the uses in the error message, as in "16 anchors an
+    hour". `key` is stored in snapshots, so it must never change."""
 
     key: str
     most: int
@@ -23,27 +23,27 @@ class Quota(NamedTuple):
 
 
 REFUSALS = Quota("refusals", 64, "refused transactions")
-"""Beyond this, refusals are not recorded. The account is still answered."""
+"""Further refusals are not recorded, but the account still gets a response."""
 REGISTRATIONS = Quota("registrations", 256, "accounts that register themselves")
-"""For the whole network."""
+"""This quota is shared by the whole network."""
 OFFERS = Quota("offers", 256, "offers and withdrawals")
 MOVES = Quota("moves", 1_000, "transfers and deposits")
 ANCHORS = Quota("anchors", 2_000, "anchors")
 FREE_ANCHORS = Quota("free_anchors", 64, "anchors of an account without credits")
-"""Enough for one log. Accounts that register themselves have no credits, and cost nothing."""
+"""This suffices for one log. It is low because anyone can register an account without credits for free."""
 UNRUN_JOBS = Quota("unrun_jobs", 10_000, "jobs that no provider has run")
-"""Counted when the escrow opens, and given back if the settlement names a provider that worked for the job."""
+"""A job counts when its escrow opens. The use is refunded if the settlement names a provider that worked."""
 ACCUSATIONS = Quota("accusations", 16, "reports of false proofs of one provider")
 OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
-"""Both are counted for the provider, because only providers need an admission and a stake."""
+"""These two quotas are counted per provider, because only provider accounts need an admission and a stake."""
 RESULT_PARTS = Quota("result_parts", 4_096, "parts of forced results")
 WAIVED_KIB = Quota("waived_kib", 131_072, "KiB of forced results whose fee no escrow could pay")
-"""Enough for the largest result. Beyond this, the provider pays the fee."""
+"""This suffices for the largest result. Beyond it, the provider pays the fee."""
 FALSE_NOTES = Quota("false_notes", 16, "false proofs of notes")
-"""Counted for the member that signs the spend."""
+"""This quota is counted for the member that signs the spending transaction."""
 APPROVALS = Quota("approvals", 120, "proposals and approvals")
 DESKS = Quota("desks", 16, "changes of a governor's address or certificate")
-"""Every node keeps the events of both for ever."""
+"""`DESKS` limits changes of an admission endpoint. Both quotas are low, as every node keeps these events for ever."""
 TERMS = Quota("terms", 1_000, "new leaders of one service")
 BILLS = Quota("bills", 120, "bills of one service")
 
@@ -77,9 +77,7 @@ def consume_quota(state: State, quota: Quota, owner: NodeId | Digest, uses: int 
 
 
 def release_quota(state: State, quota: Quota, owner: NodeId | Digest) -> State:
-    """Return the state with one use of an hourly rate limit given back to `owner`. Nothing changes if no use is counted
-    in the current hour.
-    """
+    """Return the state with one use given back to `owner`, if any use is counted in the current hour."""
     return _adjust_count(state, quota, owner, step=-1)
 
 

@@ -3,12 +3,12 @@
 All machines of an operator share it, so a new machine inherits it and a new key gains nothing. Everyone starts at 500.
 
     agreed                 adds 1/64 of the distance to 10,000, rounded up
-    absent, for one hour   takes 1/16, rounded up, but never below the gate: whoever was only away may come back
+    absent, for one hour   takes 1/16, rounded up, but never goes below the minimum for offers, so it can return
     withheld               halves it
     refuted, equivocated   set it to 0
-    restored               sets it to what it would be without a refutation that an appeal has found false
+    restored               sets it to what it would be without a refutation that an appeal has overturned
 
-Dissent and attempts without a quorum change nothing, because they prove no fault (R7).
+Dissent and attempts without a quorum change nothing, because they prove no misbehaviour (R7).
 """
 
 from __future__ import annotations
@@ -65,9 +65,7 @@ def get_score(state: State, key: NodeId) -> int:
 
 
 def update_scores(state: State, events: tuple[ReputationEvent, ...]) -> State:
-    """Apply `events` to the operators' reputation scores. The offers of an operator that falls below the network's
-    minimum score are withdrawn.
-    """
+    """Apply `events` to the scores. Withdraw the offers of an operator that falls below the network's minimum."""
     gate = state.genesis.reputation_gate
     for event in events:
         name = get_score_key(event.account, state.accounts[event.account].operator)
@@ -110,7 +108,7 @@ def undo_refutation(state: State, key: NodeId, job: JobId) -> State:
     if place is None:
         return state
     score = lost.pop(place).score
-    if place < len(lost):  # a later refutation stands, and has now taken this score
+    if place < len(lost):  # a later refutation still applies, and now holds this score for its own appeal
         lost[place] = msgspec.structs.replace(lost[place], score=score)
     else:
         state = replace(state, scores=state.scores.put(name, score))

@@ -1,8 +1,8 @@
-"""Rewards from the network fee, if the genesis names one (docs/adr/market.md).
+"""Rewards from the network fee, if the genesis sets one (docs/adr/market.md).
 
-A provider gives `fee_per_mille` of what it is paid to a pot, rounded down. So no price and no settlement changes for
-the buyer. The first block of the next hour shares the pot among those who earned: by earnings times score. What
-rounding leaves stays for the hour after. Each share follows from the totals alone, so their order does not matter.
+A provider pays `fee_per_mille` of its earnings, rounded down, into a pot. So prices and settlements do not change for
+the buyer. The first block of the next hour divides the pot among the earners, in proportion to earnings times score.
+The rounding remainder stays in the pot. Each share depends only on the totals, so their order does not matter.
 """
 
 from __future__ import annotations
@@ -27,9 +27,7 @@ def collect_fee(state: State, key: NodeId, earned_micro: int, job: bytes = b"") 
 
 
 def distribute_rewards(state: State) -> State:
-    """Share the network fees of a finished hour among the providers that earned in it, in proportion to earnings times
-    reputation score.
-    """
+    """Divide the fees of a finished hour among its earners, in proportion to earnings times reputation score."""
     if state.pot_hour == state.swept_hour or not state.earners:
         return state
     weights = {key: earned * get_score(state, key) for key, earned in state.earners.items()}

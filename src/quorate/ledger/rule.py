@@ -1,4 +1,4 @@
-"""The input and the answer of a ledger rule. The input is a transaction with a verified signer, the block, and a
+"""The input and output types of a ledger rule. The input is a transaction with a verified signer, the block, and a
 function that checks quoted signatures."""
 
 from __future__ import annotations
@@ -52,9 +52,9 @@ def verify_at_once(key: Digest, check: ProofCheck) -> bool:
 
 
 class BlockContext(NamedTuple):
-    """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before.
-    `offenders` are validators against which there is new evidence. `judge` returns the verdict on the proof in a
-    transaction, so that a node can verify it beforehand."""
+    """The block of a transaction. `entropy32` was drawn when the block was made, so nobody knew it before. `offenders`
+    are validators against which there is new evidence. `judge` returns whether the proof in a transaction is valid; it
+    is replaceable so that a node can verify proofs in advance."""
 
     height: int
     time_ms: int
@@ -77,7 +77,7 @@ class Incoming(NamedTuple, Generic[T]):
 
 
 class Done(NamedTuple):
-    """The answer of a rule that accepts: the new state, and the events to log."""
+    """The output of a rule that accepts a transaction: the new state, and the events to log."""
 
     state: State
     events: tuple[Value, ...] = ()

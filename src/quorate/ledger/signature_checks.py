@@ -1,4 +1,4 @@
-"""Checks the signatures of the transactions in a block that somebody else made."""
+"""Verifies the signatures of the transactions in a block that another node produced."""
 
 from __future__ import annotations
 
@@ -18,20 +18,19 @@ from quorate.model.units import Digest, NodeId
 
 
 class Signers:
-    """Checks transactions of one network, with the keys that each signer has at the start of the block. A registration
-    brings its own keys."""
+    """Verifies transactions of one network, with the keys that each signer has at the start of the block. A
+    registration is verified with the keys that it contains."""
 
     def __init__(self, network: Digest) -> None:
         self._keys: dict[NodeId, KeyBundle] = {}
         self._verifier = Verifier(self._keys, network)
 
     def check(self, before: State, transactions: Iterable[Signed], stamps: Iterable[Stamp]) -> None:
-        """Raise BadSignature for the first transaction with an invalid signature. `before` is the state at the start of
-        the block.
+        """Raise BadSignature for the first transaction with an invalid signature.
 
-        `stamps` are the batch signatures to which the transactions refer.
+        `before` is the state at the start of the block, and `stamps` are the batch signatures of the transactions.
         """
-        self._keys.clear()  # anybody can bring new keys in a registration
+        self._keys.clear()  # not kept between blocks, because anybody can supply keys in a registration
         stamps_by_digest = {value_digest(stamp): stamp for stamp in stamps}
         ledger = {node_id(bundle): bundle for bundle in before.genesis.ledger}
         new_keys: dict[NodeId, KeyBundle] = {}

@@ -1,4 +1,4 @@
-"""Unbonding: stake that waits before it returns to the free balance (docs/adr/networks.md).
+"""Unbonding: withdrawn stake waits before it returns to the free balance (docs/adr/networks.md).
 
     free ──DepositStake──▶ stake ──TakeStake, Remove──▶ leaving ──the delay──▶ free
 
@@ -26,9 +26,7 @@ def stake_due_ms(genesis: Genesis, now_ms: int) -> Millis:
 
 
 def list_hosted_services(state: State, key: NodeId) -> list[str]:
-    """Return the names of the web services that account `key` hosts as a voting member. Its bond backs them for as long
-    as it does.
-    """
+    """Return the names of the services that account `key` hosts as a voting replica, and backs with its bond."""
     return sorted(row.record.name for row in state.services.values() if row.is_live and row.record.seat_of(key))
 
 
@@ -47,11 +45,12 @@ def start_unbonding(state: State, key: NodeId, amount_micro: int) -> State:
 
 
 def confiscate_stake(state: State, key: NodeId, most_micro: int) -> tuple[State, int]:
-    """Take up to `most_micro` from the stake of `key`. Return the new state and the amount, which the caller must pay
+    """Take up to `max_micro` from the stake of `key`. Return the new state and the amount, which the caller must pay
     out or burn.
 
-    Unbonding stake is taken first, or an offender would keep its own money and lose the treasury's. Sureties stay
-    unless everything is taken, or a liar could lose them to a friend in small offences before its jury meets.
+    Unbonding stake is taken first, or an offender would keep its own money and lose the treasury's loan. Sureties
+    (stake locked for particular jobs) stay unless everything is taken. Otherwise a cheater could pass them to an
+    accomplice through penalties for small offences, before a jury judges its job.
     """
     account = state.accounts[key]
     if most_micro < AMOUNT_MAX and (bound := account.bound_micro(state.time_ms)):

@@ -1,15 +1,18 @@
 """The whole state of the ledger, as one value with immutable tables, and the types of their rows.
 
-Only accounts, their keys, their last anchors, changes of members, heads of contracts and notes are kept for ever.
-Offers are removed when they expire. Rosters are removed every hour, because an agreement can bring its roster again.
-Answers and settled escrows are removed after `RETAIN_MS`: equivocation can be punished until then, and no transfer or
-deposit is valid for longer, so a copy cannot move the money again.
-The mark that a job had its escrow stays until the job expires.
-Purchases and spent tickets are removed when their key ends. `expiry.py` does all this.
+Only accounts, their keys, their last anchors, membership changes, heads of contracts and notes are kept for ever.
+`expiry.py` removes the rest:
+
+- Offers go when they expire, and purchases and spent tickets when their key expires.
+- Rosters (lists of eligible offers) go every hour, because an agreement can supply its roster again.
+- Responses and settled escrows go after `RETAIN_MS`. Equivocation can be punished until then. No transfer or deposit is
+  valid for longer, so a replayed transaction cannot move the money again.
+- The mark that a job has had an escrow stays until the job expires.
 
 `digest` is a running digest. It starts with the network id and covers every transaction with its signer, status and
-events. Since the ledger is deterministic, equal digests mean equal histories and equal states. A wrong replay gives
-another digest.
+events. The ledger is deterministic, so equal digests mean equal histories and equal states.
+
+In all rows, `place` is the index of an event in the ledger's event log.
 """
 
 from __future__ import annotations
@@ -50,9 +53,9 @@ NEVER_MS = 1 << 62
 
 
 class UptimeRecord(msgspec.Struct, frozen=True):
-    """A promise of uptime (`ledger.penalties.uptime_penalties`). Hours are numbered by `State.active_hours`. Those
-    before `counted` are worked out, and the last offer covers those before `covered`. `allowance` is in thousandths of
-    an hour."""
+    """A provider's promise of uptime (`ledger.penalties.uptime_penalties`). Hours are numbered by `State.active_hours`.
+    Those before `counted` are already accounted for, and the last offer shows presence for those before `covered`.
+    `allowance` is the downtime that is still free of penalty, in thousandths of an hour."""
 
     per_mille: int = 0
     counted: int = 0
@@ -66,21 +69,21 @@ NO_UPTIME = UptimeRecord()
 
 
 class AnchorRecord(msgspec.Struct, frozen=True):
-    """The last anchor of a log, and the place of that event."""
+    """The last anchor of a log, and the log index of its event."""
 
     anchored: Anchored
     place: int
 
 
 class Surety(msgspec.Struct, frozen=True):
-    """Stake that backs the named bonds of jobs until a full hour (`ledger.penalties.sureties`)."""
+    """Stake that is locked until a full hour for the higher bonds of particular jobs (`ledger.penalties.sureties`)."""
 
     amount_micro: int
     until_ms: int
 
 
 class Upload(msgspec.Struct, frozen=True):
-    """What a member has posted of a large result (`ledger.escrows.result_parts`), and when it last did."""
+    """The parts of a large result that a member has posted so far (`ledger.escrows.result_parts`), and when."""
 
     agreement: Digest
     parts: tuple[bytes, ...]
@@ -88,8 +91,8 @@ class Upload(msgspec.Struct, frozen=True):
 
 
 class PayoutOrder(msgspec.Struct, frozen=True):
-    """An account's earnings go into notes of `amount_micro` with this `leaf` (`ledger.anonymity.shielded_payouts`).
-    `due_micro` counts the earnings that are in no note yet. It holds no money: they are in the balance."""
+    """An order to pay an account's earnings into notes of `amount_micro` with this `leaf`
+    (`ledger.anonymity.shielded_payouts`). `due_micro` only counts earnings that are still in the balance."""
 
     amount_micro: MicroCredits
     leaf: bytes
@@ -99,10 +102,11 @@ class PayoutOrder(msgspec.Struct, frozen=True):
 class Account(msgspec.Struct, frozen=True):
     """An account with its keys, money and offers.
 
-    `bundle` has the present keys of the account; its id is the digest of its first keys. `operator` runs its node,
-        according to the governors. `offers` has the digests of its valid offers. Offers issued at `withdrawn_ms` or
-        before are withdrawn. `answer_by_ms` is the deadline of an unanswered roll call, or 0. Only members and former
-        members have a `name`. The account owes `lent_micro` to the treasury. `leaving` is no part of `stake_micro`.
+    `bundle` has its current keys; its id is the digest of its first keys. `operator` is who runs its node, as the
+    governors have confirmed. `offers` has the digests of its valid offers; those issued up to `withdrawn_ms` are
+    withdrawn. `answer_by_ms` is the deadline of an unanswered roll call (a liveness check), or 0. Only members and
+    former members have a `name`. It owes `lent_micro` to the treasury. `leaving` is withdrawn stake, which
+    `stake_micro` does not include.
     """
 
     bundle: KeyBundle
@@ -129,11 +133,7 @@ class Account(msgspec.Struct, frozen=True):
     payout_order: PayoutOrder | msgspec.UnsetType = msgspec.UNSET
 
     def bound_micro(self, now_ms: int) -> int:
-        """Return how many micro-credits of the stake are locked at `now_ms` as the additional bonds that particular
-        jobs demand.
-
-        `now_ms` is in Unix milliseconds.
-        """
+        """Return how much of the stake is locked, at the Unix time `now_ms`, for the higher bonds of jobs."""
         return sum(surety.amount_micro for surety in self.sureties or () if now_ms < surety.until_ms)
 
     @property
@@ -143,9 +143,9 @@ class Account(msgspec.Struct, frozen=True):
 
 
 class PanelRecord(msgspec.Struct, frozen=True):
-    """The panel of a contract. Its calls are run by the first members of `order` with a valid offer for `engine` that
-    costs at most `cost_max_micro` (`ledger.contract_panels`). `engine` is empty if each member may run another one.
-    `beacon` decided the order. `operators` is the number of operators in the draw. `divided`: the members have
+    """The providers drawn for a contract (`ledger.contract_panels`). Its calls are run by the first members of `order`
+    with a valid offer for `engine` that costs at most `cost_max_micro`. `engine` is empty if members may run different
+    ones. `beacon` decided the order, among this number of `operators`. `divided` is set once the members have
     contradicted each other so that no outcome could win."""
 
     order: tuple[NodeId, ...]
@@ -158,8 +158,8 @@ class PanelRecord(msgspec.Struct, frozen=True):
 
 
 class ContractRecord(msgspec.Struct, frozen=True):
-    """A contract and its head. `holders` are the nodes that should have the bytes of the state. `storage_micro` is what
-    the deployer paid for the place on the ledger. It stays with the contract, and nobody can spend it."""
+    """A contract and its current head. `holders` are the nodes that should have the bytes of the state. `storage_micro`
+    is what the deployer paid for storage on the ledger. It stays with the contract, and nobody can spend it."""
 
     deployment: Deployment
     state: Digest
@@ -171,8 +171,7 @@ class ContractRecord(msgspec.Struct, frozen=True):
 
 
 class RosterRecord(msgspec.Struct, frozen=True):
-    """A roster that was checked when the table of offers had this `version`, with everything needed to check new
-    agreements."""
+    """A roster (a job's eligible offers), verified at this `version` of the offers table, with summaries for reuse."""
 
     roster: Roster
     digest: Digest
@@ -187,8 +186,8 @@ class RosterRecord(msgspec.Struct, frozen=True):
 
 
 class OpenWindows(msgspec.Struct, frozen=True):
-    """An agreement with open windows: the evidence so far, and until when members may add to it. `outputs` are the
-    outputs of a call that members posted. `unstaked` has the signer of each ForceCommit that staked no bond."""
+    """The open time windows in which members may commit and reveal on the ledger, and the evidence so far. `outputs`
+    are the posted outputs of a contract call. `unstaked` has the signer of each ForceCommit that staked no bond."""
 
     cause: Literal["force", "cancel", "settle"]
     forced: bool
@@ -200,15 +199,15 @@ class OpenWindows(msgspec.Struct, frozen=True):
 
 
 class Told(msgspec.Struct, frozen=True):
-    """The place of an event in the log, and the transaction that it answered."""
+    """The log index of an event, and the key (signer and id) of the transaction that it responded to."""
 
     place: int
     key: bytes
 
 
 class UseReports(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What members say that their runs have used. `rate` is the most fuel that the job can use in a millisecond. The
-    requester's side has asked for the end at `ended_ms`."""
+    """The usage that members have reported for their runs. `rate` is the most fuel that the job can use in a
+    millisecond. `ended_ms` is when the requester's side asked to end the job, or 0."""
 
     reports: tuple[tuple[NodeId, RunUse], ...] = ()
     rate: int = 0
@@ -216,9 +215,9 @@ class UseReports(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Deposit(msgspec.Struct, frozen=True):
-    """What an account has put up for its load on the ledger in one job (`ledger.escrows.deposits`), from its balance
-    and from its stake. Of `posted_kib`, whole results and proofs are `needed_kib`, and its last upload has
-    `unfinished_kib`. `is_early`: it forced a round before the requester can have stalled."""
+    """An account's deposit, from its balance and its stake, for the data that it posts in one job
+    (`ledger.escrows.deposits`). Of `posted_kib`, `needed_kib` are complete results and proofs, and `unfinished_kib` its
+    incomplete last upload. `is_early`: it forced a round before the requester could have been late."""
 
     account: NodeId
     balance_micro: int = 0
@@ -235,10 +234,12 @@ class Deposit(msgspec.Struct, frozen=True):
 
 
 class Escrow(msgspec.Struct, frozen=True):
-    """The money of one agreement. `balance_micro` includes `bond_micro`, the requester's bond. `deposit_micro` comes in
-    addition, for a called contract. With a `settlement`, the escrow is closed and empty. `told_opened` and
-    `told_settled` are the answers to the transactions that opened and closed it. For a jury, the escrow keeps the
-    body of the `job` and the `vote` that was paid for, unless a word says why the job is `beyond_juries`."""
+    """The money of one agreement. With a `settlement`, the escrow is closed and empty.
+
+    `balance_micro` includes `bond_micro`, the requester's bond. `deposit_micro` is extra, for a called contract.
+    `told_opened` and `told_settled` locate the responses to the transactions that opened and closed the escrow. For a
+    jury, it keeps the `job` and the `vote` that was paid for, unless `beyond_juries` says why no jury can rerun it.
+    """
 
     terms: JudgedTerms
     opened: EscrowOpened
@@ -257,10 +258,10 @@ class Escrow(msgspec.Struct, frozen=True):
     vote: Vote | None = None
     dispute: Dispute | None = None
     uses: UseReports | msgspec.UnsetType = msgspec.UNSET
-    """Only while it is open, and only if the protocol of its draw pays for unfinished runs."""
+    """Set only while the escrow is open, and only if the protocol version at its draw pays for unfinished runs."""
     surety: Surety | msgspec.UnsetType = msgspec.UNSET
     deposits: tuple[Deposit, ...] | msgspec.UnsetType = msgspec.UNSET
-    """Only while it is open. They are no part of `balance_micro`."""
+    """Set only while the escrow is open. `balance_micro` does not include them."""
 
     @property
     def agreement(self) -> Agreement:
@@ -269,17 +270,17 @@ class Escrow(msgspec.Struct, frozen=True):
 
     @property
     def until_ms(self) -> int:
-        """Until when the ledger keeps this escrow, in Unix milliseconds: a day after its settlement, and indefinitely
-        while it is open.
-        """
+        """The Unix time until which the escrow is kept: a day after its settlement, or indefinitely while open."""
         return self.settlement.time_ms + RETAIN_MS if self.settlement else NEVER_MS
 
 
 class Undrawn(msgspec.Struct, frozen=True):
-    """An escrow whose money is held, but whose members are not drawn yet. `record` has the providers that may be drawn.
-    `panel` is what the event says about the members of a call. `price_micro` is the money without the deposit of a
-    call. `key` names the transaction that asked for the escrow. `pledge_micro` is held besides, for the draw of a
-    jury, or as the fees for the `surety` of each member."""
+    """An escrow whose money is held, but whose members are not drawn yet.
+
+    `record` has the candidates, and `panel` the evidence of the draw for a contract call. `price_micro` excludes a
+    call's deposit. `key` identifies the transaction that requested the escrow. `pledge_micro` is held in addition,
+    either for the draw of a jury or as the fees for each member's `surety`.
+    """
 
     agreement: Agreement
     agreement_id: Digest
@@ -303,9 +304,7 @@ class Undrawn(msgspec.Struct, frozen=True):
 
     @property
     def held_micro(self) -> int:
-        """The micro-credits held for a job whose providers are not yet drawn: its escrow, plus any deposit for a
-        contract.
-        """
+        """The micro-credits that are held: the price, plus any deposit for a contract."""
         return self.price_micro + self.deposit_micro
 
 
@@ -317,16 +316,16 @@ class Taken(msgspec.Struct, frozen=True):
 
 
 class AskUse(msgspec.Struct, frozen=True):
-    """How many jobs the offers for one `Ask` have served. They end at `until_ms`."""
+    """The number of jobs that have used the offers for one `Ask` (a request for offers). They expire at `until_ms`."""
 
     jobs: int
     until_ms: int
 
 
 class Answered(msgspec.Struct, frozen=True):
-    """The first answer to a transaction: the bytes of its events, and the place of the first one in the log. Answers
-    that opened or closed an escrow are kept in the escrow instead. The words of a refusal are not kept, because the
-    next version must reach the same state with other words."""
+    """The first response to a transaction: its encoded events, and the log index of the first one. Responses that
+    opened or closed an escrow are kept in the escrow instead. The text of a refusal is not kept, so that a later
+    release can reword it and still reach the same state."""
 
     status: Status
     events: tuple[bytes, ...]
@@ -335,16 +334,19 @@ class Answered(msgspec.Struct, frozen=True):
 
 
 class KeptEvent(msgspec.Struct, frozen=True):
-    """An event that the ledger may have to tell again, and its place in the log."""
+    """An event that the ledger may have to send again, and its index in the log."""
 
     event: bytes
     place: int
 
 
 class CaseRecord(msgspec.Struct, frozen=True):
-    """A job that was disputed. Its jurors are the first of `order` that stand and cost at most `cost_max_micro`. `node`
-    ran the job, and is told if it is `refuted`. Only then does the `accuser` get its pledge back. If the job is a jury
-    that has refuted another one, it is an appeal, and `overturned` is the result that this jury threw out."""
+    """A disputed job. Its jurors are the first of `order` with a valid offer that costs at most `cost_max_micro`.
+
+    `node` is the requester's node of the job, and is notified if the result is `refuted`. Only then does the `accuser`
+    get its pledge back. If the job is itself a jury that refuted a result, this is an appeal, and `overturned` is that
+    result.
+    """
 
     order: tuple[NodeId, ...]
     beacon: Digest
@@ -363,8 +365,8 @@ class CaseRecord(msgspec.Struct, frozen=True):
 
 
 class LostScore(msgspec.Struct, frozen=True):
-    """The `score` that an operator would have if neither `job` nor any later one had been refuted. An appeal can end
-    until `until_ms`."""
+    """The `score` that an operator would have if neither `job` nor any later job had been refuted. It is kept until
+    `until_ms`, the latest time at which an appeal can end."""
 
     job: JobId
     score: int
@@ -372,7 +374,7 @@ class LostScore(msgspec.Struct, frozen=True):
 
 
 class TicketFund(msgspec.Struct, frozen=True):
-    """The tickets of one key. `sales` is its newest event, at `place` in the log."""
+    """The money behind the tickets of one issuing key. `sales` is its newest event, at `place` in the log."""
 
     sales: TicketsSold
     place: int
@@ -390,7 +392,7 @@ class TicketFund(msgspec.Struct, frozen=True):
 
 
 class Purchase(msgspec.Struct, frozen=True):
-    """A ticket that is paid. `blinded` is empty once it is signed; until then, its money is not in the fund."""
+    """A ticket that is paid for. `blinded` is emptied when the issuer signs; only then is its money in the fund."""
 
     key: Digest
     buyer: NodeId
@@ -398,7 +400,7 @@ class Purchase(msgspec.Struct, frozen=True):
 
 
 class NoteTree(msgspec.Struct, frozen=True):
-    """The notes of one kind. `newest` is at `place` in the log. The next leaf needs only the `peaks` of the others."""
+    """The Merkle tree of the notes of one kind. `newest` is at `place` in the log. `peaks` suffice to append a leaf."""
 
     newest: NoteAdded
     place: int
@@ -407,14 +409,12 @@ class NoteTree(msgspec.Struct, frozen=True):
 
     @property
     def held_micro(self) -> int:
-        """The micro-credits of the unspent notes (anonymous, single-use claims) in this tree, plus all fees paid for
-        notes. Nobody can spend the fees.
-        """
+        """The micro-credits of the unspent notes in this tree, plus all fees for notes, which nobody can spend."""
         return (self.newest.size - self.spent) * self.newest.kind.amount_micro + self.newest.size * NOTE_FEE_MICRO
 
 
 class NoteRow(msgspec.Struct, frozen=True):
-    """A leaf, with the root and the crowd of its tree when it was the last one."""
+    """A leaf, with its tree's root and number of distinct accounts (the anonymity set) just after it was added."""
 
     leaf: bytes
     root: bytes
@@ -422,7 +422,7 @@ class NoteRow(msgspec.Struct, frozen=True):
 
 
 class ChannelRecord(msgspec.Struct, frozen=True):
-    """An open channel. `opened` is at `place` in the log. `ends_ms` is the end of the payer's window, or 0."""
+    """An open payment channel. `ends_ms` is the end of the window that the payer's closing started, or 0."""
 
     opened: ChannelOpened
     place: int
@@ -436,13 +436,14 @@ class ChannelRecord(msgspec.Struct, frozen=True):
 
 
 class ServiceRow(msgspec.Struct, frozen=True):
-    """A service. Only its `record` is published.
+    """A hosted service. Only its `record` is published.
 
-    `reserve` has the operators that are next for a seat or a copy. Members that have `joined` since the last bill
-    get nothing of the next one, and seats that have `parted` by their own wish still get their part.
-    `debts` are what the ledger has held back from members. `former_day_micro` is the highest limit of a day under which
-    they may have worked without being paid yet. The last event was made at `height` and `time_ms`, and lies at `place`
-    in the log; there is none if time alone has changed the record."""
+    `reserve` lists the operators that are next in line to host a voting replica or a copy. Members that `joined` since
+    the last bill get nothing of the next one; replicas that left voluntarily (`parted`) still get their part. `debts`
+    are unpaid earnings of members. `former_day_micro` is the highest daily spending limit under which unpaid work may
+    have been done. The last event has `height`, `time_ms` and the log index `place`, which is None if the record has
+    since changed through expiry alone.
+    """
 
     record: ServiceRecord
     reserve: tuple[str, ...]
@@ -470,17 +471,21 @@ class Past(Protocol):
 
 
 class State(msgspec.Struct, frozen=True, kw_only=True):
-    """The ledger at one moment. `supply_micro` is the sum of all balances, stakes, escrows and contracts; it never
-    changes. `events` counts the events in the log. `used` counts what was recorded in this hour without cost to its
-    signer (`ledger.rate_limits`). `ids` maps the short ids that contracts use to accounts and contracts. `undrawn` has
-    the escrows that get their draw in the next block. `undrawn_panels` has the contracts that get a panel there, each
-    with the transactions that asked for it. `changes` has the changes of members, by their numbers. `roll` is the
-    latest roll call; an answer to it counts for all earlier ones too. `scores` has those that have changed, by
-    operator. `lost_scores` has what appeals could give back, the oldest first. `active_hours` counts the hours that had
-    a block. The pot has the network fees of `pot_hour`, and `earners` what each was paid in it. `service_names` has the
-    services that have not ended. `undrawn_services` are opened in the next block, by signer and id.
-    The tables of notes begin their keys with the digest of a kind. `upgraded_to` is 0 until the first upgrade. Like
-    every later field it has a default, at which snapshots leave it out."""
+    """The ledger at one moment.
+
+    - `supply_micro` is the sum of all money; it never changes. `events` counts the events in the log.
+    - `used` counts this hour's uses of quotas (`ledger.rate_limits`). `active_hours` counts the hours that had a block.
+    - `ids` maps the short ids that contracts use to the ids of accounts and contracts.
+    - `undrawn` (escrows), `undrawn_panels` (contracts, with the requesting transactions) and `undrawn_services` (by
+      signer and transaction id) wait for a draw in the next block.
+    - `changes` has the membership changes by number. `service_names` has the services that have not ended.
+    - `roll` is the latest roll call (a liveness check); an answer to it counts for all earlier ones too.
+    - `scores` has the changed reputation scores by operator, and `lost_scores` those that appeals could restore, oldest
+      first.
+    - `pot_micro` has the network fees of `pot_hour`, and `earners` what each account earned in that hour.
+    - Keys in the tables of notes begin with the digest of the notes' kind.
+    - `upgraded_to` is 0 until the first upgrade. Snapshots omit it, and each later field, while it has its default.
+    """
 
     network: Digest
     genesis: Genesis
@@ -606,18 +611,13 @@ def credit_account(state: State, key: NodeId, amount_micro: int) -> State:
 
 
 def key_parts(bundle: KeyBundle) -> tuple[bytes, ...]:
-    """Return the individual public signing keys (Ed25519 and ML-DSA) in an account's key bundle. No two accounts may
-    share one (R9).
-    """
+    """Return the public signing keys (Ed25519 and ML-DSA) in a bundle. No two accounts may share one (R9)."""
     return tuple(part for part in (bundle.ed25519, bundle.ml_dsa) if part)
 
 
 def withdraw_offers(state: State, key: NodeId, issued_ms: int) -> State:
-    """Withdraw every offer of `key` that was issued at `issued_ms` or before. The account keeps this time, so that a
-    copy of an old transaction cannot bring an offer back.
-
-    `issued_ms` is in Unix milliseconds.
-    """
+    """Withdraw every offer of `key` that was issued up to the Unix time `issued_ms`. The account keeps this time, so
+    that a replay of an old transaction cannot bring an offer back."""
     account = state.accounts[key]
     offers = state.offers
     gone = {offer for offer in account.offers if offers[offer].issued_ms <= issued_ms}

@@ -1,8 +1,8 @@
-"""The names of the ledger's answers, in order of precedence. If a transaction fails several checks, its status is the
-one that comes first here.
+"""The status codes of the ledger's responses, in order of precedence. If a transaction fails several checks, its status
+is the one that comes first here.
 
-A refusal changes nothing. It is final for these bytes, unless it is in `NOT_YET`. Those refusals depend on the clock,
-on other transactions, or on stamps that are sent beside the bytes, so the same bytes may be posted again.
+A refusal changes nothing. It is final for that transaction, unless it is in `NOT_YET`. Those refusals depend on the
+clock, on other transactions, or on batch signatures that are sent separately, so the same bytes may be posted again.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ class Status(StrEnum):
 
     OK = "ok"
 
-    # who posts, and where; then whether what it quotes can be read
+    # the signer and the network, then whether the quoted statements can be decoded
     NOT_IN_FORCE = "not_in_force"
     WRONG_NETWORK = "wrong_network"
     SIGNER_UNREGISTERED = "signer_unregistered"
@@ -23,7 +23,7 @@ class Status(StrEnum):
     MALFORMED = "malformed"
     OTHER_NETWORK = "other_network"
 
-    # the registry
+    # registration
     BUNDLE_MISMATCH = "bundle_mismatch"
     OPERATOR_SELF_NAMED = "operator_self_named"
     SUITE_REFUSED = "suite_refused"
@@ -48,7 +48,7 @@ class Status(StrEnum):
     TO_ITSELF = "to_itself"
     ACCOUNT_UNKNOWN = "account_unknown"
 
-    # which agreement, and who may speak for it
+    # the target of the transaction, and who is authorised for it
     UNKNOWN_AGREEMENT = "unknown_agreement"
     UNKNOWN_CHANNEL = "unknown_channel"
     UNKNOWN_SERVICE = "unknown_service"
@@ -122,7 +122,7 @@ class Status(StrEnum):
     NO_SEAT = "no_seat"
     NOT_READY = "not_ready"
 
-    # evidence: each statement for itself, then together
+    # evidence: first each statement alone, then all together
     WRONG_AGREEMENT = "wrong_agreement"
     VOUCHER_FOREIGN = "voucher_foreign"
     ROUND_OUT_OF_RANGE = "round_out_of_range"
@@ -143,7 +143,7 @@ class Status(StrEnum):
     FILES_MISMATCH = "files_mismatch"
     BAD_SIGNATURE = "bad_signature"
 
-    # what the evidence amounts to
+    # the conclusions from the evidence
     ALREADY_COMMITTED = "already_committed"
     NOT_COMMITTED = "not_committed"
     NOT_STARTED = "not_started"
@@ -179,7 +179,7 @@ class Status(StrEnum):
     BALANCE_TOO_LOW = "balance_too_low"
     TREASURY_EMPTY = "treasury_empty"
 
-    # what costs nothing, and was done too often in this hour
+    # hourly quotas of free transactions
     QUOTA_USED = "quota_used"
 
 
@@ -222,13 +222,13 @@ NOT_YET = frozenset(
         Status.QUOTA_USED,
     }
 )
-"""These refusals are not remembered. If the same bytes arrive again, they are examined again."""
+"""These refusals are not recorded. If the same bytes arrive again, they are evaluated again."""
 
 DETAIL_CHARS_MAX = 128
 
 
 class Refusal(Exception):
-    """Ends a rule of the ledger with a status. `apply` turns it into the answer, so it never leaves the package."""
+    """Raised by a ledger rule to reject a transaction. `apply` catches it and returns its status as the response."""
 
     def __init__(self, status: Status, detail: str = "") -> None:
         super().__init__(status, detail)
@@ -237,8 +237,6 @@ class Refusal(Exception):
 
 
 def refuse_if(fault: bool, status: Status, detail: str = "") -> None:
-    """Reject the current ledger transaction by raising Refusal with `status`, if `fault` is true. `detail` goes into
-    the response, cut to 128 characters.
-    """
+    """Raise Refusal with `status` if `condition` is true. `detail` goes into the response, cut to 128 characters."""
     if fault:
         raise Refusal(status, detail)

@@ -49,17 +49,17 @@ class Row(NamedTuple, Generic[T]):
     kind: type[T]
     rule: Callable[[State, Incoming[T]], Done]
     is_new_work: bool = False
-    """A replica postpones it while its disk is nearly full, so that running agreements can still end."""
+    """A replica postpones such transactions while its disk is nearly full, so running agreements can still end."""
     is_closed_to_removed: bool = False
-    """A removed account begins nothing new. Through a member, it can still send its money away and end its jobs."""
+    """A removed account may not post it. It can still transfer its money and end its jobs, through a member."""
     is_open_to_sequencers: bool = False
     """The ledger's own keys may post it without an account, so that no escrow stays open because a party is gone."""
     is_open_to_strangers: bool = False
     """Anybody may post it without an account."""
     awaits_draw: bool = False
-    """If it succeeds without an event, the next block draws the members, and sends answer and event together."""
+    """If it succeeds without an event, the next block draws the members, and the response is sent with that event."""
     has_proof: bool = False
-    """Its rule asks `BlockContext.judge` for a verdict, which a replica reaches beside its loop."""
+    """Its rule gets a proof's verdict from `BlockContext.judge`, so a replica verifies it outside its main loop."""
 
 
 _ROWS: tuple[Row[Any], ...] = (
@@ -115,9 +115,7 @@ TRANSACTIONS: dict[str, Row[Any]] = {type_tag(row.kind): row for row in _ROWS}
 
 
 def read_transaction(signed: Signed) -> AuthenticatedTx:
-    """Decode the transaction in a signed statement, without verifying the signature. Raise MalformedBytes if it is
-    none.
-    """
+    """Decode a signed transaction without verifying the signature. Raise MalformedBytes for any other statement."""
     row = TRANSACTIONS.get(signed.noun)
     if row is None:
         raise MalformedBytes(

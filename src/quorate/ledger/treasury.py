@@ -1,6 +1,7 @@
-"""The money from which newcomers get their first stake and credits (docs/adr/networks.md).
+"""The treasury: the money from which newcomers get their first stake and credits (docs/adr/networks.md).
 
-It is the balance of an account of the genesis, until the founder names other governors. From then on no key holds it.
+It is the balance of an account in the genesis, until the founder names other governors. From then on it is *common*: no
+single key holds it, and the governors control it jointly.
 """
 
 from __future__ import annotations
@@ -12,16 +13,12 @@ from quorate.model.units import NodeId
 
 
 def is_common_treasury(state: State, key: NodeId) -> bool:
-    """Return whether `key` is the id of the network's treasury, and the governors control that jointly instead of one
-    account holding it.
-    """
+    """Return whether `key` is the treasury's id and the governors control the treasury jointly."""
     return key == TREASURY and state.treasury_micro is not None
 
 
 def credit_treasury(state: State, amount_micro: int) -> State:
-    """Add `amount_micro` micro-credits to the network's treasury, whether one account holds it or the governors control
-    it jointly.
-    """
+    """Add `amount_micro` to the treasury, whether it is an account's balance or common."""
     if state.treasury_micro is None:
         return credit_account(state, state.genesis.joining.treasury, amount_micro)
     return replace(state, treasury_micro=state.treasury_micro + amount_micro)
@@ -41,9 +38,7 @@ def make_treasury_common(state: State) -> State:
 
 
 def _get_balance_micro(state: State) -> int:
-    """Return the balance of the network's treasury in micro-credits, whether one account holds it or the governors
-    control it jointly.
-    """
+    """Return the treasury's balance, whether it is an account's balance or common."""
     if state.treasury_micro is None:
         return state.accounts[state.genesis.joining.treasury].balance_micro
     return state.treasury_micro

@@ -15,14 +15,14 @@ from quorate.model.units import NodeId
 from quorate.model.validators import Endorsement, Handover, SeatKeys, ValidatorSet
 
 VALIDATOR = "validator"
-"""The role of an account that may take a seat."""
+"""The role of an account that may become a validator."""
 
 
 class Council(msgspec.Struct, frozen=True):
-    """The validators of all eras.
+    """The history of the validators. An *era* is the period of one validator set, and a *seat* a position in that set.
 
-    `keys` has everybody who has ever taken a seat, in that order. `chosen` are the validators of the next era, while
-        they lack `endorsements`. `banned` have cheated, and nobody can spend their stakes, `burnt_micro`.
+    `keys` has every account that has ever been a validator, in order. `chosen` is the next era's set while it still
+    lacks `endorsements`. `banned` validators have cheated. `burnt_micro` is destroyed money, such as their stakes.
     """
 
     first: ValidatorSet
@@ -79,7 +79,7 @@ def vote_address(key: bytes) -> bytes:
 def first_validator_set(genesis: Genesis) -> Council:
     """Return the record of the validators, or the single sequencer, with which a network starts.
 
-    Raise InvalidField unless the genesis names one sequencer, or validators that could take their seats.
+    Raise InvalidField unless the genesis names one sequencer, or a valid set of validators.
     """
     first = first_validators(genesis)
     wanted = len(genesis.validators) or 1

@@ -1,6 +1,6 @@
-"""The rules of notes (docs/adr/privacy.md).
+"""The rules of notes: single-use claims to money or to a job's result, spent anonymously (docs/adr/privacy.md).
 
-    balance, or a settled job ──AddNote──▶ a leaf in the tree of its kind ──SpendNote──▶ any receiver
+    balance, or a settled job ──AddNote──▶ a leaf in the Merkle tree of its kind ──SpendNote──▶ any receiver
 
 A tree pays out no more notes than it has. So even a broken proof system could take only the money of the pool.
 """
@@ -29,11 +29,7 @@ from quorate.verify.stark import notes
 
 
 def add_note(state: State, call: Incoming[AddNote]) -> Done:
-    """Create a note: a claim to money, or to having a job's result, that can later be used once without revealing its
-    creator. Charge the signer the amount and a fee.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Create a note, and charge the signer its amount and a fee. Raises Refusal."""
     value = call.value
     kind = call.value.kind
     is_money = kind.amount_micro in AMOUNTS_MICRO and kind.program is None and not value.job
@@ -50,10 +46,10 @@ def add_note(state: State, call: Incoming[AddNote]) -> Done:
 
 
 def _claim_result(state: State, call: Incoming[AddNote]) -> State:
-    """Mark a job's result as used for a note, an anonymous claim to have that result. Raise Refusal unless the signer
-    requested this successful job and it has no note yet.
+    """Mark a job's result as used for a note. Raise Refusal unless the signer requested this successful job and it has
+    no note yet.
 
-    The ledger keeps a settled job for a day. A jury that refutes it later cannot find its note.
+    The ledger keeps a settled job for a day. If a jury refutes the job later, its note cannot be found and revoked.
     """
     job = JobId(body_digest("job", call.value.job))
     escrow = state.escrows.get(taken.agreement) if (taken := state.jobs.get(job)) else None
@@ -66,10 +62,9 @@ def _claim_result(state: State, call: Incoming[AddNote]) -> State:
 
 
 def append_note(done: Done, kind: NoteKind, leaf: bytes, owner: NodeId) -> Done:
-    """Add a note (an anonymous, single-use claim) to the Merkle tree of its kind. Its creator `owner` counts once among
-    the accounts that a spender hides in, unless it is itself an account that was funded anonymously.
+    """Add a note to the tree of its kind, and return `done` with the new state and the event appended.
 
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
+    Its `owner` counts once in the anonymity set, unless that account was itself funded anonymously.
     """
     state = done.state
     place = state.events + len(done.events)
@@ -92,13 +87,10 @@ def append_note(done: Done, kind: NoteKind, leaf: bytes, owner: NodeId) -> Done:
 
 
 def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
-    """Redeem a note, an anonymous single-use claim: verify its zero-knowledge proof, mark its serial number (nullifier)
-    as spent, and pay the receiver.
+    """Redeem a note: verify its zero-knowledge proof, mark its serial number (nullifier) as spent, and pay the
+    receiver.
 
-    The proof is the most expensive check, so it comes last. Every earlier root is valid, because no leaf ever leaves
-    its tree.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The proof is the most expensive check, so it comes last. Every earlier root is valid, because no leaf is removed.
     """
     value = call.value
     key = value_digest(call.value.kind)
@@ -131,11 +123,10 @@ def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
 
 
 def _pay_receiver(state: State, receiver: NodeId, amount_micro: int) -> State:
-    """Pay the amount of a redeemed note (an anonymous payment) to `receiver`. If this is its first money, give the
-    account the role "anonymous", which means that nobody knows who funded it.
+    """Pay a redeemed note's amount to `receiver`. If this is its first money, give the account the role "anonymous".
 
-    Such an account may be anybody's, so it does not count in an anonymity set. The receiver was not asked, so it must
-    lose no right.
+    Such an account may belong to anybody, so it does not count in an anonymity set. The receiver has not consented to
+    the payment, so the role must not take away any of its rights.
     """
     account = state.accounts[receiver]
     if account.role == "requester" and not (account.name or account.movements or account.balance_micro):
@@ -146,25 +137,19 @@ def _pay_receiver(state: State, receiver: NodeId, amount_micro: int) -> State:
 
 
 def get_root_at(state: State, tree: Digest, size: int) -> bytes | None:
-    """Return the Merkle root that a tree of notes (anonymous, single-use claims) had with `size` leaves, or None if it
-    never had that size. `tree` is the digest of the notes' kind.
-    """
+    """Return the root that a tree had with `size` leaves, or None. `tree` is the digest of the notes' kind."""
     row = state.notes.get((tree, size - 1))
     return row.root if row else None
 
 
 def get_newest_event(state: State, kind: NoteKind) -> KeptEvent | None:
-    """Return the ledger event, with its log index, that added the newest note (an anonymous, single-use claim) of this
-    kind, or None.
-    """
+    """Return the event that added the newest note of this kind, with its log index, or None."""
     tree = state.note_trees.get(value_digest(kind))
     return KeptEvent(encode(tree.newest), tree.place) if tree else None
 
 
 def read_leaves(state: State, kind: NoteKind, start: int) -> bytes:
-    """Return one page of the concatenated hashes of the notes (anonymous, single-use claims) of this kind, from index
-    `start`. A client needs them to prove that its note is in their Merkle tree.
-    """
+    """Return a page of concatenated leaves from index `start`. A client needs them to prove that it has a note."""
     tree = state.note_trees.get(key := value_digest(kind))
     end = min(tree.newest.size if tree else 0, start + PAGE_LEAVES)
     return b"".join(state.notes[key, position].leaf for position in range(start, end))
