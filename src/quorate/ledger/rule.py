@@ -87,5 +87,5 @@ def require_proof_method(proof: Proof) -> Method:
     """Return the proof method that a transaction specifies. Raise Refusal if its parameters are invalid."""
     try:
         return method_of(proof)
-    except InvalidField as fault:
-        raise Refusal(Status.MALFORMED, fault.field) from None
+    except InvalidField as error:
+        raise Refusal(Status.MALFORMED, error.field) from None

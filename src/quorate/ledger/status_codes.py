@@ -236,7 +236,7 @@ class Refusal(Exception):
         self.detail = detail[:DETAIL_CHARS_MAX]
 
 
-def refuse_if(fault: bool, status: Status, detail: str = "") -> None:
+def refuse_if(condition: bool, status: Status, detail: str = "") -> None:
     """Raise Refusal with `status` if `condition` is true. `detail` goes into the response, cut to 128 characters."""
-    if fault:
+    if condition:
         raise Refusal(status, detail)
