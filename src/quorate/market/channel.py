@@ -1,10 +1,12 @@
-"""One side of a channel, as a machine without IO (docs/adr/market.md).
+"""The state machine for one side of a payment channel, without I/O (docs/adr/market.md).
 
-    payer   opening ──proof──▶ open ──closed──▶ closing: waits for its jobs, asks the payee to end it, else the ledger
-    payee                      open ──closed──▶ closing: posts its highest voucher
+The payer sends vouchers, each a signed running total. The payee *draws* (redeems) the highest one on the ledger. A
+*slice* is the amount of unpaid work that the payee tolerates. The stages are opening (payer only), open, closing and
+ended. A closing payer waits for its jobs, asks the payee to end the channel, and otherwise asks the ledger, which first
+gives the payee a time *window* to post its highest voucher. Both sides end when the ledger reports the end.
 
-Both end when the ledger says so. The payer's sum is saved before its voucher is sent, and the payee's voucher before it
-delivers more. The ledger's events can be lost, so each side also asks the ledger several times in each window.
+The payer saves its total before it sends a voucher, and the payee saves a voucher before it delivers more work. The
+ledger's events can be lost, so each side also polls the ledger several times per window.
 """
 
 from __future__ import annotations
@@ -34,23 +36,27 @@ Side = Literal["payer", "payee"]
 
 DRAW_MICRO = 10_000
 DRAW_AFTER_MS = 60_000
-"""A payee draws so long after it has `DRAW_MICRO` that the ledger does not know. Without the wait, a fast buyer would
-cause a transaction every few jobs. A lost disk loses no more than this sum and the earnings of this time."""
+"""A payee redeems its voucher this long after the unredeemed amount reaches `DRAW_MICRO`, so that a fast buyer does not
+cause a transaction every few jobs. A disk failure loses at most that amount plus the earnings of this period."""
 LOOKS_PER_WINDOW = 8
 AGAIN_MS = 5_000
-"""When an unanswered question is repeated. A payer waits as long for the payee to end the channel."""
+"""The retry interval for requests to the ledger. A payer also waits this long for the payee to end the channel."""
 SOON_MS = 500
 REMIND_MS = 2_000
 OWING_MS = 10_000
-"""A payer gets no new work if it has owed a slice for so long."""
+"""A payee accepts no new work from a payer that has owed it a slice for this long."""
 
 
 class ChannelState(msgspec.Struct, frozen=True, kw_only=True):
-    """`paid_micro` is the sum of the highest voucher. While the channel is opening, `opened` has the order's terms and
-    its expiry. `closer` began the closing. The ledger last showed the channel as open at `confirmed_ms`. `look_ms`,
-    `post_ms` and `remind_ms` say when to ask the ledger, to post, and to ask for a voucher; 0 is never. A payer first
-    asked its payee to end the channel at `asked_ms`. A payee has `earned_micro` by its own count, and `owing_ms` is the
-    last time at which it was owed less than `slice_micro`, or got a higher voucher."""
+    """One side's record of a channel.
+
+    `paid_micro` is the total of the highest voucher, and `drawn_micro` the part that the ledger has paid out. While the
+    channel is opening, `opened` has the requested terms and the request's expiry. `closer` is the side that began
+    closing. `confirmed_ms` is when the ledger last reported the channel as open. `look_ms`, `post_ms` and `remind_ms`
+    are the times of the next poll, transaction and request for a voucher; 0 means never. `asked_ms` is when the payer
+    first asked the payee to end the channel. `earned_micro` is the payee's own count of its earnings, and `owing_ms` is
+    when it last got a higher voucher or was owed less than `slice_micro`.
+    """
 
     side: Side
     stage: ChannelStage
@@ -100,14 +106,14 @@ class Pay(msgspec.Struct, frozen=True):
 
 
 class Earned(msgspec.Struct, frozen=True):
-    """The payee has worked for so much, under an offer by which a slice costs `slice_micro`."""
+    """The payee has done work worth `amount_micro`, under an offer at which a slice costs `slice_micro`."""
 
     amount_micro: int
     slice_micro: int
 
 
 class VoucherCame(msgspec.Struct, frozen=True):
-    """The payee has got a voucher with a good signature."""
+    """The payee has received a voucher with a valid signature."""
 
     voucher: Voucher
     signed: Signed
@@ -122,13 +128,13 @@ class Dropped(msgspec.Struct, frozen=True):
 
 
 class DrawAnswered(msgspec.Struct, frozen=True):
-    """The ledger has answered a draw."""
+    """The ledger has responded to a `DrawChannel` transaction."""
 
     is_ok: bool
 
 
 class Resumed(msgspec.Struct, frozen=True):
-    """The process has started again, or the ledger is back."""
+    """The process has restarted, or the ledger is reachable again."""
 
     is_restart: bool = False
 
@@ -138,13 +144,14 @@ class Restored(msgspec.Struct, frozen=True):
 
 
 class ChannelTick(msgspec.Struct, frozen=True):
-    """Time has passed. The channels in `busy` have jobs under way."""
+    """A timer has fired. The channels in `busy` have jobs in progress."""
 
     busy: Container[bytes]
 
 
 class DrawNow(msgspec.Struct, frozen=True):
-    """Post a `DrawChannel`. A voucher that is not signed yet is this node's own."""
+    """The effect that posts a `DrawChannel` transaction. An unsigned `voucher` is this node's own, and is signed
+    first."""
 
     then: Literal["stay", "close", "end"]
     voucher: Signed | Voucher | None
@@ -170,20 +177,22 @@ ChannelStep: TypeAlias = tuple[ChannelState, tuple[ChannelEffect, ...]]
 
 
 def ordered(terms: ChannelOpened, window_ms: int, now: Millis) -> ChannelState:
-    """The payer's first state. It is saved before the order goes to the ledger."""
+    """Return the payer's initial state, which is saved before the request to open the channel goes to the ledger."""
     return ChannelState(side="payer", stage="opening", opened=terms, window_ms=window_ms, look_ms=now + AGAIN_MS)
 
 
 def found(side: Side, event: Proved, window_ms: int, now: Millis) -> ChannelState:
-    """The first state for a channel that this node has not ordered. The proof may be old, so it asks the ledger. A
-    payer has lost its sum then, and can only close."""
+    """Return the initial state for an open channel of which this node has no record.
+
+    The proof may be old, so the ledger is polled at once. A payer has lost its running total, and can only close.
+    """
     state = ChannelState(side=side, stage="open", opened=event.opened, window_ms=window_ms, proof=event.proof)
     state = replace(state, confirmed_ms=event.opened.time_ms, look_ms=now)
     return _closing(state, side, now) if side == "payer" else state
 
 
 def step(state: ChannelState, event: ChannelEvent, now: Millis) -> ChannelStep:
-    """The next state, and the effects to carry out. Raises BadVoucher."""
+    """Return the next state and the effects to carry out. Raise BadVoucher if `event` carries an invalid voucher."""
     if state.stage == "ended" and not isinstance(event, Pay):
         return state, ()
     return HANDLERS[type(event)](state, event, now)
@@ -210,8 +219,11 @@ def voucher_of(state: ChannelState, agreement: bytes = b"", part_micro: int = 0,
 
 
 def refusal_of_payee(state: ChannelState, most_micro: int, now: Millis) -> str:
-    """Why the payee takes no job that can cost so much, or an empty text. A channel that was open at some time cannot
-    end within a window from then. Half of that is left for posting."""
+    """Return why the payee refuses a job that may cost `most_micro`, or "" if it accepts the job.
+
+    The payer cannot end the channel within one window after the ledger confirmed it as open. The payee accepts jobs
+    only in the first half of that time, which leaves the second half for redeeming the voucher.
+    """
     if state.stage != "open":
         return "the channel is closed"
     if now > state.confirmed_ms + state.window_ms // 2:
@@ -229,13 +241,14 @@ def is_in_default(state: ChannelState, now: Millis) -> bool:
 
 
 def _closing(state: ChannelState, closer: Side, now: Millis) -> ChannelState:
-    if state.stage == "opening":  # it closes as soon as it is open
+    if state.stage == "opening":  # `closer` makes the channel close as soon as it is open
         return replace(state, closer=closer)
     return replace(state, stage="closing", closer=state.closer or closer, post_ms=now)
 
 
 def _heard(state: ChannelState, drawn_micro: int, ends_ms: int, now: Millis) -> ChannelState:
-    """The ledger's words may come in any order, and both numbers only grow."""
+    """Merge the ledger's amount paid out and end time into the state. Updates may arrive out of order, so neither value
+    may decrease."""
     state = replace(state, drawn_micro=max(state.drawn_micro, drawn_micro))
     state = replace(state, paid_micro=max(state.paid_micro, drawn_micro))
     return _closing(replace(state, ends_ms=ends_ms), "payer", now) if ends_ms > state.ends_ms else state
@@ -258,7 +271,7 @@ def _news(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelStep:
 
 
 def _posted(state: ChannelState, event: DrawAnswered, now: Millis) -> ChannelStep:
-    """The event of the draw comes with its answer. If it is lost, the ledger is asked before anything is repeated."""
+    """Schedule the next draw. Poll the ledger first, in case the event that accompanies this response was lost."""
     pause_ms = AGAIN_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
     return replace(state, is_posting=False, post_ms=now + pause_ms, look_ms=now + SOON_MS), ()
 
@@ -271,7 +284,8 @@ def _resumed(state: ChannelState, event: Resumed, now: Millis) -> ChannelStep:
 
 
 def _restored(state: ChannelState, event: Restored, now: Millis) -> ChannelStep:
-    """A payer's next vouchers would be lower than some that it has sent. A payee's next voucher mends its state."""
+    """Resume after a restore from a backup. A payer closes the channel, because its next vouchers would be lower than
+    some that it has already sent. A payee continues, because the next voucher brings its total up to date."""
     return _resumed(_closing(state, "payer", now) if state.side == "payer" else state, Resumed(is_restart=True), now)
 
 
@@ -292,7 +306,7 @@ def _tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
 
 
 def _draw(state: ChannelState, effect: DrawNow) -> ChannelStep:
-    """One draw at a time, or they would pile up while the ledger is away. Its answer sets `post_ms` again."""
+    """Post the draw unless another is pending, so that draws do not pile up while the ledger is unreachable."""
     return (state, ()) if state.is_posting else (replace(state, is_posting=True), (effect,))
 
 
@@ -311,7 +325,7 @@ def _dropped(state: ChannelState, event: Dropped, now: Millis) -> ChannelStep:
 
 
 def _pay(state: ChannelState, event: Pay, now: Millis) -> ChannelStep:
-    """If the channel has ended meanwhile, nothing more can be paid."""
+    """Add the payment to the total and send the new voucher. If the channel has ended, the payment is 0."""
     part_micro = 0 if state.stage == "ended" else min(event.amount_micro, state.left_micro)
     state = replace(state, paid_micro=state.paid_micro + part_micro)
     return state, (Send(state.opened.payee, voucher_of(state, event.agreement, part_micro)),)
@@ -346,7 +360,7 @@ def _earned(state: ChannelState, event: Earned, now: Millis) -> ChannelStep:
 
 
 def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> None:
-    """Raises BadVoucher unless the ledger would honour it."""
+    """Raise BadVoucher unless the ledger would accept this voucher from `signer`."""
     name, fix = opened.channel.hex()[:12], "have the payer's node sign a new voucher"
     if (voucher.network, voucher.channel) != (opened.network, opened.channel):
         raise BadVoucher(
@@ -363,7 +377,7 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
 
 
 def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
-    """An old voucher changes no sum. It is no fault, because messages overtake each other."""
+    """Record a higher voucher. A lower one changes no total and is no error, because messages can be reordered."""
     check_voucher(state.opened, event.voucher, event.signed.signer)
     if event.voucher.paid_micro > state.paid_micro:
         state = replace(state, paid_micro=event.voucher.paid_micro, voucher=event.signed, owing_ms=now)
@@ -375,7 +389,10 @@ def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
 
 
 def _post_as_payee(state: ChannelState, is_busy: bool, now: Millis) -> ChannelStep:
-    """A payer that owes a slice has to wait for its window. It could otherwise open the next channel at once."""
+    """Redeem the payee's voucher if that is due, and end a closing channel.
+
+    A payer that owes a slice gets no early end and must wait out the window, or it could open a new channel at once.
+    """
     unposted_micro = state.paid_micro - state.drawn_micro
     voucher = state.voucher if unposted_micro else None
     if state.stage == "open":

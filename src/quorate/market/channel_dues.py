@@ -1,5 +1,5 @@
-"""Which jobs a channel can pay for, and how much. No ledger judges that, so client, node, payee and the reader of a
-receipt all use these functions."""
+"""Decides which jobs a payment channel can pay for, and how much. The ledger does not check this, so the client, its
+node, the payee and the verifier of a receipt all use these functions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SLICE_FUEL, SLICE_S = 10**9, 60
 
 
 def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpened) -> None:
-    """Raises BadCommitment unless the requester opened this channel for this node and the one provider of the job."""
+    """Raise BadCommitment unless the channel is between the job's parties and can pay for its single provider."""
     parties = (opened.payer, opened.node, [opened.payee])
     is_alone = method_of(terms.proof).places == method_of(job.core.proof).places == 1 and job.core.call is None
     for holds, fault in (
@@ -39,13 +39,14 @@ def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpe
 
 
 def needs_proven_operator(core: JobCore) -> bool:
-    """Whether the user has said which operators may read the input. Only the ledger checks the operators in a roster,
-    so with a channel the node could give its payee any name."""
+    """Return whether the user has restricted which operators may read the input. Only the ledger verifies the operators
+    of a job's providers, so with a channel the node could name any operator for its payee."""
     return bool(core.result_key and (core.demands.operators or core.demands.shunned))
 
 
 def due_micro(job: Job, terms: Agreement, offer: Offer, result: ClaimBody | None, use: RunUse = NO_USE) -> int:
-    """The price of the claim of a delivered `result`. Without one, that of the `use`, or the fee for an attempt."""
+    """Return the price in micro-credits of a delivered `result`, or else that of the resource `use` or of an
+    attempt."""
     prices = prices_for(job.core, offer)
     if result is None:
         is_paid = rules_among([offer.protocol]).pays_unfinished_runs and is_paid_by_use(job.core)
@@ -54,5 +55,5 @@ def due_micro(job: Job, terms: Agreement, offer: Offer, result: ClaimBody | None
 
 
 def slice_micro(core: JobCore, offer: Offer) -> int:
-    """The price of a slice of work. A payee hands out no more results while it is owed so much."""
+    """Return the price of a slice: the amount of unpaid work at which a payee stops delivering results."""
     return price(prices_for(core, offer), SLICE_FUEL, SLICE_S)

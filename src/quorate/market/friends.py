@@ -1,8 +1,8 @@
-"""Who gets free service or credit at a provider, and who owes what (docs/adr/market.md).
+"""Tracks which nodes get free service or credit at a provider, and their debts (docs/adr/market.md).
 
-Only the operator's rules give either. A friend with credit may vouch for its own friends. Each of them then gets a
-tenth of that credit. What they owe counts against the credit of whoever vouched, and becomes its debt after `DUE_MS`.
-So the provider never risks more than the sum of the credits that its operator wrote.
+Only the operator's rules grant free service or credit. A friend with credit may vouch for its own friends, each of
+which then gets a tenth of that credit. Their debts count against the credit of this guarantor, and become its own debt
+after `DUE_MS`. So the provider never risks more than the sum of the credits that its operator has granted.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ DUE_MS = 30 * DAY_MS
 
 
 class FriendRule(msgspec.Struct, frozen=True):
-    """What the operator wrote about a node. With `vouch`, this node answers for its debts at other friends."""
+    """The operator's rule for one friend. With `vouch`, this node guarantees that friend's debts at other providers."""
 
     free: bool
     credit_micro: int
@@ -32,7 +32,7 @@ class FriendRule(msgspec.Struct, frozen=True):
 
 
 class Debt(msgspec.Struct, frozen=True):
-    """What a node owes, since when, and who has vouched for it. After a default, nobody can vouch for it again."""
+    """A node's debt, its start time and its guarantor. Once the node has defaulted, nobody can vouch for it again."""
 
     owed_micro: int = 0
     since_ms: int = 0
@@ -41,7 +41,7 @@ class Debt(msgspec.Struct, frozen=True):
 
 
 class Circle(msgspec.Struct, frozen=True):
-    """All that a node knows of friends. `vouched` says for whom each friend vouches."""
+    """A node's friend rules and the debts owed to it. `vouched` lists the nodes for which each friend vouches."""
 
     rules: dict[NodeId, FriendRule] = {}
     debts: dict[NodeId, Debt] = {}
@@ -49,14 +49,15 @@ class Circle(msgspec.Struct, frozen=True):
 
 
 class Favour(NamedTuple):
-    """What a node gets: free service, or else so much more credit."""
+    """The service that a node is entitled to: free, or else on credit up to a remaining `left_micro`."""
 
     is_free: bool
     left_micro: int
 
 
 def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
-    """The friend on whose credit a stranger may buy. It stays the same one while the stranger owes something."""
+    """Return the friend on whose credit `node` may buy, or None. The guarantor does not change while `node` has a
+    debt."""
     debt = circle.debts.get(node, Debt())
     if (node in circle.rules and circle.rules[node].gives) or debt.has_defaulted:
         return None
@@ -67,7 +68,10 @@ def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
 
 
 def favour_of(circle: Circle, node: NodeId, under_way: Mapping[NodeId, int]) -> Favour | None:
-    """None for a stranger. `under_way` has the most that the running jobs of each node can still cost."""
+    """Return the free service or remaining credit of `node`, or None if it is entitled to neither.
+
+    `under_way` has, for each node, the most that its running jobs can still cost.
+    """
     rule, guarantor = circle.rules.get(node), guarantor_of(circle, node)
     if rule is not None and rule.gives:
         return Favour(rule.free, _left(circle, node, under_way))
@@ -85,7 +89,8 @@ def _left(circle: Circle, friend: NodeId, under_way: Mapping[NodeId, int]) -> in
 
 
 def charged(circle: Circle, node: NodeId, guarantor: NodeId | None, price_micro: int, now_ms: int) -> Circle:
-    """After a job on credit. `guarantor` is who vouched when the job was taken."""
+    """Return the circle with a job's price added to the debt of `node`. `guarantor` vouched when the job was
+    accepted."""
     debt = circle.debts.get(node, Debt())
     if not debt.owed_micro:
         debt = replace(debt, since_ms=now_ms, guarantor=guarantor)
@@ -98,7 +103,7 @@ def repaid(circle: Circle, node: NodeId, amount_micro: int) -> Circle:
 
 
 def with_defaults(circle: Circle, now_ms: int) -> Circle:
-    """Moves each overdue debt to whoever vouched for it."""
+    """Return the circle with each overdue debt transferred to its guarantor."""
     for node, debt in sorted(circle.debts.items()):
         if debt.guarantor is not None and now_ms >= debt.since_ms + DUE_MS:
             circle = _with(circle, node, Debt(has_defaulted=True))

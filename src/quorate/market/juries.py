@@ -1,5 +1,5 @@
-"""The rules of a jury that need no ledger: its size, what its job copies, and where the bonds of the refuted go. The
-ledger, the accuser and the reader of a receipt use the same ones."""
+"""The rules of a jury that need no ledger state: its size, which fields its job copies from the disputed job, and who
+gets the forfeited bonds. The ledger, the accuser and the verifier of a receipt all use these rules."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ OWN_FIELDS = frozenset(
     {"requester", "node", "proof", "budget_micro", "buy", "timeouts", "expires_ms", "nonce", "disputes"}
     | {"resources", "regions", "demands"}
 )
-"""The fields in which the job of a jury may differ. The accuser must copy all others, also fields of later protocols:
-with a changed job it could get another result, and honest members would lose their bonds."""
+"""The fields in which a jury's job may differ from the disputed job. All others, including fields of later protocols,
+must be copied: a changed job could give another result, and honest members would lose their bonds."""
 
 
 def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
-    """The size and threshold of the jury for a job of K replicas: 2K+1 jurors, of which the network's share must agree.
-    More must agree than had `agreed` on the disputed result, or a smaller group could overrule a larger one.
-    None if the network allows no cohort so large."""
+    """Return the size and threshold of the jury for a job with K `replicas`, or None if the network allows none so
+    large.
+
+    The jury has 2K+1 jurors, of which the network's usual fraction must agree. The threshold also exceeds `agreed`, the
+    number of votes for the disputed result, so that a smaller group cannot overrule a larger one.
+    """
     size, (part, whole) = 2 * replicas + 1, genesis.threshold
     if size > min(COHORT_MAX, genesis.caps.replicas):
         return None
@@ -36,22 +39,29 @@ def jury_proof(genesis: Genesis, replicas: int, agreed: int) -> Proof | None:
 
 
 def pledge_micro(genesis: Genesis, dispute: Dispute) -> int:
-    """What the accuser deposits for the draw of a jury, and gets back only if the jury refutes the result. Without it,
-    an accuser could dispute job after job until its accomplices are drawn. It equals the bonds that a false verdict
-    would take, so one lost draw costs as much."""
+    """Return the accuser's deposit for drawing a jury, which is refunded only if the jury refutes the result.
+
+    Without it, an accuser could dispute job after job until its accomplices are drawn. It equals the bonds that a false
+    verdict would take, so one failed attempt costs as much as a successful one would gain.
+    """
     return (genesis.bond_micro + dispute.surety_micro) * len(dispute.members)
 
 
 def without_wishes(core: JobCore) -> JobCore:
-    """The job without its demands on members, with which an accuser could narrow the jury to its accomplices. The
-    storage limit stays: a guest that exceeds it traps, so another limit could give another result."""
+    """Return the job without its restrictions on providers, which an accuser could use to pick its accomplices as
+    jurors.
+
+    The storage limit stays: a program that exceeds it is aborted, so another limit could give another result.
+    """
     resources = msgspec.structs.replace(PLAIN, storage_bytes=core.resources.storage_bytes)
     return msgspec.structs.replace(core, resources=resources, regions=(), demands=NO_DEMANDS, buy=None)
 
 
 def copy_fault(copy: Job, first: Job) -> str:
-    """The first field in which the job of a jury is no true copy of `first`, or an empty text. The accuser may raise
-    the time limit: a juror that runs out of time casts no vote, so more time cannot change a result."""
+    """Return the first field in which a jury's job `copy` differs illegally from the disputed job `first`, or "".
+
+    The time limit may be raised: a juror that runs out of time casts no vote, so more time cannot change a result.
+    """
     core = copy.core
     if first.private:
         if (core.requester, core.dispute_disclosure) != (first.core.requester, "jury"):
@@ -73,14 +83,19 @@ def copy_fault(copy: Job, first: Job) -> str:
 
 
 def with_first_requester_harmed(dispute: Dispute) -> Dispute:
-    """The dispute for an appeal that finds a third result. The members that the first jury refuted were wrong too, so
-    the ledger compensates the requester of the first job and not them."""
+    """Return the dispute with the original requester as the harmed party, for an appeal that finds a third result.
+
+    The members that the first jury refuted were wrong too, so the ledger does not compensate them.
+    """
     return msgspec.structs.replace(dispute, harmed=(dispute.sender,))
 
 
 def repayments(dispute: Dispute, accuser: NodeId, jury_micro: int, lost: Mapping[NodeId, int]) -> tuple[Payment, ...]:
-    """How the ledger pays out the bonds that refuted members have `lost`. It first repays the accuser the cost of the
-    jury, or a true accusation would lose money. The harmed share the rest, and the first gets the remainder."""
+    """Return the payments that distribute the bonds which the refuted members have `lost`.
+
+    The accuser is first repaid the cost of the jury, because a true accusation must not lose money. The harmed parties
+    share the rest equally, and the first of them gets the remainder of the division.
+    """
     left, total = dict(lost), sum(lost.values())
     share, rest = divmod(max(0, total - jury_micro), len(dispute.harmed))
     shares = ((one, share + (0 if place else rest)) for place, one in enumerate(dispute.harmed))

@@ -1,11 +1,11 @@
-"""Spreads the jobs of one node that need a single provider each, so that a batch ends at about the same time
-everywhere (docs/adr/market.md).
+"""Spreads a node's single-provider jobs over providers, so that they finish a batch together (docs/adr/market.md).
 
-A draw alone would give a slow machine too many jobs of a batch by chance. So while other jobs of this node are under
-way, each such job gets a favourite with the highest weight that a roster allows. While slots are free, the favourite
-is chosen among their providers by the usual weights. After that it is the provider that would finish the job first.
-A dear provider is idle on purpose, so it is the favourite at most as often as the draw would choose it.
-A job alone, and any job whose result is compared with another, is left to the draw.
+A random draw alone could give a slow machine too many jobs. So while this node has other jobs in progress, each new job
+gets a *favourite* provider with the highest weight that a roster (the list of candidates) allows. The favourite is
+chosen by the usual weights among the providers with a free slot or, if none has one, among those that would finish
+first. An expensive provider is meant to be idle, so it is favoured at most as often as the draw would choose it.
+
+A lone job, and any job whose result is compared with another, uses the plain draw.
 """
 
 from __future__ import annotations
@@ -24,20 +24,23 @@ from quorate.model.units import NodeId
 
 FAVOURITE_WEIGHT = 1_000_000
 OTHERS_WEIGHT = 1_000
-"""About what all others weigh together. Their order still decides who replaces a favourite that fails."""
+"""The approximate total weight of the other providers. Their relative weights decide who replaces a failed
+favourite."""
 SLOTS_BELIEVED, SPEED_BELIEVED = 2, 4
-"""Providers measure themselves. So slots and speed count only up to so many times those of the middle provider."""
+"""Providers report their own slots and speed, so these figures are capped at these multiples of the median."""
 
 
 def expected_members(roster: Roster) -> Iterable[NodeId]:
-    """Who must reckon with a job that is not drawn yet: its favourite, or else everybody."""
+    """Return the providers that may get a job that is not drawn yet: its favourite, or else all of its candidates."""
     favourites = [entry.provider for entry in roster.entries if entry.weight > SCORE_MAX]
     return favourites or (entry.provider for entry in roster.entries)
 
 
 def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], Offer], seed: bytes) -> Match:
-    """The match of a job with one place, with a favourite if it needs one. `places` has the unfinished places of this
-    node's jobs by provider, and gets this one too. `seed` is a secret of the job."""
+    """Return the match of a single-provider job, with a favourite if this node has other jobs at its candidates.
+
+    `places` counts this node's unfinished jobs by provider, and is updated. `seed` is a secret of the job.
+    """
     entries = found.roster.entries
     is_open = len(entries) > 1 and all(entry.weight <= SCORE_MAX for entry in entries)
     if is_open and any(places[entry.provider] for entry in entries):
@@ -61,7 +64,7 @@ def _favourite(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId
     entries = [entry for entry in found.roster.entries if entry is drawn or not found.is_dear(entry.provider)]
     offers = [offer_of(entry.provider) for entry in entries]
     slots = _believed([offer.slots for offer in offers], SLOTS_BELIEVED)
-    # How many times its slots must empty before the job can start.
+    # For each provider, count the full waves of jobs that must finish before this job can start.
     waves = [places[entry.provider] // count for entry, count in zip(entries, slots, strict=True)]
     if min(waves):
         speeds = _believed([offer.fuel_per_s for offer in offers], SPEED_BELIEVED)

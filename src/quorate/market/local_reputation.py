@@ -1,10 +1,10 @@
 """A node's private score of each operator, for each kind of work. It never leaves the node.
 
-Experience leaves operators out, and it chooses among them where the buyer chooses. It never changes a weight in a draw,
-because rosters are public.
+The score excludes bad operators, and ranks the others wherever the buyer picks a provider directly. It never changes a
+weight in a random draw, because those weights are public.
 
-The author of a native script or a container can make honest members differ or fail. So such jobs count only for their
-own requester, and an operator is left out for its results only if they differ much more often than those of the others.
+The author of a native script or a container can make honest providers differ or fail. So such jobs count only for their
+own requester, and an operator is excluded only if its results differ much more often than those of the others.
 """
 
 from __future__ import annotations
@@ -17,22 +17,23 @@ import msgspec
 from quorate.model.units import DAY_MS
 
 Lesson = Literal["good", "failed", "wrong"]
-"""`failed`: no result, or a bill that the buyer's clock contradicts. `wrong`: a result that was shown to be false."""
+"""The outcome of one job. `failed`: no result, or a bill for more time than the buyer measured. `wrong`: a false
+result."""
 BEST, STRANGER, GATE = 10_000, 5_000, 2_500
-"""The highest score, that of an unknown operator, and the least one that still gets work."""
+"""The highest score, the score of an unknown operator, and the lowest score that still gets work."""
 HEALS_A_DAY = 100
-"""An operator without work could never regain its score. So a bad score rises slowly, up to that of a stranger."""
+"""The points by which a low score recovers each day, up to `STRANGER`, since an excluded operator cannot earn any."""
 DISSENTS_MIN = 3
 DISSENT_FACTOR = 4
-"""An outlier has differed at least `DISSENTS_MIN` times, and over so many times as often as all others."""
+"""An outlier has differed at least `DISSENTS_MIN` times, and at more than this multiple of the others' rate."""
 OUTLIER_MS = GATE // HEALS_A_DAY * DAY_MS
-"""An outlier is left out for as long as an operator with a wrong result."""
+"""An outlier is excluded for as long as an operator with a wrong result."""
 VOTES_MAX = 200
-"""At so many votes an operator's counts are halved, so that a long honest past does not hide new lies."""
+"""At this many votes an operator's counts are halved, so that a long honest past does not hide recent cheating."""
 
 
 class Experience(msgspec.Struct, frozen=True):
-    """The score of one operator for one kind of work, at the time of its last lesson."""
+    """The score of one operator for one kind of work, and the time of its last update."""
 
     score: int = STRANGER
     time_ms: int = 0
@@ -42,7 +43,7 @@ class Experience(msgspec.Struct, frozen=True):
         return max(self.score, min(STRANGER, healed))
 
     def after(self, lesson: Lesson, now_ms: int) -> Experience:
-        """A wrong result takes everything, because one that is found stands for many that were not."""
+        """Return the score after a job. A wrong result resets it to 0, because one detected implies many undetected."""
         score = self.at(now_ms)
         if lesson == "good":
             return Experience(score + -(-(BEST - score) // 100), now_ms)
@@ -50,7 +51,7 @@ class Experience(msgspec.Struct, frozen=True):
 
 
 class VoteHistory(msgspec.Struct, frozen=True):
-    """One operator's work on those jobs of one requester whose honest members can differ."""
+    """One operator's record on one requester's jobs for which honest providers can return different results."""
 
     experience: Experience = Experience()
     votes: int = 0
@@ -58,7 +59,7 @@ class VoteHistory(msgspec.Struct, frozen=True):
     last_dissent_ms: int = 0
 
     def after(self, lesson: Lesson, now_ms: int) -> VoteHistory:
-        """Return the history with one more job. A `wrong` result is only counted, because it proves no lie."""
+        """Return the history with one more job. A `wrong` result only counts as a dissent, since it may be honest."""
         if lesson == "failed":
             return msgspec.structs.replace(self, experience=self.experience.after(lesson, now_ms))
         differs = lesson == "wrong"
@@ -72,10 +73,10 @@ class VoteHistory(msgspec.Struct, frozen=True):
 
 
 def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[str, int]:
-    """Return the score of each operator for one requester: 0 for an outlier, and otherwise its experience.
+    """Return the score of each operator for one requester: 0 for an outlier, and otherwise its usual score.
 
-    A program that is not deterministic makes all operators differ about equally often. If chance makes one of them an
-    outlier, it returns as soon as the others have differed too.
+    A program that is not deterministic makes all operators differ about equally often. An operator that becomes an
+    outlier by chance regains its score as soon as the others have differed too.
     """
     votes = sum(history.votes for history in histories.values())
     dissents = sum(history.dissents for history in histories.values())
@@ -84,8 +85,8 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
         if own.dissents < DISSENTS_MIN or now_ms >= own.last_dissent_ms + OUTLIER_MS:
             return False
         other_votes = votes - own.votes
-        # An operator that is left out casts no votes, so the rate of an unlucky start would never fall. It therefore
-        # counts as having voted at least as often as the average of the others.
+        # An excluded operator casts no votes, so after an unlucky start its rate of dissent would never fall. It
+        # therefore counts as having voted at least as often as the average of the others.
         own_votes = max(own.votes, other_votes // max(1, len(histories) - 1))
         # One dissent is added for the others, because a few equal votes do not show that they never differ.
         return own.dissents * other_votes > DISSENT_FACTOR * (dissents - own.dissents + 1) * own_votes
@@ -94,8 +95,11 @@ def score_histories(histories: Mapping[str, VoteHistory], now_ms: int) -> dict[s
 
 
 def left_out(scores: Mapping[str, int], needed: int) -> frozenset[str]:
-    """The operators below the gate, the worst first. At least `needed` remain, and more than half: a majority that
-    lies makes the honest look wrong, and must not get every place by that."""
+    """Return the operators to exclude because their score is below `GATE`, taking the worst first.
+
+    At least `needed` operators and more than half of all remain, because a cheating majority makes honest operators
+    look wrong, and must not win every position that way.
+    """
     spare = len(scores) - max(needed, len(scores) // 2 + 1)
     bad = sorted((score, operator) for operator, score in scores.items() if score < GATE)
     return frozenset(operator for _, operator in bad[: max(0, spare)])

@@ -1,15 +1,13 @@
-"""Job -> Agreement: finds the offers that fit a job, and makes the terms (protocol message 3).
+"""Finds the offers that fit a job, and creates its agreement (message 3 of docs/spec/protocol.md).
 
-Each offer must pass the rules here and in `market.offer_fit`. The first rule that it fails removes it, and
-`explain` prints this rule. Then the remaining offers are reduced together: to those that are not much more expensive
-than most (`market.majority`), to one engine, to the nearest ones (`market.discovery`), and to the budget, by
-removing the most expensive ones. The others are the roster, sorted by provider, each with its weight in the draw.
-A price above the median lowers that weight (`market.price_weights`).
-Roster and budget decide how many rounds and reserves there are (R7).
+Each offer must pass the rules here and in `market.offer_fit`; `quorate explain` prints the first rule that it fails.
+The remaining offers are then filtered as a group: by price relative to the majority (`market.majority`), to one
+execution engine, to the nearest providers (`market.discovery`), and to the budget, dropping the most expensive first.
+The result is the *roster*: the candidates, sorted by provider, each with its weight in the random draw. A price above
+the median lowers that weight (`market.price_weights`). Roster and budget limit the rounds and substitutes (rule R7).
 
-For a contract call, the ledger chooses the members. The terms cover the prices that the ledger reports for the
-contract's panel, so the budget removes none. Before there is a panel, the terms are an estimate from the offers that
-fit.
+For a contract call, the ledger chooses the members (the contract's *panel*). The agreement covers the prices that the
+ledger reports for the panel, so the budget removes no offer. Until a panel exists, the fitting offers give an estimate.
 """
 
 from __future__ import annotations
@@ -55,15 +53,17 @@ from quorate.verify.methods import method_of
 OPENING_MARGIN_MS = 10_000
 """An offer must be valid for this much longer, so that it has not expired when the escrow opens."""
 SETTLING_MARGIN_MS = 60_000
-"""Extra time between the last clock and `settle_by_ms`, for clocks that differ and for posting the settlement."""
+"""Extra time between the last timeout and `settle_by_ms`, to allow for clock skew and for posting the settlement."""
 SCORE_MAX = 10_000
 FAR_SHOWN_MAX = 8
 
 
 class MatchRequest(NamedTuple):
-    """A job to match. `audit_seed` is the node's secret that decides about re-runs. The agreement has only its digest
-    (R13). For a contract call, `panel` has the prices of the members that the ledger has chosen. It is empty if there
-    is no panel yet. `protocol` is the one in force."""
+    """A job to match. `audit_seed` is the node's secret that selects reruns; the agreement has only its digest (R13).
+
+    For a contract call, `panel` has the prices of the members that the ledger has chosen, or is empty if it has chosen
+    none yet. `protocol` is the network's current protocol version.
+    """
 
     job: Job
     job_id: JobId
@@ -77,10 +77,13 @@ class MatchRequest(NamedTuple):
 
 
 class Scores(NamedTuple):
-    """What this node knows about providers: their published reputation (only if the ledger has a valid offer of them),
-    their load as this node sees it, in thousandths, and the signature suite of their keys. `absence` says why one
-    cannot be reached, or returns an empty text. The offers of the `unheard` stand on the ledger, but never came.
-    `refused` gives the offers that the node's policy refuses for a job."""
+    """This node's information about providers.
+
+    `reputation` has the published score of each provider with a valid offer on the ledger, and `suites` its signature
+    suite. `absence` returns why a provider is unreachable, or "". `unheard` lists providers whose offers are on the
+    ledger but never reached this node. `answer_ms` has response times, and `experience` gives this node's private
+    scores of operators. `refused` returns the offers that the node's policy rejects for a job.
+    """
 
     reputation: Mapping[NodeId, int]
     load_per_mille: Mapping[NodeId, int]
@@ -94,7 +97,7 @@ class Scores(NamedTuple):
 
 
 class Removal(NamedTuple):
-    """An offer that was left out, and the rule. `sentence` says why; it continues "the provider ..."."""
+    """An offer that a `rule` has excluded. `sentence` gives the reason, and completes the phrase "the provider ..."."""
 
     provider: NodeId
     rule: str
@@ -116,7 +119,7 @@ class Match(NamedTuple):
     price_factors: Mapping[NodeId, int] = MappingProxyType({})
 
     def is_dear(self, provider: NodeId) -> bool:
-        """Return whether the provider asks so much that it gets no more than its share of the draw."""
+        """Return whether the provider is so expensive that it must get no extra jobs for being idle."""
         return self.price_factors.get(provider, FULL_PPM) < DEAR_BELOW_PPM
 
 
@@ -131,7 +134,7 @@ class NoMatch(NamedTuple):
 
 
 def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> Match | NoMatch:
-    """The terms on which this job can run now, or why it cannot."""
+    """Return the terms on which this job can run now, or the reason why it cannot."""
     passed, removed, _ = _sifted(request, listings, standing)
     removed[:0] = (Removal(one, UNREACHABLE, why) for one in standing.unheard if (why := standing.absence(one)))
     fitting = [listing._replace(offer=priced(request.job.core, listing.offer)) for listing in passed]
@@ -154,7 +157,7 @@ def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) 
 
 
 def terms_among(request: MatchRequest, fit: list[Listing], standing: Scores, gone: list[Removal]) -> Match | NoMatch:
-    """The terms for offers that have passed all rules but the budget. They are sorted, and priced for the job."""
+    """Return the terms for the offers in `fit`, which are sorted, priced, and have passed all rules but the budget."""
     found = _within_budget(request, fit)
     removed = gone + found.removed
     if found.terms is None:
@@ -168,7 +171,7 @@ def terms_among(request: MatchRequest, fit: list[Listing], standing: Scores, gon
 def _hide_load_from_votes(request: MatchRequest, standing: Scores) -> Scores:
     """Return the scores without the providers' load, if the job's result is compared with another.
 
-    A colluder that returns a false result at once is never busy, so it would get up to ten times an honest weight.
+    A cheater that returns a false result at once is never busy, so it would get up to ten times an honest weight.
     """
     return standing if may_prefer_idle_providers(request.job.core) else standing._replace(load_per_mille={})
 
@@ -176,7 +179,7 @@ def _hide_load_from_votes(request: MatchRequest, standing: Scores) -> Scores:
 def _weighs_prices(core: JobCore) -> bool:
     """Return whether prices lower the weights in the draw of this job.
 
-    An auction chooses by its bids. The receipt of a job on shares states odds of collusion that know nothing of prices.
+    An auction chooses by bids instead. For a job on secret shares, the receipt's odds of collusion ignore prices.
     """
     return not (core.buy and core.buy.is_auction) and not tier_of(core).is_joint
 
@@ -194,7 +197,7 @@ def _weigh_roster(
         factor = factors.get(provider, FULL_PPM)
         load = loads[provider]
         if factor < DEAR_BELOW_PPM:
-            # Its weight would otherwise grow tenfold against those of the others while they work through a batch.
+            # An expensive provider stays idle while the others work through a batch, which must not raise its weight.
             load = max(load, usual_load)
         lowered = weight(standing.reputation.get(provider, 0), load) * factor // FULL_PPM
         entries.append(_entry(listing, max(1, lowered)))
@@ -202,7 +205,7 @@ def _weigh_roster(
 
 
 def seats_free(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> int:
-    """How many more fitting offers the roster would take."""
+    """Return how many more fitting offers the roster has room for."""
     seats = _sifted(request, listings, standing)[2]
     return seats.count - seats.taken
 
@@ -210,7 +213,7 @@ def seats_free(request: MatchRequest, listings: Sequence[Listing], standing: Sco
 def _sifted(
     request: MatchRequest, listings: Sequence[Listing], standing: Scores
 ) -> tuple[list[Listing], list[Removal], Seats]:
-    """The offers that fit, nearest first, until they fill a roster."""
+    """Return the nearest fitting offers that fill a roster, the removed offers, and the roster's occupancy."""
     seats = Seats(request.job.core)
     experience = standing.experience(request.job.core)
     fitting = list[Listing]()
@@ -221,17 +224,17 @@ def _sifted(
             removed.append(removal)
         else:
             fitting.append(listing)
-            if experience(listing.operator) >= GATE:  # else it may yet go
+            if experience(listing.operator) >= GATE:  # an operator with a low score may still be excluded
                 seats.take(listing)
     removed += (Removal(_provider(far), "roster", seats.take(far)) for far in islice(ranked, FAR_SHOWN_MAX))
     return fitting, sorted(removed), seats
 
 
 def _rank_offers(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> list[Listing]:
-    """Return the offers in the order in which they get the seats of a roster, nearest first.
+    """Return the offers in the order in which they may enter a roster, nearest first.
 
-    Among equally near ones the weight decides. Then the ids count from this node's own, so that no id is the first for
-    everybody. In a vote, load decides only which of its own machines an operator gets a seat for.
+    Ties go to the higher weight, and then to the next id after this node's own, so that no provider is first for every
+    requester. If the job's results are compared, load affects only the order among the machines of one operator.
     """
 
     def rank(scores: Scores, listing: Listing) -> tuple[int, int, bool, NodeId]:
@@ -253,7 +256,7 @@ def _match_call(
     least = method_of(method_of(core.proof).agreed(request.genesis)).least
     if len(request.panel) >= least:
         pool, others = _on_engine(request, fitting, core.call.engine)
-    else:  # The ledger has to draw a panel first. It will use the same rules; protocol 9 refuses a tie.
+    else:  # The ledger must draw a panel first, by the same rules. Protocol 9 refuses a tie of engines.
         pool, others, divided = _alike(request, fitting)
         if divided:
             return NoMatch("CohortTooLarge", divided, (*removed, *others))
@@ -272,25 +275,24 @@ def _match_call(
 
 
 def weight(reputation: int, load_per_mille: int) -> int:
-    """The weight of a provider at the median price: its reputation (0 to 10,000) times its free share, at least 1."""
+    """Return a provider's draw weight before prices: its reputation (0 to 10,000) times its idle share, at least 1."""
     free = 1000 - min(max(load_per_mille, 0), 1000)
     return max(1, min(reputation, SCORE_MAX) * free // 1000)
 
 
 def operators(listings: Sequence[Listing]) -> int:
-    """The number of different operators. A cohort takes only one node of each."""
+    """Return the number of different operators. A cohort takes only one node of each."""
     return len({listing.operator for listing in listings})
 
 
 def _independent(request: MatchRequest, listings: Sequence[Listing]) -> int:
-    """How many places these offers can fill."""
+    """Return how many positions of a cohort these offers can fill with independent providers."""
     is_joint = tier_of(request.job.core).is_joint
     return len({listing.neighbourhood for listing in listings}) if is_joint else operators(listings)
 
 
 def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
-    """How long after the opening of the escrow an agreement must be settled: the ledger's minimum, and some extra
-    time."""
+    """Return the time from the escrow's opening to the settlement deadline: the ledger's minimum plus a margin."""
     return Millis(term_ms_least(timeouts, runs, windows) + windows.cancel_ms + SETTLING_MARGIN_MS)
 
 
@@ -307,8 +309,7 @@ def _network(request: MatchRequest, listing: Listing, standing: Scores) -> str:
 
 
 def _suite(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    """The ledger accepts only suites of the network. The provider's own suite matters if the network allows classical
-    ones."""
+    """Check the signature suite: the network must accept it, and it must be post-quantum if the job demands that."""
     accepted = request.genesis.suites
     suite = standing.suites.get(listing.offer.provider)
     if suite is not None and suite not in accepted:
@@ -349,7 +350,7 @@ def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
 
 
 def _unreachable(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    """Not for a call: the ledger chooses its members, and finds absent ones by a roll call."""
+    """Check reachability, except for a contract call, whose members the ledger chooses and probes itself."""
     return "" if request.job.core.call else standing.absence(listing.offer.provider)
 
 
@@ -367,14 +368,14 @@ PROVIDER: tuple[tuple[str, OfferRule], ...] = (
 
 
 def _removal(request: MatchRequest, listing: Listing, standing: Scores) -> Removal | None:
-    """The offer must be valid, it must cover the job, and its provider must be fit: in this order."""
+    """Return the first rule that excludes the offer, or None. Check its validity, then its fit, then its provider."""
     provider = listing.offer.provider
     for name, rule in VALIDITY:
         if why := rule(request, listing, standing):
             return Removal(provider, name, why)
     if found := misfit(request.job.core, listing.offer):
         if found.rule == "capability" and listing.offer.engine.startswith(UNRELEASED):
-            # A runtime fails its self-test on such an engine, or is still being prepared for it.
+            # On an unreleased engine, the runtime may have failed its self-test or may still be in preparation.
             return Removal(provider, "engine", f"runs {listing.offer.engine}, and {found.sentence}")
         return Removal(provider, found.rule, found.sentence)
     for name, rule in PROVIDER:
@@ -391,7 +392,7 @@ def _provider(listing: Listing) -> NodeId:
 
 
 class _Alike(NamedTuple):
-    """Offers with one engine and without the most expensive ones. If no engine has a majority, `divided` says so."""
+    """The offers left after filtering by price and engine. `divided` is the error text if no engine has a majority."""
 
     listings: list[Listing]
     removed: list[Removal]
@@ -399,7 +400,7 @@ class _Alike(NamedTuple):
 
 
 def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
-    """Reduces the offers by price and engine. At least half of the operators remain."""
+    """Keep the moderately priced offers on the majority's engine. On success, at least half of the operators remain."""
     if not listings:
         return _Alike([], [])
     cheap, dear = _without_dear(request, listings)
@@ -413,8 +414,7 @@ def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
 
 
 def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> tuple[list[Listing], list[Removal]]:
-    """Keeps the offers on `engine`. Engines count fuel differently, so claims from two of them could not
-    agree."""
+    """Keep the offers on `engine`. Engines count fuel differently, so results from two engines could not agree."""
     kind = request.job.core.program.kind
     same = list[Listing]()
     others = list[Removal]()
@@ -428,7 +428,7 @@ def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> t
 
 
 def _by_experience(request: MatchRequest, pool: list[Listing], scores: Scores) -> tuple[list[Listing], list[Removal]]:
-    """A user who names operators has chosen them."""
+    """Exclude operators with a low private score, unless the user has named the operators or too few would remain."""
     core = request.job.core
     experience = scores.experience(core)
     seen = {item.operator: experience(item.operator) for item in pool}
@@ -449,9 +449,10 @@ def _seated(request: MatchRequest, nearest_first: Sequence[Listing]) -> tuple[li
 
 
 def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[Listing], list[Removal]]:
-    """Removes offers that cost many times as much as most others, whether the job uses all of its fuel or hardly any.
-    For a call, only the first counts, as in the ledger. If an operator has several offers, its most expensive one is
-    compared."""
+    """Remove offers that cost many times as much as most others, at either the job's highest or its lowest fuel use.
+
+    A contract call is compared only at the highest, as on the ledger. An operator counts with its most expensive offer.
+    """
     core = request.job.core
     kept = listings
     removed = list[Removal]()
@@ -480,8 +481,8 @@ def _weight(listing: Listing, standing: Scores) -> int:
 
 
 class _WorstCase(NamedTuple):
-    """The most that a roster can cost: for a place, for an attempt, and in total over `rounds`. The total equals
-    `pricing.spend_at_most`, and the fees for a named bond."""
+    """The most that a roster can cost: for one run, for one attempt, and in total over `rounds`. The total equals
+    `pricing.spend_at_most` plus the fees for an additional bond."""
 
     price_micro: int
     attempt_micro: int
@@ -490,8 +491,8 @@ class _WorstCase(NamedTuple):
 
 
 class _Affordable(NamedTuple):
-    """The roster that the budget covers, with its terms. Without terms, `detail` and `needed_micro` say what is
-    missing."""
+    """The roster that the budget covers, with its terms. If `terms` is None, `detail` and `needed_micro` explain
+    why."""
 
     roster: list[Listing]
     terms: _WorstCase | None
@@ -517,7 +518,8 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 
 
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
-    """The cost with as many rounds as roster and budget allow. None if the budget does not cover one round."""
+    """Return the cost with as many rounds as roster and budget allow, or None if the budget does not cover one
+    round."""
     most = 1 if tier_of(request.job.core).is_joint else ROUNDS_MAX
     allowed = min(most, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
@@ -526,7 +528,7 @@ def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | N
 
 
 def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Affordable:
-    """Removes the most expensive offer until the budget covers one round at its highest cost."""
+    """Remove the most expensive offers until the budget covers the worst-case cost of one round."""
     budget, width = request.job.core.budget_micro, method_of(request.job.core.proof).places
     roster = list(fitting)
     gone: list[Removal] = []

@@ -1,8 +1,7 @@
-"""The book of offers: the newest offer of each provider, and older ones while there is room (protocol message 1).
+"""An in-memory, size-limited cache of the providers' offers (message 1 of docs/spec/protocol.md).
 
-An offer is binding until it expires, and rosters name offers by digest. So matching uses the newest offer, but `named`
-still finds the older one that an agreement was made with. The node verifies the signature of an offer before it gets
-here. The book is in memory and its size is limited.
+Matching uses each provider's newest offer. Some older offers are kept too, because an offer is binding until it expires
+and an agreement refers to it by digest. The caller verifies an offer's signature before adding it.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ HELD_PER_PROVIDER_MAX = 16
 
 
 class Listing(NamedTuple):
-    """An offer, its digest, and its signed form. `operator` runs the provider, according to the ledger. It is empty
-    until the ledger has the offer."""
+    """An offer with its digest and its signed form. `operator` is the provider's operator according to the ledger, and
+    is empty until the ledger has the offer."""
 
     digest: Digest
     offer: Offer
@@ -42,9 +41,9 @@ class Book:
         return len(self._held)
 
     def learn(self, signed: Signed, offer: Offer) -> bool:
-        """Adds an offer. Returns whether it is now the newest one of its provider."""
+        """Add an offer, and return whether it is now the newest one of its provider."""
         listing = Listing(body_digest("offer", signed.body), offer, signed)
-        if offer.answers or listing.digest in self._by_digest:  # an answer serves only its ask
+        if offer.answers or listing.digest in self._by_digest:  # a bid is valid only for the request that it answers
             return False
         if offer.provider not in self._held and not self._made_room(offer):
             return False
@@ -67,8 +66,10 @@ class Book:
         return True
 
     def live(self, now_ms: Millis, standing: Mapping[Digest, tuple[str, str]]) -> Iterator[Listing]:
-        """The newest offer of each provider, sorted by provider, if it is valid on the ledger and has not expired.
-        `standing` has operator and neighbourhood of each valid offer, by the offer's digest."""
+        """Yield each provider's newest offer, sorted by provider, if it is valid on the ledger and has not expired.
+
+        `standing` maps the digest of each offer that is valid on the ledger to its operator and neighbourhood.
+        """
         for provider in sorted(self._held):
             listing = self._held[provider][-1]
             admitted = standing.get(listing.digest)
@@ -76,16 +77,15 @@ class Book:
                 yield listing._replace(operator=admitted[0], neighbourhood=admitted[1])
 
     def get(self, provider: NodeId) -> Listing | None:
-        """The newest offer of `provider`, expired or not."""
+        """Return the newest offer of `provider`, even if it has expired, or None."""
         held = self._held.get(provider)
         return held[-1] if held else None
 
     def named(self, offer: Digest) -> Listing | None:
-        """The offer with this digest, as roster entries name it."""
+        """Return the offer with this digest, or None."""
         return self._by_digest.get(offer)
 
 
 def _age(listing: Listing) -> tuple[int, Digest]:
-    """The order of offers by age. Two offers of the same millisecond are ordered by digest, so that every node agrees
-    on the newest."""
+    """Return the key that sorts offers oldest first. The digest breaks ties, so that all nodes agree on the newest."""
     return listing.offer.issued_ms, listing.digest

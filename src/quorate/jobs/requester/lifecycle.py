@@ -382,7 +382,7 @@ def _is_cut_off(state: JobState, event: Tick, now: Millis) -> bool:
 
 
 def _has_lost_all_providers(state: JobState, event: Tick, now: Millis) -> bool:
-    """Return whether this node can reach none of the job's candidate providers, in a vote that has substitutes.
+    """Return whether this node can reach none of the job's candidate providers, in a vote that waits for slow members.
 
     The cause is then probably this node's own connection, even if it can still reach a local ledger. Replacing the
     providers that are still working would keep only those that committed immediately. So the timeouts pause, for at
