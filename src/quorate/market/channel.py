@@ -188,7 +188,7 @@ def found(side: Side, event: Proved, window_ms: int, now: Millis) -> ChannelStat
     """
     state = ChannelState(side=side, stage="open", opened=event.opened, window_ms=window_ms, proof=event.proof)
     state = replace(state, confirmed_ms=event.opened.time_ms, look_ms=now)
-    return _closing(state, side, now) if side == "payer" else state
+    return _begin_closing(state, side, now) if side == "payer" else state
 
 
 def step(state: ChannelState, event: ChannelEvent, now: Millis) -> ChannelStep:
@@ -199,16 +199,16 @@ def step(state: ChannelState, event: ChannelEvent, now: Millis) -> ChannelStep:
 
 
 def must_save(before: ChannelState, after: ChannelState) -> bool:
-    return _kept(before) != _kept(after)
+    return _durable_fields(before) != _durable_fields(after)
 
 
-def _kept(state: ChannelState) -> tuple[object, ...]:
+def _durable_fields(state: ChannelState) -> tuple[object, ...]:
     return state.stage, state.paid_micro, state.earned_micro, state.drawn_micro, state.ends_ms, state.confirmed_ms
 
 
 def deadline(state: ChannelState) -> Millis | None:
-    due = [when for when in (state.look_ms, state.post_ms, state.remind_ms) if when]
-    return Millis(min(due)) if due and state.stage != "ended" else None
+    times = [when for when in (state.look_ms, state.post_ms, state.remind_ms) if when]
+    return Millis(min(times)) if times and state.stage != "ended" else None
 
 
 def voucher_of(state: ChannelState, agreement: bytes = b"", part_micro: int = 0, *, last: bool = False) -> Voucher:
@@ -240,56 +240,58 @@ def is_in_default(state: ChannelState, now: Millis) -> bool:
 # Both sides
 
 
-def _closing(state: ChannelState, closer: Side, now: Millis) -> ChannelState:
+def _begin_closing(state: ChannelState, closer: Side, now: Millis) -> ChannelState:
     if state.stage == "opening":  # `closer` makes the channel close as soon as it is open
         return replace(state, closer=closer)
     return replace(state, stage="closing", closer=state.closer or closer, post_ms=now)
 
 
-def _heard(state: ChannelState, drawn_micro: int, ends_ms: int, now: Millis) -> ChannelState:
+def _merge_update(state: ChannelState, drawn_micro: int, ends_ms: int, now: Millis) -> ChannelState:
     """Merge the ledger's amount paid out and end time into the state. Updates may arrive out of order, so neither value
     may decrease."""
     state = replace(state, drawn_micro=max(state.drawn_micro, drawn_micro))
     state = replace(state, paid_micro=max(state.paid_micro, drawn_micro))
-    return _closing(replace(state, ends_ms=ends_ms), "payer", now) if ends_ms > state.ends_ms else state
+    return _begin_closing(replace(state, ends_ms=ends_ms), "payer", now) if ends_ms > state.ends_ms else state
 
 
-def _drawn(state: ChannelState, event: ChannelDrawn, now: Millis) -> ChannelStep:
-    state = _heard(state, event.drawn_micro, event.ends_ms, now)
+def _on_drawn(state: ChannelState, event: ChannelDrawn, now: Millis) -> ChannelStep:
+    state = _merge_update(state, event.drawn_micro, event.ends_ms, now)
     return replace(state, stage="ended") if event.ended else state, ()
 
 
-def _news(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelStep:
+def _on_update(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelStep:
     if state.stage == "opening":
         has_expired = event.standing is None and event.asked_ms > state.opened.time_ms + CLOCK_SKEW_MS_MAX
         return replace(state, stage="ended") if has_expired else state, ()
     if event.standing is None:
         return replace(state, stage="ended"), ()
-    state = _heard(state, event.standing.drawn_micro, event.standing.ends_ms, now)
+    state = _merge_update(state, event.standing.drawn_micro, event.standing.ends_ms, now)
     confirmed_ms = max(state.confirmed_ms, min(now, event.asked_ms))
     return replace(state, confirmed_ms=confirmed_ms, look_ms=now + state.window_ms // LOOKS_PER_WINDOW), ()
 
 
-def _posted(state: ChannelState, event: DrawAnswered, now: Millis) -> ChannelStep:
+def _on_draw_response(state: ChannelState, event: DrawAnswered, now: Millis) -> ChannelStep:
     """Schedule the next draw. Poll the ledger first, in case the event that accompanies this response was lost."""
     pause_ms = AGAIN_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
     return replace(state, is_posting=False, post_ms=now + pause_ms, look_ms=now + SOON_MS), ()
 
 
-def _resumed(state: ChannelState, event: Resumed, now: Millis) -> ChannelStep:
+def _on_resumed(state: ChannelState, event: Resumed, now: Millis) -> ChannelStep:
     if not event.is_restart:
         return replace(state, look_ms=now), ()
     state = replace(state, look_ms=now, post_ms=now, is_posting=False, asked_ms=0, owing_ms=now, remind_ms=now)
-    return _repeated(state) if state.side == "payer" else (state, ())
+    return _resend_voucher(state) if state.side == "payer" else (state, ())
 
 
-def _restored(state: ChannelState, event: Restored, now: Millis) -> ChannelStep:
+def _on_restored(state: ChannelState, event: Restored, now: Millis) -> ChannelStep:
     """Resume after a restore from a backup. A payer closes the channel, because its next vouchers would be lower than
     some that it has already sent. A payee continues, because the next voucher brings its total up to date."""
-    return _resumed(_closing(state, "payer", now) if state.side == "payer" else state, Resumed(is_restart=True), now)
+    return _on_resumed(
+        _begin_closing(state, "payer", now) if state.side == "payer" else state, Resumed(is_restart=True), now
+    )
 
 
-def _tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
+def _on_tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
     opened, effects = state.opened, list[ChannelEffect]()
     if 0 < state.look_ms <= now:
         state = replace(state, look_ms=now + AGAIN_MS)
@@ -313,25 +315,25 @@ def _draw(state: ChannelState, effect: DrawNow) -> ChannelStep:
 # The payer
 
 
-def _proved(state: ChannelState, event: Proved, now: Millis) -> ChannelStep:
+def _on_opened(state: ChannelState, event: Proved, now: Millis) -> ChannelStep:
     if state.stage != "opening":
         return state, ()
     state = replace(state, stage="open", opened=event.opened, proof=event.proof, confirmed_ms=event.opened.time_ms)
-    return _closing(state, "payer", now) if state.closer else state, ()
+    return _begin_closing(state, "payer", now) if state.closer else state, ()
 
 
-def _dropped(state: ChannelState, event: Dropped, now: Millis) -> ChannelStep:
+def _on_open_refused(state: ChannelState, event: Dropped, now: Millis) -> ChannelStep:
     return replace(state, stage="ended") if state.stage == "opening" else state, ()
 
 
-def _pay(state: ChannelState, event: Pay, now: Millis) -> ChannelStep:
+def _on_pay(state: ChannelState, event: Pay, now: Millis) -> ChannelStep:
     """Add the payment to the total and send the new voucher. If the channel has ended, the payment is 0."""
     part_micro = 0 if state.stage == "ended" else min(event.amount_micro, state.left_micro)
     state = replace(state, paid_micro=state.paid_micro + part_micro)
     return state, (Send(state.opened.payee, voucher_of(state, event.agreement, part_micro)),)
 
 
-def _repeated(state: ChannelState) -> ChannelStep:
+def _resend_voucher(state: ChannelState) -> ChannelStep:
     return state, (Send(state.opened.payee, voucher_of(state)),) if state.paid_micro else ()
 
 
@@ -352,7 +354,7 @@ def _post_as_payer(state: ChannelState, is_busy: bool, now: Millis) -> ChannelSt
 # The payee
 
 
-def _earned(state: ChannelState, event: Earned, now: Millis) -> ChannelStep:
+def _on_earned(state: ChannelState, event: Earned, now: Millis) -> ChannelStep:
     owing_ms = state.owing_ms if state.is_owed_a_slice else now
     earned_micro = state.earned_micro + event.amount_micro
     state = replace(state, earned_micro=earned_micro, slice_micro=event.slice_micro, owing_ms=owing_ms)
@@ -372,11 +374,11 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
             f"node {signer.hex()[:12]} may not sign vouchers for channel {name}", field="signer", limit=limit, fix=fix
         )
     if voucher.paid_micro > opened.amount_micro:
-        said = f"the voucher pays {in_credits(voucher.paid_micro)}, which is more than channel {name} holds"
-        raise BadVoucher(said, field="paid_micro", limit=in_credits(opened.amount_micro), fix=fix)
+        message = f"the voucher pays {in_credits(voucher.paid_micro)}, which is more than channel {name} holds"
+        raise BadVoucher(message, field="paid_micro", limit=in_credits(opened.amount_micro), fix=fix)
 
 
-def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
+def _on_voucher(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
     """Record a higher voucher. A lower one changes no total and is no error, because messages can be reordered."""
     check_voucher(state.opened, event.voucher, event.signed.signer)
     if event.voucher.paid_micro > state.paid_micro:
@@ -385,7 +387,7 @@ def _shown(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
             state = replace(state, post_ms=now)
         elif not state.post_ms and state.paid_micro - state.drawn_micro >= DRAW_MICRO:
             state = replace(state, post_ms=now + DRAW_AFTER_MS)
-    return _closing(state, "payer", now) if event.voucher.last and state.stage == "open" else state, ()
+    return _begin_closing(state, "payer", now) if event.voucher.last and state.stage == "open" else state, ()
 
 
 def _post_as_payee(state: ChannelState, is_busy: bool, now: Millis) -> ChannelStep:
@@ -405,17 +407,17 @@ def _post_as_payee(state: ChannelState, is_busy: bool, now: Millis) -> ChannelSt
 
 
 HANDLERS: dict[type, Callable[[ChannelState, Any, Millis], ChannelStep]] = {
-    Proved: _proved,
-    Pay: _pay,
-    Earned: _earned,
-    VoucherCame: _shown,
-    Close: lambda state, event, now: (_closing(replace(state, closer=state.side), state.side, now), ()),
-    Dropped: _dropped,
-    DrawAnswered: _posted,
-    Resumed: _resumed,
-    Restored: _restored,
-    ChannelTick: _tick,
-    ChannelDrawn: _drawn,
-    ChannelNews: _news,
-    AskVoucher: lambda state, event, now: _repeated(state),
+    Proved: _on_opened,
+    Pay: _on_pay,
+    Earned: _on_earned,
+    VoucherCame: _on_voucher,
+    Close: lambda state, event, now: (_begin_closing(replace(state, closer=state.side), state.side, now), ()),
+    Dropped: _on_open_refused,
+    DrawAnswered: _on_draw_response,
+    Resumed: _on_resumed,
+    Restored: _on_restored,
+    ChannelTick: _on_tick,
+    ChannelDrawn: _on_drawn,
+    ChannelNews: _on_update,
+    AskVoucher: lambda state, event, now: _resend_voucher(state),
 }

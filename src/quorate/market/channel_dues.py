@@ -22,20 +22,20 @@ def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpe
     """Raise BadCommitment unless the channel is between the job's parties and can pay for its single provider."""
     parties = (opened.payer, opened.node, [opened.payee])
     is_alone = method_of(terms.proof).places == method_of(job.core.proof).places == 1 and job.core.call is None
-    for holds, fault in (
+    for holds, message in (
         (
             (opened.network, opened.channel) == (terms.network, terms.channel),
             "the payment channel is not the one that the agreement specifies",
         ),
         (
-            parties == (terms.requester, terms.node, [one.provider for one in roster.entries]),
+            parties == (terms.requester, terms.node, [entry.provider for entry in roster.entries]),
             "the payment channel is between other parties than those of the job",
         ),
         (is_alone, "a payment channel can pay only for a job with one provider"),
         (spend_at_most(terms) <= opened.amount_micro, "the payment channel holds less than the job may cost"),
     ):
         if not holds:
-            raise BadCommitment(fault, field="channel")
+            raise BadCommitment(message, field="channel")
 
 
 def needs_proven_operator(core: JobCore) -> bool:

@@ -61,10 +61,12 @@ def guarantor_of(circle: Circle, node: NodeId) -> NodeId | None:
     debt = circle.debts.get(node, Debt())
     if (node in circle.rules and circle.rules[node].gives) or debt.has_defaulted:
         return None
-    able = [one for one, rule in circle.rules.items() if rule.credit_micro and node in circle.vouched.get(one, ())]
+    backers = [
+        friend for friend, rule in circle.rules.items() if rule.credit_micro and node in circle.vouched.get(friend, ())
+    ]
     if debt.owed_micro:
-        return debt.guarantor if debt.guarantor in able else None
-    return max(able, key=lambda one: (circle.rules[one].credit_micro, one), default=None)
+        return debt.guarantor if debt.guarantor in backers else None
+    return max(backers, key=lambda friend: (circle.rules[friend].credit_micro, friend), default=None)
 
 
 def favour_of(circle: Circle, node: NodeId, under_way: Mapping[NodeId, int]) -> Favour | None:
@@ -74,15 +76,15 @@ def favour_of(circle: Circle, node: NodeId, under_way: Mapping[NodeId, int]) -> 
     """
     rule, guarantor = circle.rules.get(node), guarantor_of(circle, node)
     if rule is not None and rule.gives:
-        return Favour(rule.free, _left(circle, node, under_way))
+        return Favour(rule.free, _credit_left(circle, node, under_way))
     if guarantor is None:
         return None
     tenth = circle.rules[guarantor].credit_micro // VOUCHED_ONE_IN
     own_left = tenth - circle.debts.get(node, Debt()).owed_micro - under_way.get(node, 0)
-    return Favour(False, max(0, min(own_left, _left(circle, guarantor, under_way))))
+    return Favour(False, max(0, min(own_left, _credit_left(circle, guarantor, under_way))))
 
 
-def _left(circle: Circle, friend: NodeId, under_way: Mapping[NodeId, int]) -> int:
+def _credit_left(circle: Circle, friend: NodeId, under_way: Mapping[NodeId, int]) -> int:
     owed = sum(debt.owed_micro for node, debt in circle.debts.items() if friend in (node, debt.guarantor))
     running = sum(most for node, most in under_way.items() if friend in (node, guarantor_of(circle, node)))
     return max(0, circle.rules[friend].credit_micro - owed - running)
@@ -94,23 +96,23 @@ def charged(circle: Circle, node: NodeId, guarantor: NodeId | None, price_micro:
     debt = circle.debts.get(node, Debt())
     if not debt.owed_micro:
         debt = replace(debt, since_ms=now_ms, guarantor=guarantor)
-    return _with(circle, node, replace(debt, owed_micro=debt.owed_micro + price_micro))
+    return _with_debt(circle, node, replace(debt, owed_micro=debt.owed_micro + price_micro))
 
 
 def repaid(circle: Circle, node: NodeId, amount_micro: int) -> Circle:
     debt = circle.debts[node]
-    return _with(circle, node, replace(debt, owed_micro=debt.owed_micro - amount_micro))
+    return _with_debt(circle, node, replace(debt, owed_micro=debt.owed_micro - amount_micro))
 
 
 def with_defaults(circle: Circle, now_ms: int) -> Circle:
     """Return the circle with each overdue debt transferred to its guarantor."""
     for node, debt in sorted(circle.debts.items()):
         if debt.guarantor is not None and now_ms >= debt.since_ms + DUE_MS:
-            circle = _with(circle, node, Debt(has_defaulted=True))
+            circle = _with_debt(circle, node, Debt(has_defaulted=True))
             circle = charged(circle, debt.guarantor, None, debt.owed_micro, debt.since_ms + DUE_MS)
     return circle
 
 
-def _with(circle: Circle, node: NodeId, debt: Debt) -> Circle:
-    others = {one: kept for one, kept in circle.debts.items() if one != node}
+def _with_debt(circle: Circle, node: NodeId, debt: Debt) -> Circle:
+    others = {other: kept for other, kept in circle.debts.items() if other != node}
     return replace(circle, debts=others | ({node: debt} if debt.owed_micro or debt.has_defaulted else {}))

@@ -69,8 +69,8 @@ def copy_fault(copy: Job, first: Job) -> str:
         core = msgspec.structs.replace(core, dispute_disclosure=first.core.dispute_disclosure)
     if core.resources != without_wishes(first.core).resources:
         return "resources"
-    if wish := demand_on_members(core.regions, PLAIN, core.demands):
-        return wish
+    if field := demand_on_members(core.regions, PLAIN, core.demands):
+        return field
     if core.buy is not None or not {OWN_SEQUENCER}.issuperset(core.demands.allow):
         return "buy" if core.buy else "allow"
     if msgspec.structs.replace(copy, core=first.core) != first:
@@ -111,5 +111,5 @@ def repayments(dispute: Dispute, accuser: NodeId, jury_micro: int, lost: Mapping
 
 def undisclosed(jurors: int) -> NotDisputable:
     who = f"{jurors} jurors that the ledger draws from all other operators, in any region and including shunned ones"
-    said = f"the job is private; its script, files, data sets and result would be read by {who}"
-    return NotDisputable(said, field="job", fix="to allow that, run quorate dispute JOB --disclose-to-jury")
+    message = f"the job is private; its script, files, data sets and result would be read by {who}"
+    return NotDisputable(message, field="job", fix="to allow that, run quorate dispute JOB --disclose-to-jury")

@@ -44,7 +44,7 @@ def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], O
     entries = found.roster.entries
     is_open = len(entries) > 1 and all(entry.weight <= SCORE_MAX for entry in entries)
     if is_open and any(places[entry.provider] for entry in entries):
-        favourite = _favourite(found, places, offer_of, seed)
+        favourite = _pick_favourite(found, places, offer_of, seed)
         total = sum(entry.weight for entry in entries)
         weighed = tuple(
             msgspec.structs.replace(
@@ -59,15 +59,17 @@ def spread(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], O
     return found
 
 
-def _favourite(found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], Offer], seed: bytes) -> RosterEntry:
+def _pick_favourite(
+    found: Match, places: Counter[NodeId], offer_of: Callable[[NodeId], Offer], seed: bytes
+) -> RosterEntry:
     drawn = _pick_by_weight(found.roster.entries, digest("favourite at any price", seed))
     entries = [entry for entry in found.roster.entries if entry is drawn or not found.is_dear(entry.provider)]
     offers = [offer_of(entry.provider) for entry in entries]
-    slots = _believed([offer.slots for offer in offers], SLOTS_BELIEVED)
+    slots = _cap_outliers([offer.slots for offer in offers], SLOTS_BELIEVED)
     # For each provider, count the full waves of jobs that must finish before this job can start.
     waves = [places[entry.provider] // count for entry, count in zip(entries, slots, strict=True)]
     if min(waves):
-        speeds = _believed([offer.fuel_per_s for offer in offers], SPEED_BELIEVED)
+        speeds = _cap_outliers([offer.fuel_per_s for offer in offers], SPEED_BELIEVED)
         ends = [(wave + 1) * 10**18 // speed for wave, speed in zip(waves, speeds, strict=True)]
         soonest = min(ends)
         waves = [end - soonest for end in ends]
@@ -85,6 +87,6 @@ def _pick_by_weight(entries: Sequence[RosterEntry], lot: bytes) -> RosterEntry:
     return entries[-1]
 
 
-def _believed(figures: list[int], factor: int) -> list[int]:
-    most = factor * median_low(figures)
-    return [max(1, min(figure, most)) for figure in figures]
+def _cap_outliers(figures: list[int], factor: int) -> list[int]:
+    cap = factor * median_low(figures)
+    return [max(1, min(figure, cap)) for figure in figures]

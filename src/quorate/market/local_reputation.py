@@ -39,8 +39,8 @@ class Experience(msgspec.Struct, frozen=True):
     time_ms: int = 0
 
     def at(self, now_ms: int) -> int:
-        healed = self.score + max(0, now_ms - self.time_ms) // DAY_MS * HEALS_A_DAY
-        return max(self.score, min(STRANGER, healed))
+        recovered = self.score + max(0, now_ms - self.time_ms) // DAY_MS * HEALS_A_DAY
+        return max(self.score, min(STRANGER, recovered))
 
     def after(self, lesson: Lesson, now_ms: int) -> Experience:
         """Return the score after a job. A wrong result resets it to 0, because one detected implies many undetected."""

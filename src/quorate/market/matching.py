@@ -133,47 +133,49 @@ class NoMatch(NamedTuple):
     needed_micro: MicroCredits = MicroCredits(0)
 
 
-def match(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> Match | NoMatch:
+def match(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
     """Return the terms on which this job can run now, or the reason why it cannot."""
-    passed, removed, _ = _sifted(request, listings, standing)
-    removed[:0] = (Removal(one, UNREACHABLE, why) for one in standing.unheard if (why := standing.absence(one)))
+    passed, removed, _ = _filter_offers(request, listings, scores)
+    removed[:0] = (
+        Removal(provider, UNREACHABLE, why) for provider in scores.unheard if (why := scores.absence(provider))
+    )
     fitting = [listing._replace(offer=priced(request.job.core, listing.offer)) for listing in passed]
     if request.job.core.call:
-        return _match_call(request, sorted(fitting, key=_provider), removed, standing)
+        return _match_call(request, sorted(fitting, key=_provider), removed, scores)
     if absent := absent_operator(request.job.core, listings):
         return NoMatch("CohortTooLarge", absent, tuple(removed))
-    alike = _alike(request, fitting)
+    alike = _filter_group(request, fitting)
     removed += sorted(alike.removed)
     if alike.divided:
         return NoMatch("CohortTooLarge", alike.divided, tuple(removed))
-    fitting, avoided = _by_experience(request, alike.listings, standing)
-    fitting, others = _seated(request, fitting)
+    fitting, avoided = _drop_distrusted(request, alike.listings, scores)
+    fitting, others = _fill_roster(request, fitting)
     removed += avoided + others
-    if _independent(request, fitting) < method_of(request.job.core.proof).places:
+    if _count_positions(request, fitting) < method_of(request.job.core.proof).places:
         rules = [removal.rule for removal in removed]
-        detail = too_few(request.job.core, _independent(request, fitting), listings, rules)
+        detail = too_few(request.job.core, _count_positions(request, fitting), listings, rules)
         return NoMatch("CohortTooLarge", detail if listings or removed else NO_PROVIDERS, tuple(removed))
-    return terms_among(request, fitting, standing, removed)
+    return terms_among(request, fitting, scores, removed)
 
 
-def terms_among(request: MatchRequest, fit: list[Listing], standing: Scores, gone: list[Removal]) -> Match | NoMatch:
+def terms_among(request: MatchRequest, fit: list[Listing], scores: Scores, excluded: list[Removal]) -> Match | NoMatch:
     """Return the terms for the offers in `fit`, which are sorted, priced, and have passed all rules but the budget."""
     found = _within_budget(request, fit)
-    removed = gone + found.removed
+    removed = excluded + found.removed
     if found.terms is None:
         return NoMatch("UnaffordableJob", found.detail, tuple(removed), found.needed_micro)
     factors = compute_price_factors(request.job, fit) if _weighs_prices(request.job.core) else {}
-    standing = _hide_load_from_votes(request, standing)
-    roster = Roster(network=request.network, entries=_weigh_roster(found.roster, standing, factors))
-    return Match(_agreement(request, found.roster, roster, found.terms), roster, tuple(removed), factors)
+    scores = _hide_load_from_votes(request, scores)
+    roster = Roster(network=request.network, entries=_weigh_roster(found.roster, scores, factors))
+    return Match(_build_agreement(request, found.roster, roster, found.terms), roster, tuple(removed), factors)
 
 
-def _hide_load_from_votes(request: MatchRequest, standing: Scores) -> Scores:
+def _hide_load_from_votes(request: MatchRequest, scores: Scores) -> Scores:
     """Return the scores without the providers' load, if the job's result is compared with another.
 
     A cheater that returns a false result at once is never busy, so it would get up to ten times an honest weight.
     """
-    return standing if may_prefer_idle_providers(request.job.core) else standing._replace(load_per_mille={})
+    return scores if may_prefer_idle_providers(request.job.core) else scores._replace(load_per_mille={})
 
 
 def _weighs_prices(core: JobCore) -> bool:
@@ -185,10 +187,10 @@ def _weighs_prices(core: JobCore) -> bool:
 
 
 def _weigh_roster(
-    listings: Sequence[Listing], standing: Scores, factors: Mapping[NodeId, int]
+    listings: Sequence[Listing], scores: Scores, factors: Mapping[NodeId, int]
 ) -> tuple[RosterEntry, ...]:
     """Return the entries of a roster, with weights that follow score, load and the `factors` of the prices."""
-    loads = {_provider(item): standing.load_per_mille.get(_provider(item), 0) for item in listings}
+    loads = {_provider(item): scores.load_per_mille.get(_provider(item), 0) for item in listings}
     usual_loads = [load for provider, load in loads.items() if factors.get(provider, FULL_PPM) >= DEAR_BELOW_PPM]
     usual_load = sum(usual_loads) // max(1, len(usual_loads))
     entries = []
@@ -199,28 +201,28 @@ def _weigh_roster(
         if factor < DEAR_BELOW_PPM:
             # An expensive provider stays idle while the others work through a batch, which must not raise its weight.
             load = max(load, usual_load)
-        lowered = weight(standing.reputation.get(provider, 0), load) * factor // FULL_PPM
-        entries.append(_entry(listing, max(1, lowered)))
+        lowered = weight(scores.reputation.get(provider, 0), load) * factor // FULL_PPM
+        entries.append(_build_entry(listing, max(1, lowered)))
     return tuple(entries)
 
 
-def seats_free(request: MatchRequest, listings: Sequence[Listing], standing: Scores) -> int:
+def seats_free(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> int:
     """Return how many more fitting offers the roster has room for."""
-    seats = _sifted(request, listings, standing)[2]
+    seats = _filter_offers(request, listings, scores)[2]
     return seats.count - seats.taken
 
 
-def _sifted(
-    request: MatchRequest, listings: Sequence[Listing], standing: Scores
+def _filter_offers(
+    request: MatchRequest, listings: Sequence[Listing], scores: Scores
 ) -> tuple[list[Listing], list[Removal], Seats]:
     """Return the nearest fitting offers that fill a roster, the removed offers, and the roster's occupancy."""
     seats = Seats(request.job.core)
-    experience = standing.experience(request.job.core)
+    experience = scores.experience(request.job.core)
     fitting = list[Listing]()
     removed = list[Removal]()
-    ranked, refused = iter(_rank_offers(request, listings, standing)), standing.refused(request.job.core, listings)
+    ranked, refused = iter(_rank_offers(request, listings, scores)), scores.refused(request.job.core, listings)
     while not seats.are_full and (listing := next(ranked, None)):
-        if removal := _removal(request, listing, standing) or refused.get(listing.offer.provider):
+        if removal := _find_removal(request, listing, scores) or refused.get(listing.offer.provider):
             removed.append(removal)
         else:
             fitting.append(listing)
@@ -238,8 +240,8 @@ def _rank_offers(request: MatchRequest, listings: Sequence[Listing], standing: S
     """
 
     def rank(scores: Scores, listing: Listing) -> tuple[int, int, bool, NodeId]:
-        one = listing.offer.provider
-        return distance(scores.answer_ms.get(one)), -_weight(listing, scores), one < request.node, one
+        provider = listing.offer.provider
+        return distance(scores.answer_ms.get(provider)), -_weight(listing, scores), provider < request.node, provider
 
     machines = defaultdict[str, deque[Listing]](deque)
     for listing in sorted(listings, key=partial(rank, standing)):
@@ -249,7 +251,7 @@ def _rank_offers(request: MatchRequest, listings: Sequence[Listing], standing: S
 
 
 def _match_call(
-    request: MatchRequest, fitting: list[Listing], removed: list[Removal], standing: Scores
+    request: MatchRequest, fitting: list[Listing], removed: list[Removal], scores: Scores
 ) -> Match | NoMatch:
     core = request.job.core
     assert core.call is not None
@@ -257,21 +259,23 @@ def _match_call(
     if len(request.panel) >= least:
         pool, others = _on_engine(request, fitting, core.call.engine)
     else:  # The ledger must draw a panel first, by the same rules. Protocol 9 refuses a tie of engines.
-        pool, others, divided = _alike(request, fitting)
+        pool, others, divided = _filter_group(request, fitting)
         if divided:
             return NoMatch("CohortTooLarge", divided, (*removed, *others))
-    gone = (*removed, *others)
+    excluded = (*removed, *others)
     if operators(pool) < least:
         return NoMatch(
-            "CohortTooLarge", f"{least} operators must agree on the call, but only {operators(pool)} can run it", gone
+            "CohortTooLarge",
+            f"{least} operators must agree on the call, but only {operators(pool)} can run it",
+            excluded,
         )
     terms = _worst_case(request, request.panel or _tariffs(pool), 1)
     if terms.total_micro > core.budget_micro:
         detail = above_budget("call", terms.total_micro, core.budget_micro)
-        return NoMatch("UnaffordableJob", detail, gone, MicroCredits(terms.total_micro))
-    roster = Roster(network=request.network, entries=_weigh_roster(pool, standing, {}))
-    drawn = _agreement(request, pool, roster, terms)
-    return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, gone)
+        return NoMatch("UnaffordableJob", detail, excluded, MicroCredits(terms.total_micro))
+    roster = Roster(network=request.network, entries=_weigh_roster(pool, scores, {}))
+    drawn = _build_agreement(request, pool, roster, terms)
+    return Match(msgspec.structs.replace(drawn, roster=core.call.contract, reserves=0), roster, excluded)
 
 
 def weight(reputation: int, load_per_mille: int) -> int:
@@ -285,7 +289,7 @@ def operators(listings: Sequence[Listing]) -> int:
     return len({listing.operator for listing in listings})
 
 
-def _independent(request: MatchRequest, listings: Sequence[Listing]) -> int:
+def _count_positions(request: MatchRequest, listings: Sequence[Listing]) -> int:
     """Return how many positions of a cohort these offers can fill with independent providers."""
     is_joint = tier_of(request.job.core).is_joint
     return len({listing.neighbourhood for listing in listings}) if is_joint else operators(listings)
@@ -299,19 +303,19 @@ def term_ms(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
 # Rules for one offer. Each returns why the offer is left out, or an empty text.
 
 
-def _expired(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_expiry(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     left = listing.offer.expires_ms - request.now_ms
     return f"has an offer that expires in {max(left, 0)} ms" if left <= OPENING_MARGIN_MS else ""
 
 
-def _network(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_network(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     return "made its offer for another network" if listing.offer.network != request.network else ""
 
 
-def _suite(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_suite(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     """Check the signature suite: the network must accept it, and it must be post-quantum if the job demands that."""
     accepted = request.genesis.suites
-    suite = standing.suites.get(listing.offer.provider)
+    suite = scores.suites.get(listing.offer.provider)
     if suite is not None and suite not in accepted:
         return f"signs with {suite}, but the network accepts {', '.join(accepted)}"
     if not request.job.core.demands.require_post_quantum or all(name in POST_QUANTUM for name in accepted):
@@ -321,18 +325,18 @@ def _suite(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     return "" if suite.post_quantum else f"signs with {suite}, but the job requires post-quantum signatures"
 
 
-def _standing(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    return "" if listing.offer.provider in standing.reputation else "has no valid offer on the ledger"
+def _check_on_ledger(request: MatchRequest, listing: Listing, scores: Scores) -> str:
+    return "" if listing.offer.provider in scores.reputation else "has no valid offer on the ledger"
 
 
-def _reputation(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_reputation(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     gate = max(request.genesis.reputation_gate, request.job.core.demands.reputation_min)
-    score = standing.reputation[listing.offer.provider]
+    score = scores.reputation[listing.offer.provider]
     return f"has reputation {score}, below the minimum of {gate}" if score < gate else ""
 
 
-def _bond(request: MatchRequest, listing: Listing, standing: Scores) -> str:
-    wanted, free = surety_micro(request.job.core, request.genesis), standing.free_stakes.get(listing.offer.provider, 0)
+def _check_bond(request: MatchRequest, listing: Listing, scores: Scores) -> str:
+    wanted, free = surety_micro(request.job.core, request.genesis), scores.free_stakes.get(listing.offer.provider, 0)
     return (
         f"has {in_credits(free)} of its own stake free, but the bond needs {in_credits(wanted)}"
         if free < wanted
@@ -340,7 +344,7 @@ def _bond(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     )
 
 
-def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_party(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     provider = listing.offer.provider
     if provider in map(node_id, request.genesis.ledger):
         return "is a key of the ledger"
@@ -349,29 +353,29 @@ def _party(request: MatchRequest, listing: Listing, standing: Scores) -> str:
     return "is the requester" if provider == request.job.core.requester else ""
 
 
-def _unreachable(request: MatchRequest, listing: Listing, standing: Scores) -> str:
+def _check_reachable(request: MatchRequest, listing: Listing, scores: Scores) -> str:
     """Check reachability, except for a contract call, whose members the ledger chooses and probes itself."""
-    return "" if request.job.core.call else standing.absence(listing.offer.provider)
+    return "" if request.job.core.call else scores.absence(listing.offer.provider)
 
 
 OfferRule = Callable[[MatchRequest, Listing, Scores], str]
-VALIDITY: tuple[tuple[str, OfferRule], ...] = (("expired", _expired), ("network", _network))
+VALIDITY: tuple[tuple[str, OfferRule], ...] = (("expired", _check_expiry), ("network", _check_network))
 PROVIDER: tuple[tuple[str, OfferRule], ...] = (
     ("operators", lambda request, listing, standing: unwanted(request.job.core.demands, listing.operator)),
-    ("suite", _suite),
-    ("standing", _standing),
-    ("reputation", _reputation),
-    ("bond", _bond),
-    ("party", _party),
-    (UNREACHABLE, _unreachable),
+    ("suite", _check_suite),
+    ("standing", _check_on_ledger),
+    ("reputation", _check_reputation),
+    ("bond", _check_bond),
+    ("party", _check_party),
+    (UNREACHABLE, _check_reachable),
 )
 
 
-def _removal(request: MatchRequest, listing: Listing, standing: Scores) -> Removal | None:
+def _find_removal(request: MatchRequest, listing: Listing, scores: Scores) -> Removal | None:
     """Return the first rule that excludes the offer, or None. Check its validity, then its fit, then its provider."""
     provider = listing.offer.provider
     for name, rule in VALIDITY:
-        if why := rule(request, listing, standing):
+        if why := rule(request, listing, scores):
             return Removal(provider, name, why)
     if found := misfit(request.job.core, listing.offer):
         if found.rule == "capability" and listing.offer.engine.startswith(UNRELEASED):
@@ -379,7 +383,7 @@ def _removal(request: MatchRequest, listing: Listing, standing: Scores) -> Remov
             return Removal(provider, "engine", f"runs {listing.offer.engine}, and {found.sentence}")
         return Removal(provider, found.rule, found.sentence)
     for name, rule in PROVIDER:
-        if why := rule(request, listing, standing):
+        if why := rule(request, listing, scores):
             return Removal(provider, name, why)
     return None
 
@@ -391,7 +395,7 @@ def _provider(listing: Listing) -> NodeId:
     return listing.offer.provider
 
 
-class _Alike(NamedTuple):
+class _Filtered(NamedTuple):
     """The offers left after filtering by price and engine. `divided` is the error text if no engine has a majority."""
 
     listings: list[Listing]
@@ -399,18 +403,18 @@ class _Alike(NamedTuple):
     divided: str = ""
 
 
-def _alike(request: MatchRequest, listings: list[Listing]) -> _Alike:
+def _filter_group(request: MatchRequest, listings: list[Listing]) -> _Filtered:
     """Keep the moderately priced offers on the majority's engine. On success, at least half of the operators remain."""
     if not listings:
-        return _Alike([], [])
-    cheap, dear = _without_dear(request, listings)
+        return _Filtered([], [])
+    cheap, expensive = _drop_expensive(request, listings)
     kind, count = request.job.core.program.kind, operators(listings)
     offered = [(item.operator, agreed_engine(kind, item.offer.engine)) for item in cheap]
     engine = common_engine(offered, count, RELEASED_ENGINE)
     if engine is None:
-        return _Alike([], dear, no_common_engine(offered, count))
+        return _Filtered([], expensive, no_common_engine(offered, count))
     same, others = _on_engine(request, cheap, engine)
-    return _Alike(same, [*dear, *others])
+    return _Filtered(same, [*expensive, *others])
 
 
 def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> tuple[list[Listing], list[Removal]]:
@@ -427,28 +431,30 @@ def _on_engine(request: MatchRequest, listings: list[Listing], engine: str) -> t
     return same, others
 
 
-def _by_experience(request: MatchRequest, pool: list[Listing], scores: Scores) -> tuple[list[Listing], list[Removal]]:
+def _drop_distrusted(request: MatchRequest, pool: list[Listing], scores: Scores) -> tuple[list[Listing], list[Removal]]:
     """Exclude operators with a low private score, unless the user has named the operators or too few would remain."""
     core = request.job.core
     experience = scores.experience(core)
     seen = {item.operator: experience(item.operator) for item in pool}
     bad = frozenset() if core.demands.operators else left_out(seen, method_of(core.proof).places)
     kept = [item for item in pool if item.operator not in bad]
-    if not bad or _independent(request, kept) < method_of(core.proof).places:
+    if not bad or _count_positions(request, kept) < method_of(core.proof).places:
         return pool, []
     why = "belongs to {}, whom this node's own experience scores {:,}, below the minimum of {:,}"
-    gone = (item for item in pool if item.operator in bad)
-    return kept, [Removal(_provider(it), "experience", why.format(it.operator, seen[it.operator], GATE)) for it in gone]
+    excluded = (item for item in pool if item.operator in bad)
+    return kept, [
+        Removal(_provider(it), "experience", why.format(it.operator, seen[it.operator], GATE)) for it in excluded
+    ]
 
 
-def _seated(request: MatchRequest, nearest_first: Sequence[Listing]) -> tuple[list[Listing], list[Removal]]:
+def _fill_roster(request: MatchRequest, nearest_first: Sequence[Listing]) -> tuple[list[Listing], list[Removal]]:
     seats = Seats(request.job.core)
     refusals = [(item, seats.take(item)) for item in nearest_first]
     others = [Removal(_provider(item), "roster", why) for item, why in refusals if why]
     return sorted((item for item, why in refusals if not why), key=_provider), others
 
 
-def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[Listing], list[Removal]]:
+def _drop_expensive(request: MatchRequest, listings: list[Listing]) -> tuple[list[Listing], list[Removal]]:
     """Remove offers that cost many times as much as most others, at either the job's highest or its lowest fuel use.
 
     A contract call is compared only at the highest, as on the ledger. An operator counts with its most expensive offer.
@@ -462,22 +468,22 @@ def _without_dear(request: MatchRequest, listings: list[Listing]) -> tuple[list[
         highest: dict[str, int] = {}
         for item, cost in zip(kept, costs, strict=True):
             highest[item.operator] = max(cost, highest.get(item.operator, 0))
-        most = dear_above(highest.values())
-        cheap = [item for item, cost in zip(kept, costs, strict=True) if cost <= most]
+        limit = dear_above(highest.values())
+        cheap = [item for item, cost in zip(kept, costs, strict=True) if cost <= limit]
         if 2 * operators(cheap) <= operators(listings):
             break
         removed += [
             Removal(_provider(item), "price", f"may cost {in_credits(cost)}, {TOO_DEAR}")
             for item, cost in zip(kept, costs, strict=True)
-            if cost > most
+            if cost > limit
         ]
         kept = cheap
     return kept, removed
 
 
-def _weight(listing: Listing, standing: Scores) -> int:
+def _weight(listing: Listing, scores: Scores) -> int:
     provider = listing.offer.provider
-    return weight(standing.reputation.get(provider, 0), standing.load_per_mille.get(provider, 0))
+    return weight(scores.reputation.get(provider, 0), scores.load_per_mille.get(provider, 0))
 
 
 class _WorstCase(NamedTuple):
@@ -520,8 +526,8 @@ def _worst_case(request: MatchRequest, tariffs: Sequence[Prices], rounds: int) -
 def _payable(request: MatchRequest, roster: Sequence[Listing]) -> _WorstCase | None:
     """Return the cost with as many rounds as roster and budget allow, or None if the budget does not cover one
     round."""
-    most = 1 if tier_of(request.job.core).is_joint else ROUNDS_MAX
-    allowed = min(most, operators(roster) // method_of(request.job.core.proof).places)
+    rounds_max = 1 if tier_of(request.job.core).is_joint else ROUNDS_MAX
+    allowed = min(rounds_max, operators(roster) // method_of(request.job.core.proof).places)
     tariffs = _tariffs(roster)
     offered = (_worst_case(request, tariffs, rounds) for rounds in range(allowed, 0, -1))
     return next((terms for terms in offered if terms.total_micro <= request.job.core.budget_micro), None)
@@ -531,24 +537,24 @@ def _within_budget(request: MatchRequest, fitting: Sequence[Listing]) -> _Afford
     """Remove the most expensive offers until the budget covers the worst-case cost of one round."""
     budget, width = request.job.core.budget_micro, method_of(request.job.core.proof).places
     roster = list(fitting)
-    gone: list[Removal] = []
+    excluded: list[Removal] = []
     while (terms := _payable(request, roster)) is None:
-        dearest = max(
+        costliest = max(
             roster, key=lambda item: (_cost(request, item) + item.offer.prices.attempt_micro, _provider(item))
         )
-        rest = [item for item in roster if item is not dearest]
-        if _independent(request, rest) < width:
+        rest = [item for item in roster if item is not costliest]
+        if _count_positions(request, rest) < width:
             needed = _worst_case(request, _tariffs(roster), 1).total_micro
-            return _Affordable(roster, None, gone, above_budget("job", needed, budget), MicroCredits(needed))
-        run, attempt = in_credits(_cost(request, dearest)), in_credits(dearest.offer.prices.attempt_micro)
+            return _Affordable(roster, None, excluded, above_budget("job", needed, budget), MicroCredits(needed))
+        run, attempt = in_credits(_cost(request, costliest)), in_credits(costliest.offer.prices.attempt_micro)
         price = f"{run} per run and {attempt} per attempt"
         why = f"may cost {price}: the budget of {in_credits(budget)} does not cover {width} such provider(s)"
-        gone.append(Removal(_provider(dearest), "price", why))
+        excluded.append(Removal(_provider(costliest), "price", why))
         roster = rest
-    return _Affordable(roster, terms, gone)
+    return _Affordable(roster, terms, excluded)
 
 
-def _entry(listing: Listing, draw_weight: int) -> RosterEntry:
+def _build_entry(listing: Listing, draw_weight: int) -> RosterEntry:
     offer = listing.offer
     return RosterEntry(
         offer=listing.digest,
@@ -559,7 +565,9 @@ def _entry(listing: Listing, draw_weight: int) -> RosterEntry:
     )
 
 
-def _agreement(request: MatchRequest, listings: Sequence[Listing], roster: Roster, terms: _WorstCase) -> Agreement:
+def _build_agreement(
+    request: MatchRequest, listings: Sequence[Listing], roster: Roster, terms: _WorstCase
+) -> Agreement:
     core = request.job.core
     genesis = request.genesis
     tier = tier_of(request.job.core)

@@ -45,17 +45,17 @@ class Book:
         listing = Listing(body_digest("offer", signed.body), offer, signed)
         if offer.answers or listing.digest in self._by_digest:  # a bid is valid only for the request that it answers
             return False
-        if offer.provider not in self._held and not self._made_room(offer):
+        if offer.provider not in self._held and not self._make_room(offer):
             return False
         held = self._held.setdefault(offer.provider, [])
         held.append(listing)
-        held.sort(key=_age)
+        held.sort(key=_age_key)
         self._by_digest[listing.digest] = listing
         if len(held) > HELD_PER_PROVIDER_MAX:
             del self._by_digest[held.pop(0).digest]
         return held[-1] is listing
 
-    def _made_room(self, newcomer: Offer) -> bool:
+    def _make_room(self, newcomer: Offer) -> bool:
         if len(self._held) < self._providers_max:
             return True
         first = min(self._held, key=lambda provider: (self._held[provider][-1].offer.expires_ms, provider))
@@ -86,6 +86,6 @@ class Book:
         return self._by_digest.get(offer)
 
 
-def _age(listing: Listing) -> tuple[int, Digest]:
+def _age_key(listing: Listing) -> tuple[int, Digest]:
     """Return the key that sorts offers oldest first. The digest breaks ties, so that all nodes agree on the newest."""
     return listing.offer.issued_ms, listing.digest
