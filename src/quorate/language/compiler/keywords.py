@@ -14,7 +14,7 @@ Defaults = Mapping[str, Constant | str]
 
 
 def matched(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: Defaults) -> dict[str, ast.expr]:
-    """The argument for each parameter, in the order in which Python computes them."""
+    """Return the argument for each parameter, in the order in which Python evaluates them."""
     called = ast.unparse(node.func)
     fix = f"write `{called}({', '.join(names)})`"
     given = dict(zip(names, node.args, strict=False))
@@ -37,7 +37,7 @@ def matched(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: De
 
 
 def positional(scope: NameScope, node: ast.Call, *names: str) -> list[ast.expr]:
-    """The arguments of a function that takes no keywords."""
+    """Return the arguments of a call, and raise CompileError if any is passed by keyword."""
     if node.keywords:
         called = ast.unparse(node.func)
         raise scope.error(node, f"{called} takes no keyword in a contract", f"write `{called}({', '.join(names)})`")
@@ -45,7 +45,7 @@ def positional(scope: NameScope, node: ast.Call, *names: str) -> list[ast.expr]:
 
 
 def in_order(scope: NameScope, node: ast.Call, names: Sequence[str], defaults: Defaults) -> list[ast.expr]:
-    """The arguments in the order of the parameters. If they are written in another, they are computed now."""
+    """Return the arguments in parameter order. If the call has another order, evaluate them into temporaries first."""
     given = matched(scope, node, names, defaults)
     if list(given) != list(names):
         given = {name: expressions.held(scope, value) for name, value in given.items()}

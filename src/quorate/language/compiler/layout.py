@@ -1,7 +1,6 @@
-"""Places constants and static buffers in memory: first constants, then buffers, then the arguments of a call.
+"""Lays out a contract's memory: first constants, then static buffers, then the arguments of a call.
 
-Only constants and buffers that the linked code uses are placed. A constant that is part of another one is not stored
-again.
+It includes only what the linked code uses. A constant that is a substring of another is not stored again.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ DATA_BYTES_MAX: Final = 0xFFFF
 
 
 class Layout:
-    """Symbols by name. `place` gives them addresses."""
+    """The constants and buffers of a contract, by symbol name. `place` assigns their addresses."""
 
     def __init__(self) -> None:
         self.constants: dict[str, bytes] = {}
@@ -25,24 +24,25 @@ class Layout:
         self.texts: dict[object, str] = {}
 
     def constant(self, value: bytes) -> str:
-        """The symbol of constant bytes."""
+        """Register constant bytes, and return their symbol."""
         name = f"constant:{value.hex()}"
         self.constants[name] = value
         return name
 
     def abort_text(self, text: str) -> int:
-        """The code of ABORT for `text`. `texts` leads from it to the symbol of the text."""
+        """Register an error message, and return its ABORT code. `texts` maps that code to the message's symbol."""
         code = abort_texts.code_of(text)
         self.texts[code] = self.constant(abort_texts.record_of(text))
         return code
 
     def buffer(self, name: str, size: int) -> str:
-        """The symbol of a static buffer."""
+        """Register a static buffer, and return its symbol."""
         self.buffers[name] = size
         return name
 
     def place(self, used: Iterable[str]) -> tuple[bytes, dict[str, int], int]:
-        """Data, the address of each used symbol, and where arguments begin. Raises CompileError."""
+        """Return the data segment, each used symbol's address, and the address of the arguments. Raises
+        CompileError."""
         names = set(used)
         data, places = bytearray(), {}
         values = {name: value for name, value in self.constants.items() if name in names}

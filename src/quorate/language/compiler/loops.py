@@ -1,5 +1,4 @@
-"""Compiles loops. The test is at the end of the body, so that each pass needs only one jump. Before the first pass
-there is one more test."""
+"""Compiles loops. The test runs once on entry and then after the body, so that an iteration needs only one jump."""
 
 from __future__ import annotations
 
@@ -15,7 +14,7 @@ from quorate.language.opcodes import Op
 
 
 def statement(scope: NameScope, node: ast.stmt) -> bool:
-    """Compiles `node` if it belongs to a loop."""
+    """Compile `node` if it is `while`, `for`, `break` or `continue`, and return whether it was."""
     if isinstance(node, ast.While):
         _while(scope, node)
     elif isinstance(node, ast.For):
@@ -32,8 +31,11 @@ def statement(scope: NameScope, node: ast.stmt) -> bool:
 
 
 def _heap_mark(scope: NameScope, node: ast.While | ast.For) -> ast.expr | None:
-    """Notes how much of the heap is used, if each pass can give back what the last has made. A pass can read older
-    bytes only through a variable that has a value before the loop."""
+    """Save the heap's fill level, so that each iteration can free the previous one's bytes. Return None if it must not.
+
+    Freeing is unsafe if the loop reassigns a bytes variable that was set before the loop, because only such a variable
+    can carry bytes from one iteration to the next.
+    """
     if not scope.has_heap or scope.module.name:
         return None
     carried = scope.assigned.intersection(stored_names(node), scope.variables)
@@ -52,7 +54,7 @@ def _turns(scope: NameScope, node: ast.While | ast.For, loop: Loop, mark: ast.ex
 
 
 def _else(scope: NameScope, node: ast.While | ast.For, loop: Loop, done: int) -> None:
-    """The end of a loop. `done` is where it goes on without a `break`."""
+    """Compile the `else` block and the end of a loop. `done` is the label for leaving it without a `break`."""
     if node.orelse:
         scope.code.mark(done)
         scope.block(scope, node.orelse)
@@ -77,7 +79,7 @@ def _while(scope: NameScope, node: ast.While) -> None:
 
 
 class _Range(NamedTuple):
-    """What a loop runs over. `stop` pushes the bound; `sure` says that there is at least one turn."""
+    """The bounds and step of a `range` loop. `sure` is true if the loop is known to run at least once."""
 
     start: ast.expr
     stop: ast.expr
@@ -86,7 +88,7 @@ class _Range(NamedTuple):
 
 
 def _range(scope: NameScope, node: ast.For) -> _Range | None:
-    """None unless the loop runs over a range with a constant step."""
+    """Return the range of a `for` loop, or None unless it iterates over a `range` with a constant step."""
     if not isinstance(node.iter, ast.Call) or not is_name(node.iter.func, "range"):
         return None
     start, stop, stride = sequences.range_bounds(scope, node.iter)
@@ -99,12 +101,12 @@ def _range(scope: NameScope, node: ast.For) -> _Range | None:
 
 
 def _stored(body: Sequence[ast.stmt]) -> set[str]:
-    """The names that a body assigns to."""
+    """Return the names that `body` assigns to."""
     return {name for one in body for name in stored_names(one)}
 
 
 def _read_elsewhere(root: ast.AST, loop: ast.For, name: str) -> Iterator[ast.Name]:
-    """Where `name` is read outside of `loop`, but for other loops that give it a value of their own."""
+    """Yield the reads of `name` outside of `loop`, except in other loops that have it as their loop variable."""
     for child in ast.iter_child_nodes(root):
         inside = isinstance(root, ast.For) and child in root.body
         own = isinstance(root, ast.For) and isinstance(root.target, ast.Name) and root.target.id == name
@@ -120,7 +122,7 @@ def _is_target(root: ast.AST, child: ast.Name) -> bool:
 
 
 def _by_index(scope: NameScope, node: ast.For) -> ast.For:
-    """The same loop over the indices of its sequence."""
+    """Rewrite a loop over a sequence as a loop over its indices."""
     over = sequences.indexed(scope, node.iter)
     index = scope.hidden(node, Kind.INT)
     scope.naturals.names.add(index)
@@ -173,13 +175,13 @@ def _for(scope: NameScope, node: ast.For) -> None:
 
 
 def _restricted(scope: NameScope, name: str) -> bool:
-    """Whether a `nat` or `bool` is counted with, which has to be tested in each turn."""
+    """Return whether the variable is a `nat` or `bool`, and so cannot serve as the loop's unchecked counter."""
     variable = scope.variables[name]
     return variable.natural or variable.kind is Kind.BOOL
 
 
 def _kept_stop(scope: NameScope, node: ast.For, stop: ast.expr) -> ast.expr:
-    """The bound as it is read again in each turn: itself if nothing in the loop can change it, or a copy."""
+    """Return the bound to test in each iteration: `stop` itself if the loop cannot change it, or else a copy."""
     assert isinstance(node.target, ast.Name)
     is_local = isinstance(stop, ast.Name) and stop.id in scope.variables
     changed = _stored(node.body) | {node.target.id}
@@ -193,7 +195,7 @@ def _kept_stop(scope: NameScope, node: ast.For, stop: ast.expr) -> ast.expr:
 
 
 def _check_bound(scope: NameScope, stop: ast.expr) -> None:
-    """Refuses a bound that is no int, before it is read for the first time."""
+    """Raise CompileError if the bound `stop` is not an int."""
     if isinstance(scope.fold(stop), bytes):
         raise scope.error(stop, "a bound has to be int, and this is bytes")
     if isinstance(stop, ast.Name) and stop.id in scope.variables and scope.variables[stop.id].kind.cells == 2:
@@ -201,7 +203,7 @@ def _check_bound(scope: NameScope, stop: ast.expr) -> None:
 
 
 def _test(scope: NameScope, stop: ast.expr, step: int) -> None:
-    """Whether the counter on the stack is still before the bound."""
+    """Emit code that replaces the counter on the stack with whether it is still before the bound."""
     expressions.wanted(scope, stop, Kind.INT, "a bound")
     scope.code.op(Op.LT if step > 0 else Op.GT)
 
@@ -226,7 +228,7 @@ def _next_turn(scope: NameScope, counter: str, stop: ast.expr, step: int) -> Non
 
 
 def _step_back(scope: NameScope, counter: str, step: int) -> None:
-    """After the last turn the counter is what the body saw last."""
+    """Undo the counter's final step, so that it keeps the value of the last iteration, as in Python."""
     slot = scope.variables[counter].slot
     scope.code.load(slot)
     scope.code.push(abs(step))

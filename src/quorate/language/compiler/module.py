@@ -1,5 +1,4 @@
-"""Reads one source file: its imports, constants, buffers, state fields and limits, and the signatures of its
-functions."""
+"""Reads the top level of a contract's source: imports, constants, buffers, state fields, limits and signatures."""
 
 from __future__ import annotations
 
@@ -17,8 +16,8 @@ from quorate.language.opcodes import CELL_MAX
 from quorate.language.state import KEY_BYTES_MAX
 
 LIMITS: Final = {"arguments": 4096, "cycles": 10_000_000, "state": 65_536, "cells": 1024, "heap": 16_384}
-"""The limits that `limits(...)` can set, with their defaults: bytes for the arguments of a call, cycles, bytes of
-state, cells of all frames, and bytes that a run makes."""
+"""The defaults of the limits that `limits(...)` can set. `cells` counts the 64-bit values in all stack frames, and
+`arguments`, `state` and `heap` are in bytes."""
 _MOST: Final = {"arguments": MEMORY_MAX, "cycles": CELL_MAX, "state": STATE_MAX, "cells": CELLS_MAX, "heap": MEMORY_MAX}
 _COMPILERS_LIBRARIES: Final = frozenset({"prelude", "heap"})
 
@@ -116,7 +115,7 @@ class SourceModule:
         return any(name in names for names in (*values, self.functions, self._exceptions, self.imports, self._packages))
 
     def fresh(self, node: ast.AST, name: str) -> str:
-        """`name`, if nothing has it yet."""
+        """Return `name`, or raise CompileError if it is already defined or reserved."""
         if self.defines(name) or name in RESERVED | PLAIN:
             raise refuse(self.file, node, f"the name {name} is taken already", "choose another name")
         return name
@@ -126,14 +125,14 @@ class SourceModule:
         return name in self._exceptions or (isinstance(found, type) and issubclass(found, Exception))
 
     def text(self, node: ast.expr) -> str | None:
-        """The constant text that `node` is or names. The braces of an f-string stay as they are written."""
+        """Return the constant string that `node` is or names, or None. An f-string's fields remain placeholders."""
         match node:
             case ast.Constant(str(text)):
                 return text
             case ast.JoinedStr(parts):
                 return "".join(self.text(part) or "" for part in parts)
             case ast.FormattedValue(value):
-                # `ast.unparse` differs between versions of Python, and a binary must not.
+                # Avoid `ast.unparse`: its output depends on the Python version, and the binary must not.
                 return f"{{{value.id}}}" if isinstance(value, ast.Name) else "{...}"
         return self._texts.get(node.id) if isinstance(node, ast.Name) else None
 
@@ -308,7 +307,7 @@ class SourceModule:
 
 
 def _is_main_guard(node: ast.stmt) -> bool:
-    """A contract is never the main program, so Python would skip this block too."""
+    """Return whether `node` is an `if __name__ == "__main__":` block, which never runs in a contract."""
     match node:
         case ast.If(ast.Compare(ast.Name("__name__"), [ast.Eq()], [ast.Constant("__main__")]), orelse=[]):
             return True

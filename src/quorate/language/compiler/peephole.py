@@ -1,6 +1,6 @@
-"""Replaces short sequences of instructions by cheaper ones. Results, traps and order stay the same.
+"""Replaces short sequences of instructions with cheaper ones that have the same results, traps and order of effects.
 
-A rule sees only instructions between two labels, so that no jump leads into a replaced sequence.
+A rule never matches across a label, so no jump leads into a replaced sequence.
 """
 
 from __future__ import annotations
@@ -29,12 +29,12 @@ def _local(item: Item, op: Op) -> bool:
 
 
 def _plain(item: Item) -> bool:
-    """Whether the instruction only pushes one cell."""
+    """Return whether the instruction only pushes one cell."""
     return item.op is Op.PUSH or _local(item, Op.LOAD)
 
 
 def _stored_and_loaded(w: Window) -> list[Item] | None:
-    """Replaces STORE x, LOAD x by DUP, STORE x."""
+    """Replace STORE x, LOAD x with DUP, STORE x."""
     if _local(w[0], Op.STORE) and _is(w[1], Op.LOAD, w[0].operand):
         return [Item(Op.DUP, 0, w[0].line), w[0]]
     return None
@@ -53,7 +53,7 @@ def _popped(w: Window) -> list[Item] | None:
 
 
 def _swapped(w: Window) -> list[Item] | None:
-    """Removes a SWAP before an instruction for which the order does not matter, or that has a mirrored form."""
+    """Remove a SWAP before another SWAP, a commutative instruction, or a comparison that can be mirrored."""
     if not _is(w[0], Op.SWAP):
         return None
     if _is(w[1], Op.SWAP):
@@ -65,14 +65,14 @@ def _swapped(w: Window) -> list[Item] | None:
 
 
 def _second_kept(w: Window) -> list[Item] | None:
-    """Removes a cell that is pushed and then dropped from below the next one, as `len` does with an address."""
+    """Replace PUSH a, PUSH b, SWAP, POP with PUSH b. Local loads count as pushes; `len` produces this pattern."""
     if _plain(w[0]) and _plain(w[1]) and _is(w[2], Op.SWAP) and _is(w[3], Op.POP):
         return [w[1]]
     return None
 
 
 def _moved_address(w: Window) -> list[Item] | None:
-    """Replaces PUSH address, PUSH number, ADD by one PUSH. The linker computes the sum."""
+    """Replace PUSH address, PUSH number, ADD with one PUSH. The linker computes the sum."""
     address, number = w[0].operand, w[1].operand
     if not (_is(w[0], Op.PUSH) and _is(w[1], Op.PUSH) and _is(w[2], Op.ADD)):
         return None
@@ -101,14 +101,14 @@ def _folded(w: Window) -> list[Item] | None:
 
 
 def _fetched_again(w: Window) -> list[Item] | None:
-    """Replaces the second LOAD a by OVER, if only one cell was pushed in between."""
+    """Replace the second LOAD of a local with OVER, if only one cell was pushed in between."""
     if _local(w[0], Op.LOAD) and _plain(w[1]) and w[2][:2] == w[0][:2]:
         return [w[0], w[1], Item(Op.OVER, 0, w[2].line)]
     return None
 
 
 def _kept_beside(w: Window) -> list[Item] | None:
-    """Keeps a copy on the stack instead of loading `a` again, if only one cell was pushed in between."""
+    """Keep a copy of a stored local on the stack instead of loading it, if only one cell was pushed in between."""
     if _local(w[0], Op.STORE) and _plain(w[1]) and not _is(w[1], Op.LOAD, w[0].operand):
         if not _is(w[2], Op.LOAD, w[0].operand):
             return None
@@ -118,7 +118,7 @@ def _kept_beside(w: Window) -> list[Item] | None:
 
 
 def _flag_tested(w: Window) -> list[Item] | None:
-    """Removes a comparison with zero before a jump, because the jump itself tests for zero."""
+    """Remove a comparison with zero before a jump, because the jump itself tests for zero."""
     if not (_is(w[0], Op.PUSH, 0) and w[1].op in (Op.EQ, Op.NEQ) and w[2].op in (Op.JZ, Op.JNZ)):
         return None
     op = w[2].op if w[1].op is Op.NEQ else _FLIPPED[w[2].op]
@@ -126,7 +126,7 @@ def _flag_tested(w: Window) -> list[Item] | None:
 
 
 def _inverted(w: Window) -> list[Item] | None:
-    """Replaces a comparison and its negation by the opposite comparison."""
+    """Replace a negated comparison with the opposite comparison."""
     inverse = _INVERSE.get(w[0].op) if w[0].op else None
     if inverse and _is(w[1], Op.PUSH, 0) and _is(w[2], Op.EQ):
         return [Item(inverse, 0, w[0].line)]
@@ -150,7 +150,7 @@ RULES: Final[tuple[tuple[int, Rewrite], ...]] = (
 
 
 def _rewritten(items: list[Item]) -> list[Item]:
-    """Applies the rules once, from the start. New instructions are examined again, together with those before them."""
+    """Apply the rules in one pass. Replacements are examined again, together with the instructions before them."""
     done: list[Item] = []
     for item in items:
         done.append(item)
@@ -172,7 +172,7 @@ def _attempt(done: list[Item], size: int, rule: Rewrite) -> tuple[int, list[Item
 
 
 def _landing(items: list[Item]) -> dict[int, int]:
-    """The final target of each label, after all jumps that follow it directly."""
+    """Return the final target of each label, following any JMP that comes directly after a label."""
     places = {item.operand: index for index, item in enumerate(items) if item.op is None}
     first: dict[int, int] = {}
     for label, index in places.items():
@@ -199,7 +199,7 @@ def _next_instruction(items: list[Item], label: object) -> Item | None:
 
 
 def _threaded(items: list[Item]) -> list[Item]:
-    """Lets each jump go to its final target. A jump to RET becomes RET. A jump to the next instruction is removed."""
+    """Point each jump at its final target. Replace a JMP to RET with RET, and drop a jump to the next instruction."""
     landing = _landing(items)
     out: list[Item] = []
     for index, item in enumerate(items):
@@ -219,13 +219,13 @@ def _threaded(items: list[Item]) -> list[Item]:
 
 
 def _forward(items: list[Item], index: int, target: int, old: int) -> int:
-    """The label `target` if it lies ahead, else `old`. The verifier refuses code that only a backward jump reaches."""
+    """Return `target` if it is ahead, or else `old`. The verifier rejects code that only a backward jump reaches."""
     position = next(at for at, item in enumerate(items) if item.op is None and item.operand == target)
     return target if position > index else old
 
 
 def _leads_on(items: list[Item], index: int, target: int) -> bool:
-    """Whether there is no instruction between a jump and its target."""
+    """Return whether there is no instruction between a jump and its target."""
     for item in items[index + 1 :]:
         if item.op is not None:
             return False
@@ -235,7 +235,7 @@ def _leads_on(items: list[Item], index: int, target: int) -> bool:
 
 
 def _over_jumps(items: list[Item]) -> list[Item]:
-    """Replaces a JZ that skips a JMP by a JNZ to the target of the JMP, and the other way round."""
+    """Replace a JZ that skips a JMP with a JNZ to the target of the JMP, and vice versa."""
     out: list[Item] = []
     for index, item in enumerate(items):
         previous = out[-1] if out else None
@@ -249,7 +249,7 @@ def _over_jumps(items: list[Item]) -> list[Item]:
 
 
 def _reached(items: list[Item]) -> list[Item]:
-    """Removes code that cannot be reached, and labels without a jump."""
+    """Remove unreachable code and unused labels."""
     alive, known = True, set[object]()
     out: list[Item] = []
     for item in items:
@@ -266,7 +266,7 @@ def _reached(items: list[Item]) -> list[Item]:
 
 
 def optimise(items: list[Item]) -> list[Item]:
-    """Applies all rules until nothing changes. The result does the same in fewer cycles."""
+    """Apply all rules until nothing changes, and return equivalent code that takes fewer cycles."""
     while True:
         shorter = _reached(_over_jumps(_threaded(_reached(_rewritten(items)))))
         if shorter == items:

@@ -1,4 +1,4 @@
-"""Compiles source text to a valid binary, with a map from its code to the lines of the source. Start here."""
+"""The compiler's entry point: compiles source text to a valid binary and a map from addresses to source lines."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ FORMS: Final[dict[type[ast.expr], Callable[[NameScope, Any], Pushed]]] = {
     ast.Call: calls.call,
     ast.Subscript: byte_slices.subscript,
 }
-"""For each form of expression of the subset, what compiles it."""
+"""The function that compiles each supported type of expression."""
 
 
 class Line(NamedTuple):
-    """A place in a source: `file` is the contract's own, or `mhr/name.py` of a library."""
+    """A source location. `file` is the contract's own file, or `mhr/name.py` for a library."""
 
     file: str
     line: int
@@ -63,7 +63,7 @@ class CompiledContract(NamedTuple):
 
     @property
     def container(self) -> bytes:
-        """The name in release 0.1.0 for `binary`."""
+        """An alias of `binary`, for compatibility with release 0.1.0."""
         return self.binary
 
 
@@ -75,7 +75,7 @@ class _Body(NamedTuple):
 
 
 class _Compiler:
-    """Functions that are compiled, and those that are still wanted."""
+    """Compiles a contract's functions from a work list, to which each call adds its callee."""
 
     def __init__(self, source: str, file: str, has_heap: bool) -> None:
         self.layout = Layout()
@@ -98,7 +98,7 @@ class _Compiler:
         return function.key
 
     def run(self) -> None:
-        """Compiles every function of the contract, and of libraries what is called."""
+        """Compile every function of the contract, and the library functions that are called."""
         self._waiting = [(self.main, function) for function in reversed(self.main.functions.values())]
         while self._waiting:
             module, function = self._waiting.pop()
@@ -108,7 +108,7 @@ class _Compiler:
                 self.bodies[function.key] = _Body(module.file, function, optimise(scope.code.items), scope.slots)
 
     def linked(self) -> list[_Body]:
-        """What the exported functions lead to, in the order in which it was compiled."""
+        """Return the functions that are reachable from an export, in the order in which they were compiled."""
         reached = {body.function.key for body in self.bodies.values() if body.function.exported}
         waiting = list(reached)
         while waiting:
@@ -120,7 +120,7 @@ class _Compiler:
 
 
 def _encoded(body: _Body, start: int, places: dict[str, int], indices: dict[str, int]) -> tuple[bytes, dict[int, Line]]:
-    """The code of one function that begins at `start`."""
+    """Return the bytecode of a function that is placed at `start`, and the source line of each instruction."""
     code, lines = bytearray(), dict[int, Line]()
     labels: dict[object, int] = {}
     jumps: list[tuple[int, object]] = []
@@ -133,7 +133,7 @@ def _encoded(body: _Body, start: int, places: dict[str, int], indices: dict[str,
             jumps.append((len(code) + 1, item.operand))
         code += encode(item.op, _operand(item, places, indices))
     for at, label in jumps:
-        code[at : at + 2] = (labels[label] & CODE_BYTES_MAX).to_bytes(2, "little")  # longer code is refused later
+        code[at : at + 2] = (labels[label] & CODE_BYTES_MAX).to_bytes(2, "little")  # oversized code is rejected later
     return bytes(code), lines
 
 
@@ -218,7 +218,7 @@ def compile_contract(source: str, name: str) -> CompiledContract:
     try:
         compiler = _Compiler(source, name, has_heap=False)
         compiler.run()
-        if "heap.allocate" in compiler.bodies:  # only now is it known that loops have to give memory back
+        if "heap.allocate" in compiler.bodies:  # it allocates, so compile again with loops that free memory
             compiler = _Compiler(source, name, has_heap=True)
             compiler.run()
         binary, lines = _link(compiler)

@@ -1,4 +1,4 @@
-"""Python's own functions and methods that are no single instruction. Each is said again in simpler forms."""
+"""Rewrites calls of Python's builtins and methods that have no single instruction into simpler expressions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ METHODS: Final = (*_PRELUDE_METHODS, "to_bytes", "int.from_bytes")
 
 
 def simplified(scope: NameScope, node: ast.Call) -> ast.expr | None:
-    """An expression with the value of the call, which has to be compiled next. None for other calls."""
+    """Return a simpler expression for the call, which must be compiled next, or None if the call needs no rewriting."""
     if isinstance(node.func, ast.Attribute):
         return _method(scope, node, node.func)
     form = _FUNCTIONS.get(scope.python_function(node))
@@ -30,7 +30,7 @@ def _only_argument(scope: NameScope, node: ast.Call) -> ast.expr:
 
 
 def _for_each(scope: NameScope, over: ast.expr, step: Callable[[ast.expr], list[ast.stmt]], until: str = "") -> None:
-    """Compiles `step` for each value of a sequence or a comprehension, until the variable `until` is true."""
+    """Compile a loop that runs `step` for each value of `over`, and stops once the variable `until` is true."""
     if isinstance(over, (ast.GeneratorExp, ast.ListComp)):
         value, clauses = over.elt, over.generators
     else:
@@ -42,7 +42,7 @@ def _for_each(scope: NameScope, over: ast.expr, step: Callable[[ast.expr], list[
             raise scope.error(over, "`async for` is outside the subset of Python that contracts support", "write `for`")
         if clause.ifs:
             body = [ast.If(ast.BoolOp(ast.And(), clause.ifs), body, [])]
-        if until and not isinstance(over, ast.ListComp):  # Python computes the whole of a list
+        if until and not isinstance(over, ast.ListComp):  # Python evaluates a list comprehension completely
             body.append(ast.If(read(until), [ast.Break()], []))
         body = [ast.For(clause.target, clause.iter, body, [])]
     scope.block(scope, [at(over, body[0])])
@@ -154,7 +154,7 @@ def _method(scope: NameScope, node: ast.Call, method: ast.Attribute) -> ast.expr
 
 
 def _conversion(scope: NameScope, node: ast.Call, first: str, defaults: keywords.Defaults) -> list[ast.expr]:
-    """The first argument of `to_bytes` or `from_bytes`, whether it is little-endian, and whether it is signed."""
+    """Return a `to_bytes` or `from_bytes` call's first argument, and flags for little-endian and for signed."""
     if len(node.args) > 2:
         raise scope.error(node, "Python takes `signed` only as a keyword", "write `signed=True`")
     names = (first, "byteorder", "signed")

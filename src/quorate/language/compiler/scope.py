@@ -24,7 +24,7 @@ INDEX_RANGE: Final = -2
 NOT_NATURAL: Final = -3
 TOO_SHORT: Final = -4
 BYTE_RANGE: Final = -5
-"""Codes of ABORT that the compiler uses itself; a contract's own are best positive."""
+"""The ABORT codes of the compiler's own checks. A contract should use positive codes."""
 CODE_MEANINGS: Final = {
     INDEX_RANGE: "IndexError: an index is out of range",
     NOT_NATURAL: "ValueError: a nat or a size is below zero",
@@ -34,7 +34,7 @@ CODE_MEANINGS: Final = {
 
 
 class Variable(NamedTuple):
-    """A local variable. `natural`: it was declared `nat`, so each value is tested before it is assigned."""
+    """A local variable. `natural` is true if it was declared `nat`, so that assignments check for negative values."""
 
     kind: Kind
     slot: int
@@ -42,7 +42,7 @@ class Variable(NamedTuple):
 
 
 class Loop(NamedTuple):
-    """A loop: the labels of its next pass and of its end. `broken` has the names that had a value at each `break`."""
+    """A loop's labels for `continue` and `break`. `broken` has the names that were assigned at each `break`."""
 
     again: int
     end: int
@@ -50,9 +50,11 @@ class Loop(NamedTuple):
 
 
 class SharedParts(NamedTuple):
-    """What all functions share. `library` returns the module of a library. `call` notes that a function is needed, and
-    returns its key. `forms` has the function that compiles each form of expression, and `block` compiles
-    statements. `has_heap` says that the contract makes new bytes."""
+    """The parts of the compiler that all functions share.
+
+    `library` returns a library's module. `call` queues a function for compilation and returns its key. `forms` compiles
+    expressions by type, and `block` compiles statements. `has_heap` is true if the contract allocates bytes.
+    """
 
     layout: Layout
     library: Callable[[str], SourceModule]
@@ -63,8 +65,6 @@ class SharedParts(NamedTuple):
 
 
 class NameScope:
-    """The state of one function."""
-
     def __init__(self, module: SourceModule, function: SourceFunction, shared: SharedParts) -> None:
         self.module = module
         self.function = function
@@ -87,13 +87,13 @@ class NameScope:
         self._stores = Counter([*function.signature.names, *stored_names(function.node)])
         loaded = (one.id for one in ast.walk(function.node) if isinstance(one, ast.Name) and type(one.ctx) is ast.Load)
         self.discarded = "" if "_" in loaded else "_"
-        """The name whose values are dropped. In a function that reads `_`, it is a variable like any other."""
+        """The name whose values are dropped: `_`, unless the function reads it like a normal variable."""
         self.tables: dict[str, Table] = {}
         self._find_tables()
         self._learn()
 
     def _find_tables(self) -> None:
-        """Finds the local names whose only value is a constant tuple."""
+        """Record the local names that are assigned once, to a constant tuple."""
         for node in ast.walk(self.function.node):
             match node:
                 case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, ast.expr() as value):
@@ -101,7 +101,7 @@ class NameScope:
                         self.tables[self.module.fresh(node, name)] = table
 
     def table(self, node: ast.expr) -> Table | None:
-        """The value of `node` if it is a constant tuple."""
+        """Return the value of `node` if it is a constant tuple, or else None."""
 
         def lookup(name: ast.expr) -> Constant | Table | None:
             return self.tables[name.id] if isinstance(name, ast.Name) and name.id in self.tables else self._lookup(name)
@@ -110,7 +110,7 @@ class NameScope:
         return value if isinstance(value, tuple) else None
 
     def is_of_tuple(self, node: ast.expr) -> bool:
-        """Whether `node` is a tuple, or is taken out of one."""
+        """Return whether `node` is a tuple or list, or a subscript of one."""
         if isinstance(node, ast.Subscript):
             return self.is_of_tuple(node.value)
         return isinstance(node, (ast.Tuple, ast.List)) or (isinstance(node, ast.Name) and self.table(node) is not None)
@@ -133,7 +133,8 @@ class NameScope:
             )
 
     def python_function(self, node: ast.expr) -> str:
-        """The name that `node` calls, unless the contract has given it a meaning of its own."""
+        """Return the name that `node` calls, or an empty string if it calls none or the contract redefines that
+        name."""
         name = node.func.id if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) else ""
         return "" if self.module.defines(name) or name in self._stores else name
 
@@ -154,7 +155,7 @@ class NameScope:
         return refuse(self.module.file, node, message, fix)
 
     def fold(self, node: ast.expr) -> Constant | None:
-        """The value of `node` if it is constant, else None."""
+        """Return the value of `node` if it is constant, or else None."""
         known = self._folded.get(id(node))
         if known is None or known[0] is not node:
             known = node, constant(node, self._lookup)
@@ -168,7 +169,7 @@ class NameScope:
         return library.constants.get(node.attr) if library and isinstance(node, ast.Attribute) else None
 
     def library_of(self, node: ast.expr) -> SourceModule | None:
-        """The library whose attribute `node` names, or None."""
+        """Return the library of an attribute such as `library.name`, or None."""
         if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
             return None
         name = node.value.id
@@ -178,19 +179,19 @@ class NameScope:
         return self._library(name) if imported and name not in self.variables else None
 
     def prelude(self, name: str, of: str = "prelude") -> str:
-        """The key of a function of a library that only the compiler calls."""
+        """Queue the function `name` of the compiler's internal library `of` for compilation, and return its key."""
         library = self._library(of)
         return self._call(library, library.functions[name])
 
     def called(self, node: ast.Call) -> SourceFunction | None:
-        """The function that `node` calls, in this file or in a library. None if there is none."""
+        """Return the function of this file or of a library that `node` calls, or None."""
         if isinstance(node.func, ast.Name):
             return self.module.functions.get(node.func.id)
         library = self.library_of(node.func)
         return library.functions.get(node.func.attr) if library and isinstance(node.func, ast.Attribute) else None
 
     def key_of(self, node: ast.Call, function: SourceFunction) -> str:
-        """The key under which the linker finds `function`, which `node` calls."""
+        """Queue `function`, which `node` calls, for compilation, and return the key by which the linker finds it."""
         return self._call(self.library_of(node.func) or self.module, function)
 
     def _gives_natural(self, node: ast.expr) -> bool:
@@ -213,7 +214,7 @@ class NameScope:
         return position < len(results) and results[position].natural
 
     def declare(self, node: ast.AST, name: str, kind: Declared) -> Variable:
-        """Adds a local variable."""
+        """Add a local variable."""
         if name in self.module.fields:
             raise self.error(
                 node,
@@ -234,7 +235,7 @@ class NameScope:
         return variable
 
     def annotated(self, node: ast.AnnAssign, name: str) -> Variable:
-        """The local variable that an annotation declares. It may be declared again with the same type."""
+        """Return the local variable that an annotation declares. It may be declared again with the same type."""
         kind = declared(self.module.file, node.annotation, name)
         known = self.variables.get(name)
         if known is None:
@@ -244,25 +245,25 @@ class NameScope:
         return known
 
     def hidden(self, node: ast.AST, kind: Kind, about: str = "a value") -> str:
-        """Adds a local variable for the compiler itself. No program can use its name. Errors call it `about`."""
+        """Add a temporary variable, and return its name, which no source can use. Error messages call it `about`."""
         name = f"${len(self.variables)}${about}"
         self.declare(node, name, Declared(kind))
         self.assigned |= {name}
         return name
 
     def merge(self, sides: Iterable[frozenset[str] | None]) -> None:
-        """Joins several branches: a name has a value afterwards if it has one in each. A branch that ends is None."""
+        """Join branches: a name is assigned afterwards if every branch assigns it. None is a branch that exits."""
         known = [side for side in sides if side is not None]
         if known:
             self.assigned = frozenset.intersection(*known)
 
     @property
     def here(self) -> frozenset[str] | None:
-        """The names that have a value here. None if this place cannot be reached."""
+        """The names that are assigned at the current position, or None if it is unreachable."""
         return self.assigned if self.code.alive else None
 
     def abort_unless(self, code: int) -> None:
-        """Writes code that takes a flag from the stack, and ends the run with `code` if the flag is 0."""
+        """Emit code that pops a flag, and aborts the run with `code` if the flag is 0."""
         good = self.code.label()
         self.code.jump(Op.JNZ, good)
         self.code.push(code)

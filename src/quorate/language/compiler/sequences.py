@@ -1,5 +1,7 @@
-"""Tuples, and everything else that a loop can run over. A tuple exists only while compiling: constant items become a
-table in memory, and others become local variables."""
+"""Compiles tuples and the other sequences that a loop can iterate over.
+
+A tuple exists only at compile time: constant items become a table in memory, and others become local variables.
+"""
 
 from __future__ import annotations
 
@@ -14,18 +16,18 @@ from quorate.language.compiler.syntax import assign, at, call, is_name, library_
 from quorate.language.compiler.value_types import Kind
 
 _COMPARISONS_MAX: Final = 16
-"""`in` searches a longer constant tuple with a loop."""
+"""For a constant tuple with more items than this, `in` compiles to a loop instead of a chain of comparisons."""
 
 
 class Indexed(NamedTuple):
-    """A sequence whose parts are computed already. `item` takes an index that is in range."""
+    """An evaluated sequence, as an expression for its length and a builder of the expression for an in-range item."""
 
     length: ast.expr
     item: Callable[[ast.expr], ast.expr]
 
 
 def written_out(scope: NameScope, node: ast.expr) -> ast.expr:
-    """A literal for the name of a tuple, and the item for a subscript of one. Any other `node` stays as it is."""
+    """Return the literal for a tuple's name, the item for a tuple's subscript, and any other `node` unchanged."""
     if not scope.is_of_tuple(node):
         return node
     scope.require_tuple_assigned(node)
@@ -50,7 +52,7 @@ def written_out(scope: NameScope, node: ast.expr) -> ast.expr:
 
 
 def held(scope: NameScope, node: ast.expr) -> ast.expr:
-    """As `expressions.held`, and also for a tuple."""
+    """Evaluate `node` once into constants or temporaries, like `expressions.held`, but also accept a tuple."""
     node = written_out(scope, node)
     if isinstance(node, (ast.Tuple, ast.List)):
         return at(node, ast.Tuple([held(scope, one) for one in node.elts], ast.Load()))
@@ -58,7 +60,7 @@ def held(scope: NameScope, node: ast.expr) -> ast.expr:
 
 
 def indexed(scope: NameScope, node: ast.expr) -> Indexed:
-    """Computes what a loop runs over."""
+    """Evaluate the iterable of a loop, and return its length and its items by index."""
     form = _CALLS.get(scope.python_function(node))
     if form is not None and isinstance(node, ast.Call):
         return form(scope, node)
@@ -101,7 +103,7 @@ def _table_item(numbers: list[int], index: ast.expr) -> ast.expr:
 
 
 def range_bounds(scope: NameScope, node: ast.Call) -> tuple[ast.expr, ast.expr, ast.expr]:
-    """Start, stop and step."""
+    """Return the start, stop and step of a call of `range`."""
     if node.keywords or not 1 <= len(node.args) <= 3:
         raise scope.error(node, "range takes 1 to 3 arguments", "write `range(start, stop, step)`")
     start, stop = (at(node, ast.Constant(0)), node.args[0]) if len(node.args) == 1 else node.args[:2]
@@ -148,7 +150,7 @@ ONLY_IN_LOOPS = frozenset(_CALLS)
 
 
 def membership(scope: NameScope, wanted: ast.expr, among: ast.expr) -> ast.expr:
-    """`wanted in among`, for a range, a tuple, a set or bytes."""
+    """Return a simpler expression for `wanted in among`, where `among` is a range, a tuple, a set or bytes."""
     if isinstance(among, ast.Call) and is_name(among.func, "range"):
         return library_call("prelude.in_range", wanted, *range_bounds(scope, among))
     wanted = expressions.held(scope, wanted)
