@@ -44,7 +44,7 @@ def _heap_mark(scope: NameScope, node: ast.While | ast.For) -> ast.expr | None:
     return expressions.held(scope, at(node, library_call("heap.used")))
 
 
-def _turns(scope: NameScope, node: ast.While | ast.For, loop: Loop, mark: ast.expr | None) -> None:
+def _compile_body(scope: NameScope, node: ast.While | ast.For, loop: Loop, mark: ast.expr | None) -> None:
     if mark is not None:
         expressions.expression(scope, at(node, library_call("heap.release", mark)))
     scope.loops.append(loop)
@@ -70,7 +70,7 @@ def _while(scope: NameScope, node: ast.While) -> None:
     mark = _heap_mark(scope, node)
     before = scope.assigned
     scope.code.mark(body)
-    _turns(scope, node, loop, mark)
+    _compile_body(scope, node, loop, mark)
     scope.assigned = before
     conditions.jump(scope, node.test, body, True)
     _else(scope, node, loop, done)
@@ -161,9 +161,9 @@ def _for(scope: NameScope, node: ast.For) -> None:
     before = scope.assigned
     scope.code.store(scope.variables[counter].slot)
     scope.code.mark(body)
-    _begin_turn(scope, node.target, counter)
-    _turns(scope, node, loop, mark)
-    _next_turn(scope, counter, stop, over.step)
+    _begin_iteration(scope, node.target, counter)
+    _compile_body(scope, node, loop, mark)
+    _advance_counter(scope, counter, stop, over.step)
     scope.code.jump(Op.JNZ, body)
     if counter == name and next(_read_elsewhere(scope.function.node, node, name), None) is not None:
         _step_back(scope, counter, over.step)
@@ -208,7 +208,7 @@ def _test(scope: NameScope, stop: ast.expr, step: int) -> None:
     scope.code.op(Op.LT if step > 0 else Op.GT)
 
 
-def _begin_turn(scope: NameScope, target: ast.Name, counter: str) -> None:
+def _begin_iteration(scope: NameScope, target: ast.Name, counter: str) -> None:
     variable = scope.variables[target.id]
     if counter != target.id:
         scope.code.load(scope.variables[counter].slot)
@@ -218,7 +218,7 @@ def _begin_turn(scope: NameScope, target: ast.Name, counter: str) -> None:
     scope.assigned |= {target.id}
 
 
-def _next_turn(scope: NameScope, counter: str, stop: ast.expr, step: int) -> None:
+def _advance_counter(scope: NameScope, counter: str, stop: ast.expr, step: int) -> None:
     slot = scope.variables[counter].slot
     scope.code.load(slot)
     scope.code.push(abs(step))

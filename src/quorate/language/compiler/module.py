@@ -18,7 +18,13 @@ from quorate.language.state import KEY_BYTES_MAX
 LIMITS: Final = {"arguments": 4096, "cycles": 10_000_000, "state": 65_536, "cells": 1024, "heap": 16_384}
 """The defaults of the limits that `limits(...)` can set. `cells` counts the 64-bit values in all stack frames, and
 `arguments`, `state` and `heap` are in bytes."""
-_MOST: Final = {"arguments": MEMORY_MAX, "cycles": CELL_MAX, "state": STATE_MAX, "cells": CELLS_MAX, "heap": MEMORY_MAX}
+_LIMITS_MAX: Final = {
+    "arguments": MEMORY_MAX,
+    "cycles": CELL_MAX,
+    "state": STATE_MAX,
+    "cells": CELLS_MAX,
+    "heap": MEMORY_MAX,
+}
 _COMPILERS_LIBRARIES: Final = frozenset({"prelude", "heap"})
 
 
@@ -224,12 +230,12 @@ class SourceModule:
                     f"{keyword.arg} is not a known limit with a constant value",
                     f"pass constants for {', '.join(LIMITS)}",
                 )
-            if not 0 <= value <= _MOST[keyword.arg]:
+            if not 0 <= value <= _LIMITS_MAX[keyword.arg]:
                 raise refuse(
                     self.file,
                     call,
                     f"the limit {keyword.arg} is out of range",
-                    f"use a value from 0 to {_MOST[keyword.arg]}",
+                    f"use a value from 0 to {_LIMITS_MAX[keyword.arg]}",
                 )
             self.limits[keyword.arg] = value
 

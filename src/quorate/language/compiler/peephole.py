@@ -171,7 +171,7 @@ def _attempt(done: list[Item], size: int, rule: Rewrite) -> tuple[int, list[Item
     return None if new is None else (size, new)
 
 
-def _landing(items: list[Item]) -> dict[int, int]:
+def _final_targets(items: list[Item]) -> dict[int, int]:
     """Return the final target of each label, following any JMP that comes directly after a label."""
     places = {item.operand: index for index, item in enumerate(items) if item.op is None}
     first: dict[int, int] = {}
@@ -200,7 +200,7 @@ def _next_instruction(items: list[Item], label: object) -> Item | None:
 
 def _threaded(items: list[Item]) -> list[Item]:
     """Point each jump at its final target. Replace a JMP to RET with RET, and drop a jump to the next instruction."""
-    landing = _landing(items)
+    landing = _final_targets(items)
     out: list[Item] = []
     for index, item in enumerate(items):
         if item.op not in JUMP_OPS:
@@ -211,7 +211,7 @@ def _threaded(items: list[Item]) -> list[Item]:
         after = _next_instruction(items, target)
         if item.op is Op.JMP and after is not None and after.op is Op.RET:
             out.append(Item(Op.RET, 0, item.line))
-        elif _leads_on(items, index, target):
+        elif _falls_through(items, index, target):
             out += [] if item.op is Op.JMP else [Item(Op.POP, 0, item.line)]
         else:
             out.append(Item(item.op, target, item.line))
@@ -224,7 +224,7 @@ def _forward(items: list[Item], index: int, target: int, old: int) -> int:
     return target if position > index else old
 
 
-def _leads_on(items: list[Item], index: int, target: int) -> bool:
+def _falls_through(items: list[Item], index: int, target: int) -> bool:
     """Return whether there is no instruction between a jump and its target."""
     for item in items[index + 1 :]:
         if item.op is not None:
@@ -241,14 +241,14 @@ def _over_jumps(items: list[Item]) -> list[Item]:
         previous = out[-1] if out else None
         if item.op is Op.JMP and previous is not None and previous.op in (Op.JZ, Op.JNZ):
             assert isinstance(previous.operand, int)
-            if _leads_on(items, index, previous.operand):
+            if _falls_through(items, index, previous.operand):
                 out[-1] = Item(_FLIPPED[previous.op], item.operand, previous.line)
                 continue
         out.append(item)
     return out
 
 
-def _reached(items: list[Item]) -> list[Item]:
+def _drop_unreachable(items: list[Item]) -> list[Item]:
     """Remove unreachable code and unused labels."""
     alive, known = True, set[object]()
     out: list[Item] = []
@@ -268,7 +268,7 @@ def _reached(items: list[Item]) -> list[Item]:
 def optimise(items: list[Item]) -> list[Item]:
     """Apply all rules until nothing changes, and return equivalent code that takes fewer cycles."""
     while True:
-        shorter = _reached(_over_jumps(_threaded(_reached(_rewritten(items)))))
+        shorter = _drop_unreachable(_over_jumps(_threaded(_drop_unreachable(_rewritten(items)))))
         if shorter == items:
             return items
         items = shorter

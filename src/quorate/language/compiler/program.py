@@ -147,14 +147,14 @@ def _operand(item: Item, places: dict[str, int], indices: dict[str, int]) -> int
 
 def _check_counts(compiler: _Compiler, bodies: list[_Body], code: int) -> None:
     exported = sum(body.function.exported for body in bodies)
-    for what, count, most in (
+    for what, count, count_max in (
         ("exported functions", exported, EXPORTS_MAX),
         ("functions", len(bodies), FUNCTIONS_MAX),
         ("bytes of code", code, CODE_BYTES_MAX),
     ):
-        if count > most:
+        if count > count_max:
             raise CompileError(
-                f"the contract has {count} {what}, which is too many", field=compiler.main.file, limit=f"{most}"
+                f"the contract has {count} {what}, which is too many", field=compiler.main.file, limit=f"{count_max}"
             )
     if not exported:
         raise CompileError(
