@@ -1,4 +1,4 @@
-"""Splits CSV text whose dialect is known. Unlike `tables/`, which finds the dialect, this needs no extra package."""
+"""Splits CSV text whose dialect is known. Unlike `tables/`, which detects the dialect, this needs no extra package."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from quorate.model.units import MIB
 
 CELL_LETTERS_MAX = 2 * MIB
-"""The longest cell that the table reader can meet, since a row may span two of its blocks."""
+"""The longest cell that the table reader can encounter, since a row may span two of the blocks that it reads."""
 
 
 def split_rows(

@@ -1,4 +1,4 @@
-"""Sizes, counts and names of files in words."""
+"""Formats file sizes, counts and file names for messages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from quorate.errors import quote_word
 
 
 def file_size(count: int) -> str:
-    """The size of a user's files, as a file manager shows it: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
+    """Format a size in decimal units, as a file manager does: 99 bytes, 3.8 kB, 340 kB, 480 MB."""
     for unit, factor in (("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
         if count >= 0.9995 * factor:
             return f"{count / factor:.{int(count < 10 * factor)}f}".removesuffix(".0") + f" {unit}"
@@ -16,7 +16,7 @@ def file_size(count: int) -> str:
 
 
 def plural(count: int, noun: str) -> str:
-    """`3 jobs`, `1 job`, `4 processes`, `2 copies`."""
+    """Format a count with its noun: `1 job`, `3 jobs`, `4 processes`, `2 copies`."""
     if count == 1:
         return f"1 {noun}"
     if noun.endswith("s"):
@@ -25,7 +25,7 @@ def plural(count: int, noun: str) -> str:
 
 
 def printable(text: str) -> str:
-    """The text without characters that would steer a terminal. Names of files may come from strangers."""
+    """Replace unprintable characters with "?", so that an untrusted file name cannot control the terminal."""
     return "".join(character if character.isprintable() else "?" for character in text)
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 
 def find_nearest_folder(destination: Path | None) -> Path:
-    """Return the destination, or the nearest folder above it that exists. None stands for the current folder."""
+    """Return the destination, or its nearest ancestor that is a directory. None means the current directory."""
     whole = Path(os.path.abspath(destination or "."))
     return next(folder for folder in (whole, *whole.parents) if os.path.isdir(folder))
 

@@ -1,7 +1,7 @@
-"""The paths that a script sees in its job, and the paths under which its files travel.
+"""Maps between the paths that a script uses and the paths under which its files are sent with the job.
 
-A file travels under its name from the working folder. No job can carry `../x` or `tmp/x`, so these travel as
-`.outside/1/x` and `.outside/0/tmp/x`: the number counts the steps up.
+A file is sent under its path relative to the working directory. A job cannot contain `../x` or `tmp/x`, so these are
+sent as `.outside/1/x` and `.outside/0/tmp/x`. The number counts the leading `..` components.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _OUTSIDE_PATH = re.compile(rf"(?s){re.escape(OUTSIDE)}(\d\d?)(?:/(.*))?")
 
 
 class JobFolders(NamedTuple):
-    """The working folder and the home folder in the job."""
+    """The working directory and the home directory inside the job."""
 
     folder: str = "/"
     home: str = "/tmp"
 
     def path_of(self, name: str) -> str:
-        """The path under which the file travels that the script calls `name`. Empty for the working folder."""
+        """Return the path in the job for the script's file `name`, or "" for the working directory itself."""
         name = self.home + name[1:] if name.partition("/")[0] == "~" else name
         whole = posixpath.normpath(posixpath.join(self.folder, name))
         inner = whole.removeprefix(f"{self.folder}/")  # for thousands of files, `relpath` is slow
@@ -37,7 +37,7 @@ class JobFolders(NamedTuple):
 
 
 def job_folders(*, is_nameless: bool) -> JobFolders:
-    """Those of this machine. Where their names must not travel, or a job cannot have them, only the depth stays."""
+    """Return this machine's directories. If `is_nameless`, or if a job cannot use one, return a placeholder for it."""
     here, home = os.getcwd(), os.path.normpath(os.path.expanduser("~"))
     return JobFolders(
         here if not is_nameless and _is_free(here) else "/_" * here.count("/"),
@@ -53,6 +53,6 @@ def _is_free(folder: str) -> bool:
 
 
 def name_of(path: str) -> str:
-    """What the file that travels under `path` is called from the working folder."""
+    """Convert a path in the job back to a path relative to the working directory."""
     found = _OUTSIDE_PATH.fullmatch(path)
     return posixpath.normpath("../" * int(found[1]) + (found[2] or "")) if found else path

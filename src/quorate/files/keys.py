@@ -1,7 +1,7 @@
 """Files with secrets. They are written once, and only their owner can read them.
 
-A secret is written to a new file first, synced, and then linked to its name. So the name never has an incomplete file.
-A link, unlike a rename, never replaces an existing file.
+A secret is written to a temporary file, synced, and then hard-linked to its final name, so that name never refers to an
+incomplete file. A link, unlike a rename, never replaces an existing file.
 """
 
 from __future__ import annotations
@@ -19,18 +19,17 @@ SECRET_BYTES_MAX = 64 * 1024
 TPM_HEADER = b"quorate key, sealed to a TPM, 1\n"
 _OPEN_AT_ONCE = 64
 _OTHERS = stat.S_IRWXG | stat.S_IRWXO
-# With O_NONBLOCK, opening does not wait for ever if somebody has put a FIFO in the place of a key.
+# O_NONBLOCK keeps the open call from blocking forever if somebody has replaced a key file with a FIFO.
 _READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 
 
 def write_secret(path: Path, secret: bytes, bytes_max: int = SECRET_BYTES_MAX) -> None:
-    """Writes `secret` to a new file of mode 0600. Raises PolicyRefused if the file exists, DiskFull or WorldError."""
+    """Write `secret` to a new file of mode 0600. Raises PolicyRefused if the file exists, DiskFull or WorldError."""
     write_secrets(path.parent, {path.name: secret}, bytes_max)
 
 
 def write_secrets(folder: Path, secrets: Mapping[str, bytes], bytes_max: int = SECRET_BYTES_MAX) -> None:
-    """Like `write_secret`, for several files of one folder, with one sync of the folder. After an error, some of them
-    may exist."""
+    """Write several secrets like `write_secret`, with one directory sync. After an error, some of them may exist."""
     names = list(secrets)
     try:
         make_private_folder(folder)
@@ -42,8 +41,7 @@ def write_secrets(folder: Path, secrets: Mapping[str, bytes], bytes_max: int = S
 
 
 def _place(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
-    """Writes all files before it syncs the first, so that the file system can do most of its work for all of them
-    together."""
+    """Write all files before syncing any, so that the file system can batch most of the work."""
     written: list[tuple[Path, Path, int]] = []
     try:
         for name, secret in secrets.items():
@@ -78,17 +76,17 @@ def _name(beside: Path, path: Path) -> None:
 
 
 def read_secret(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
-    """The secret in a file, also if it is sealed to a TPM. Raises what `read_stored` raises."""
+    """Return the secret in a file, unsealing it with the TPM if needed. Raises the errors of `read_stored`."""
     stored = read_stored(path, bytes_max)
     if path.name != "identity.key" or not stored.startswith(TPM_HEADER):  # other files may hold any bytes
         return stored
-    from quorate.files.tpm import unseal  # few homes need it
+    from quorate.files.tpm import unseal  # imported lazily, because few users have a TPM key
 
     return unseal(stored.removeprefix(TPM_HEADER), path)
 
 
 def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
-    """The content of a secret file. Raises MissingKey, or UnreadableFile if others can read the file."""
+    """Return the raw content of a secret file. Raises MissingKey, or UnreadableFile if others can access it."""
     try:
         descriptor = os.open(path, _READ)
     except FileNotFoundError:
@@ -109,7 +107,7 @@ def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
 
 
 def _refuse_exposed(path: Path, facts: os.stat_result) -> None:
-    # Check the open file, because somebody could replace the name between a check and the reading.
+    # `facts` must come from the open descriptor, because the path could be replaced between the check and the read.
     if not stat.S_ISREG(facts.st_mode):
         raise UnreadableFile(f"{path} is not a regular file", field="key", fix="put the key in a regular file")
     if facts.st_uid != os.geteuid():

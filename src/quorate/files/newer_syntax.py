@@ -1,6 +1,6 @@
-"""Reads Python whose syntax is newer than that of this interpreter. The runtimes are newer, so they can run it.
+"""Parses Python whose syntax is too new for this interpreter, but which the newer job runtimes can run.
 
-The text is rewritten into older syntax with the same lines, imports and calls. Only the checks see that text.
+The source is rewritten into older syntax with the same lines, imports and calls. The result is analysed, never run.
 """
 
 from __future__ import annotations

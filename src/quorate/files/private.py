@@ -1,7 +1,6 @@
-"""Helpers for private files: modes, syncs, a lock against other processes, and typed errors for those of the operating
-system.
+"""Helpers for private files: permissions, syncing, locks between processes, and conversion of OS errors.
 
-A file survives a power cut only if both its bytes and its entry in the folder have been synced.
+A file survives a power cut only if both its content and its directory entry have been synced.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ _CREATE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC
 
 
 def world_error(fault: OSError, path: Path, doing: str) -> WorldError:
-    """Turns `fault` into a typed error: DiskFull if more space would help, else WorldError."""
+    """Convert an OSError to DiskFull if more space would help, and otherwise to WorldError."""
     reason = fault.strerror or type(fault).__name__
     if fault.errno in DISK_FULL_CODES:
         return DiskFull(f"{doing} {path} failed: {reason}", field="disk", fix="free some space, then try again")
@@ -31,8 +30,7 @@ def world_error(fault: OSError, path: Path, doing: str) -> WorldError:
 
 
 def lack_of_room(folder: Path, free_bytes_min: int) -> str:
-    """Says that the disk of `folder` has too little room for new work. Empty if at least `free_bytes_min` bytes are
-    free."""
+    """Return a message if the disk of `folder` has less than `free_bytes_min` free, and otherwise ""."""
     found = os.statvfs(folder)
     free_bytes = found.f_bavail * found.f_frsize
     if free_bytes >= free_bytes_min:
@@ -41,7 +39,7 @@ def lack_of_room(folder: Path, free_bytes_min: int) -> str:
 
 
 def make_private_folder(folder: Path) -> None:
-    """Creates and syncs `folder` and its missing parents, with mode 0700. Existing folders keep their mode."""
+    """Create and sync `folder` and its missing parents, with mode 0700. Existing directories keep their mode."""
     missing = [place for place in (folder, *folder.parents) if not place.exists()]
     for place in reversed(missing):
         place.mkdir(mode=FOLDER_MODE, exist_ok=True)
@@ -49,22 +47,20 @@ def make_private_folder(folder: Path) -> None:
 
 
 def create_private_file(path: Path) -> int:
-    """Creates a file of mode 0600 and returns its descriptor for writing. Raises FileExistsError if the name is
-    taken."""
+    """Create a file of mode 0600 and return a descriptor for writing. Raises FileExistsError if it exists."""
     descriptor = os.open(path, _CREATE | os.O_NOFOLLOW, FILE_MODE)
-    os.fchmod(descriptor, FILE_MODE)  # the umask may have removed rights of the owner
+    os.fchmod(descriptor, FILE_MODE)  # the umask may have removed the owner's permissions
     return descriptor
 
 
 def write_all(descriptor: int, data: bytes) -> None:
-    """Writes all of `data`. A single write call may write only a part of it."""
     left = memoryview(data)
     while left:
         left = left[os.write(descriptor, left) :]
 
 
 def sync_descriptor(descriptor: int) -> None:
-    if sys.platform == "darwin":  # there, fsync alone stops at the drive's cache
+    if sys.platform == "darwin":  # on macOS, fsync does not flush the drive's cache
         import fcntl
 
         fcntl.fcntl(descriptor, fcntl.F_FULLFSYNC)
@@ -84,21 +80,20 @@ def sync_folder(folder: Path) -> None:
 
 @contextlib.contextmanager
 def open_private_replacement(path: Path, draft: Path | None = None) -> Iterator[BinaryIO]:
-    """Yield a file of mode 0600 that replaces `path` when the block ends, and then survives a power cut.
+    """Yield a file of mode 0600 that atomically and durably replaces `path` when the block ends. Raises OSError.
 
-    Until then it is `draft`, by default `path` with `.new` appended. The name is fixed, so that secrets which a killed
-    process has left are removed by the next write. Raises OSError.
+    Until then it is named `draft`, by default `path` with `.new` appended. The name is fixed, so that the next write
+    removes any secret that a killed process left behind.
     """
     draft = draft or path.with_name(f"{path.name}.new")
     with open_replacement(path, mode=FILE_MODE, sync=sync_descriptor, draft=draft) as file:
-        os.fchmod(file.fileno(), FILE_MODE)  # the umask may have removed rights of the owner
+        os.fchmod(file.fileno(), FILE_MODE)  # the umask may have removed the owner's permissions
         yield file
     sync_folder(path.parent)
 
 
 def replace_file(path: Path, data: bytes) -> None:
-    """Replace `path` with a private file. After a power cut, it has all of its old content or all of `data`. Raises
-    DiskFull or WorldError."""
+    """Atomically and durably replace `path` with a private file that holds `data`. Raises DiskFull or WorldError."""
     try:
         with open_private_replacement(path) as file:
             write_all(file.fileno(), data)
@@ -107,15 +102,15 @@ def replace_file(path: Path, data: bytes) -> None:
 
 
 def await_lock(descriptor: int) -> None:
-    """Waits until nobody else holds the lock of this file, and holds it until the file is closed."""
-    import fcntl  # not at the top: a client that only runs jobs takes no lock, and its system may lack the module
+    """Wait for an exclusive lock on the file, which is held until the file is closed."""
+    import fcntl  # imported here: some systems lack it, and a client that only runs jobs takes no lock
 
     fcntl.flock(descriptor, fcntl.LOCK_EX)
 
 
 @contextlib.contextmanager
 def lock_folder(folder: Path, *, is_required: bool = True) -> Iterator[None]:
-    """Lock a directory, so that those who replace its files take turns. A missing one is created as private.
+    """Lock a directory against other writers of its files. A missing directory is created with mode 0700.
 
     Some network file systems cannot lock a directory. That raises WorldError only if the lock `is_required`.
     """
@@ -155,11 +150,11 @@ def find_lock_holder(path: Path) -> int | None:
 
 
 class ProcessLock:
-    """A lock on a file with at most one holder, over all processes and also within this one.
+    """An exclusive lock on a file, across all processes and also within this one.
 
-    It is a POSIX record lock. The kernel releases it when the process dies, and a forked child does not inherit it.
-    Such a lock does not exclude a second holder in the same process, so there is also a register. The file is never
-    removed, because then two processes could hold the lock.
+    It is a POSIX record lock: the kernel releases it when the process dies, and a forked child does not inherit it.
+    Such a lock does not exclude a second holder in the same process, so `_held` tracks this process's locks. The file
+    is never removed, because then two processes could hold the lock.
     """
 
     _held: set[Path] = set()  # noqa: RUF012 - one register for the process

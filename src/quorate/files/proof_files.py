@@ -1,4 +1,4 @@
-"""Finds and reads the file of a proof, and tells it from other files. It loads nothing of the proof system."""
+"""Locates, recognizes and reads proof files, without importing the proof system."""
 
 from pathlib import Path
 
@@ -11,17 +11,17 @@ _START = b"\xa4\x61v\x01\x64type\x6bstark_proof"
 
 
 def proof_beside(receipt: Path) -> Path:
-    """Where the proof of a receipt lies."""
+    """Return the path of the proof file that belongs to a receipt."""
     return receipt.with_suffix(PROOF_SUFFIX)
 
 
 def is_proof(data: bytes) -> bool:
-    """Whether the bytes begin like the one encoding of a `StarkProof`."""
+    """Return whether `data` begins like the canonical encoding of a `StarkProof`."""
     return data.startswith(_START)
 
 
 def read_some(path: Path, most: int) -> bytes:
-    """Return at most `most` bytes from the start of a file. Raises UnreadableFile."""
+    """Return up to `limit` bytes from the start of a file. Raises UnreadableFile."""
     try:
         with path.open("rb") as file:
             return file.read(most)

@@ -1,6 +1,6 @@
-"""Replaces a file atomically: the new content is written beside it, and then takes its name.
+"""Replaces a file atomically, by writing a temporary file in the same directory and renaming it.
 
-This module uses nothing that only Unix has, so that the reader of bundles can import it on Windows.
+This module uses no Unix-only features, so that the code that reads bundles can import it on Windows.
 """
 
 from __future__ import annotations
@@ -46,5 +46,5 @@ def open_replacement(
 
 
 def name_draft() -> str:
-    """Return a random hidden name. It omits the file's own name, which may already have the greatest length."""
+    """Return a random hidden name. It omits the target's name, which may already have the maximum length."""
     return f".quorate-{os.urandom(8).hex()}"

@@ -1,7 +1,7 @@
-"""The one reader of the files that people save or paste, whatever their editor or shell has made of the text.
+"""Reads files that users save or paste, in whichever common encoding their editor or shell produced.
 
-`read_text` takes byte order marks, UTF-16 and the line ends of Windows and of old Macs. `read_bytes` changes nothing,
-and is for data. Text is read here before it is signed: the parsers of signed bytes take plain UTF-8 alone.
+`read_text` accepts byte order marks, UTF-16, and Windows and old Mac line endings. `read_bytes` returns data unchanged.
+Text must be read here before it is signed, because the parsers of signed bytes accept only plain UTF-8.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ UNSPOOLED_BYTES_MAX = 64 * MIB
 
 
 def read_bytes(source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE) -> bytes:
-    """All bytes, unchanged. Raises UnreadableFile, or TooLarge with the advice `fix`."""
+    """Return all bytes unchanged. Raises UnreadableFile, or TooLarge with the advice `fix`."""
     try:
         data, size = _bounded(source, bytes_max)
     except OSError as fault:
@@ -36,7 +36,7 @@ def read_bytes(source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE)
 
 
 def _bounded(source: Saved, bytes_max: int) -> tuple[bytes | None, int]:
-    """The content and its size. A file that is too large is not read; a pipe tells no size."""
+    """Return the content (None if it is too large to read) and the size, which is 0 for a stream."""
     if isinstance(source, bytes | bytearray):
         return bytes(source), len(source)
     if not isinstance(source, str | os.PathLike):
@@ -64,13 +64,13 @@ def _streamed(stream: BinaryIO, bytes_max: int) -> bytes | None:
 def read_text(
     source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE, error: type[QuorateError] = UnreadableFile
 ) -> str:
-    """The text, with LF for each line end. Raises the errors of `read_bytes`, and `error` for what is no text."""
+    """Return the text with LF line endings. Raises like `read_bytes`, or `error` if the content is not text."""
     return decode_text(read_bytes(source, field, bytes_max, fix), name_of(source), field, error)
 
 
 def decode_text(data: bytes, name: str, field: str, error: type[QuorateError] = UnreadableFile) -> str:
-    """Other encodings are refused, because nothing in a file tells them apart, and a guess might get signed. The error
-    shows no content, which may be a secret."""
+    """Decode Unicode text. Other encodings are refused, because they cannot be told apart and a wrong guess might get
+    signed. The error never quotes the content, which may be a secret."""
     plain = plain_bytes(data)
     try:
         return plain.decode()

@@ -1,4 +1,4 @@
-"""Reads the scripts of users, and parses those that are written in Python."""
+"""Reads users' scripts, and parses those that are written in Python."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.model.text_encodings import as_utf8, plain_bytes
 
 
 def python_source(source: bytes | Path) -> bytes:
-    """Only UTF-16 and UTF-32 are converted. Python reads all other forms itself, and obeys a `coding` comment."""
+    """Read a Python script, converting only UTF-16 and UTF-32. Python handles the rest, and any `coding` comment."""
     data = read_bytes(source, "program", INPUT_BYTES_MAX, "move its data into files, or clear a notebook's outputs")
     return data if data.startswith(BOM_UTF8) else as_utf8(data)
 
@@ -27,19 +27,19 @@ PYTHON_2_FIX = "put --python-version 2.7 before the program's name in quorate ru
 
 
 class Syntax(NamedTuple):
-    """`needs` is a version of Python if the source is too new for this interpreter, and otherwise empty."""
+    """A parsed script. `needs` is the Python version required if this interpreter is too old, and otherwise empty."""
 
     tree: ast.Module
     needs: tuple[int, ...] = ()
 
 
 def parsed(path: str, source: bytes) -> ast.Module:
-    """Raises BadScript with the line of a syntax error."""
+    """Return a script's syntax tree. Raises BadScript with the line of a syntax error."""
     return syntax_of(path, source).tree
 
 
 def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
-    """`flags` are those of `compile`. Raises BadScript with the line of a syntax error."""
+    """Parse a script, even one in newer syntax. `flags` go to `compile`. Raises BadScript with the error's line."""
     try:
         with warnings.catch_warnings(action="ignore"):
             try:
@@ -60,12 +60,12 @@ def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
 
 
 def _tree(path: str, source: bytes | str, flags: int) -> ast.Module:
-    compile(source, path, "exec", flags, dont_inherit=True)  # finds more than the parser, such as a stray `return`
+    compile(source, path, "exec", flags, dont_inherit=True)  # finds more errors than `ast`, such as a stray `return`
     return ast.parse(source, path)
 
 
 def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Syntax:
-    """Raises `fault`, unless newer syntax explains it."""
+    """Retry a failed parse with support for newer syntax. Re-raise `error` if newer syntax was not its cause."""
     from quorate.files.newer_syntax import OlderText
 
     try:
@@ -73,7 +73,7 @@ def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Sy
         tree = _tree(path, older.text, flags)
     except SyntaxError as other:
         raise fault if other.lineno == fault.lineno else other from None
-    except (ValueError, LookupError):  # a `coding` comment may name a codec that makes no text
+    except (ValueError, LookupError):  # a `coding` comment may name a codec that is not a text encoding
         raise fault from None
     if older.needs <= sys.version_info[:2]:
         raise fault

@@ -1,7 +1,7 @@
-"""Keeps the temporary folders of several machines apart on a network file system.
+"""Keeps the temporary directories of several machines apart on a network file system.
 
-There, the lock of a directory holds only on the machine that took it. So each machine marks its folders by their names,
-and leaves those of the others alone.
+On such a file system, a directory lock works only on the machine that took it. So each machine puts its own mark into
+the names of its directories, and leaves those of other machines alone.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _MARK = re.compile(r"@[0-9a-f]{8}")
 
 @cache
 def is_shared(folder: Path) -> bool:
-    """Return whether Linux has the folder on a network file system."""
+    """Return whether the directory is on a network file system, according to Linux's mount table."""
     types = {}
     with contextlib.suppress(OSError):
         for line in Path("/proc/self/mounts").read_bytes().splitlines():
@@ -33,12 +33,12 @@ def is_shared(folder: Path) -> bool:
 
 
 def mark_of_machine(parent: Path) -> str:
-    """Return what the names of this machine's temporary folders in `parent` must contain. On a local disk: nothing."""
+    """Return the mark that this machine puts into temporary directory names in `parent`, or "" on a local disk."""
     return f"@{hashlib.sha256(platform.node().encode()).hexdigest()[:8]}" if is_shared(parent) else ""
 
 
 def is_of_other_machine(path: Path) -> bool:
-    """Return whether another machine may be using this temporary folder, whatever its lock says."""
+    """Return whether another machine may be using this temporary directory, even if it appears unlocked."""
     if "".join(_MARK.findall(path.name)) == mark_of_machine(path.parent):
         return False
     with contextlib.suppress(OSError):

@@ -1,5 +1,4 @@
-"""CEL's functions and operators in edition 2. Numbers are exact. Times, patterns and the reading of texts are left to
-the library, one call at a time."""
+"""CEL's functions and operators in edition 2, with exact numbers. Times and patterns are delegated to the library."""
 
 from __future__ import annotations
 
@@ -30,7 +29,7 @@ _LIBRARY_CALL = 20
 
 
 def applied(call: Term, values: list[Any], meter: Meter) -> Any:
-    """The result of a function that needs all of its arguments. Raises NoAnswer or Abort."""
+    """Apply a function that does not short-circuit to its evaluated arguments. Raises NoAnswer or Abort."""
     name, first = call.value, values[0]
     if name in ORDERS or name in ARITHMETIC:
         return _operated(call, values, meter)
@@ -55,7 +54,7 @@ def applied(call: Term, values: list[Any], meter: Meter) -> Any:
 
 
 def zone_offset(zone: Any) -> Time:
-    """The library would look up any zone, even an offset, in the files of the machine."""
+    """Return a time zone's UTC offset. The library would look up even an offset in the machine's zone files."""
     if zone in ("UTC", "Etc/UTC", "GMT", "Z"):
         return Time("duration", "0s")
     if type(zone) is not str or not (found := re.fullmatch(r"([+-]?)([01]?[0-9]|2[0-3]):([0-5][0-9])", zone)):
@@ -64,8 +63,8 @@ def zone_offset(zone: Any) -> Time:
 
 
 def pattern_cost(pattern: str, text_bytes: int) -> int:
-    """RE2 writes out counted repeats, up to 1,000 times, and may visit its whole program for each byte. A Unicode
-    class is a large program by itself."""
+    """Return the worst-case cost of a match. RE2 expands counted repeats up to 1,000 times, and may run its whole
+    program for each byte. A Unicode class alone compiles to a large program."""
     counts = [max(int(count), 1) for count in re.findall(r"([0-9]+),?\}", pattern)]
     copies = min(math.prod(counts), 1000) if ")" in pattern else max(counts, default=1)
     classes = pattern.lower().count("\\p")
@@ -95,7 +94,7 @@ def _operated(call: Term, values: list[Any], meter: Meter) -> Any:
 
 
 def _types_of(value: Any) -> frozenset[str]:
-    """Two types are equal if they share a name. Every number is a double, and a whole one is also an int."""
+    """Return a value's type names. Types are equal if they share a name. An integer also counts as a double."""
     if type(value) is int:
         return frozenset(("double", "int") if value < 0 else ("double", "int", "uint"))
     return frozenset(["double" if type(value) is Fraction else kind_of(value)])
@@ -139,11 +138,11 @@ def _converted_number(name: str, value: int | Fraction, meter: Meter) -> int | F
 
 
 def _by_library(form: str, values: list[Any], meter: Meter) -> Any:
-    """`form` has {} for each value."""
+    """Evaluate a CEL expression with the library. `form` is its text, with {} in place of each value."""
     data, arguments = {}, []
     for name, value in zip("ab", values, strict=False):
         meter.charge(_LIBRARY_CALL + (len(value) // 16 if type(value) is str else 0))
-        if type(value) is str and "\0" in value:  # the library would end it there
+        if type(value) is str and "\0" in value:  # the library would truncate the string at the NUL
             raise NoAnswer("a string has NUL")
         data[name] = value.text if type(value) is Time else value
         arguments.append(f"{value.kind}({name})" if type(value) is Time else name)

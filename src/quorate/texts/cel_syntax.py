@@ -1,7 +1,7 @@
-"""Compiles CEL with `cel-expr-python`, and reads the library's syntax tree.
+"""Compiles CEL with `cel-expr-python`, and decodes the library's syntax tree.
 
-The library gives its tree only as the protobuf `cel.expr.ParsedExpr`, and has no classes for it. The numbers of the
-fields here are those of `syntax.proto` in CEL's specification.
+The library provides the tree only as a serialized `cel.expr.ParsedExpr` protobuf, without classes for it. The field
+numbers used here come from `syntax.proto` in the CEL specification.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ FieldPath = tuple[str | int, ...]
 
 
 class Term(NamedTuple):
-    """`value` is the value of a literal, or the name of a variable, a function or a loop. An `item` is the variable of
-    a loop. `a.b` is the `index` of `a` and "b", a method has its target as first part, and a loop has range and body.
-    The parts of a map are keys and values in turn."""
+    """A node of the syntax tree. `value` is a literal's value, or the name of a variable, function or loop. An `item`
+    is a loop variable, and `a.b` is an `index` with the parts `a` and "b". A method's first part is its target. A
+    loop's parts are its range and body, and a map's parts alternate between keys and values."""
 
     kind: Literal["literal", "variable", "item", "index", "has", "call", "list", "map", "loop"]
     value: Any = None
@@ -39,7 +39,7 @@ class Term(NamedTuple):
 
     @property
     def path(self) -> FieldPath:
-        """Variable and keys, if this is a field whose keys all stand in the text. Else empty."""
+        """The variable and keys of a field access whose keys are all literals. It is empty for any other term."""
         if self.kind == "variable":
             return (self.value,)
         if self.kind in ("index", "has") and self.parts[1].kind == "literal" and (above := self.parts[0].path):
@@ -48,7 +48,7 @@ class Term(NamedTuple):
 
     @property
     def words(self) -> str:
-        """What a fault calls it. It quotes only the text, because the facts may be private."""
+        """The term's name in error messages. It quotes only the expression, because the facts may be private."""
         if self.kind in ("variable", "item"):
             return str(self.value)
         if self.kind != "index":
@@ -60,13 +60,13 @@ class Term(NamedTuple):
 
 @lru_cache(maxsize=1024)
 def compiled(text: str, variables: tuple[str, ...]) -> Any:
-    """Raises RuntimeError."""
+    """Compile and type-check an expression with the library. Raises RuntimeError."""
     return _environment(variables).compile(text)
 
 
 @lru_cache(maxsize=1024)
 def parsed(text: str) -> Term:
-    """Checks neither names nor types. The text must have no `map`, and no loop inside a loop. Raises RuntimeError or
+    """Parse an expression that has no `map` call or nested loop, without type checks. Raises RuntimeError or
     NoAnswer."""
     wrapped = _environment(()).compile(text, disable_check=True).serialize()
     return _term(_fields(_fields(wrapped)[2][0])[2][0], "", 0)
@@ -148,7 +148,7 @@ def _call(function: str, parts: tuple[Term, ...]) -> Term:
 
 
 def _loop(items: Term, start: Term, step: Term) -> Term:
-    """The parser has expanded the loop to a fold. Its start and its step tell which loop it was."""
+    """Recover a loop's kind from the initial value and step of the fold to which the parser expanded it."""
     if step.calls("&&", "||"):
         return Term("loop", "all" if start.value else "exists", (items, step.parts[1]))
     return Term("loop", "filter" if start.kind == "list" else "exists_one", (items, step.parts[0]))

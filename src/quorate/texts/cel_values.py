@@ -1,6 +1,6 @@
-"""The values of a condition in edition 2, their faults, and the meter that bounds its cost.
+"""The values and errors of CEL edition 2, and the meter that limits the cost of an evaluation.
 
-A number is an `int` if it is whole, and else a `Fraction`. Lists and maps keep their floats until an item is read.
+A number is an `int` if it is whole, and otherwise a `Fraction`. Floats in lists and maps are converted when read.
 """
 
 from __future__ import annotations
@@ -11,28 +11,28 @@ from fractions import Fraction
 from typing import Any, NamedTuple
 
 OPERATIONS_MAX = 250_000
-"""This limit and every charge against it decide answers. Other figures need another edition."""
+"""This limit and the individual charges affect results, so changing any of them requires a new edition."""
 NUMBER_BITS_MAX = 4096
 NUMBERS = (int, Fraction)
 
 
 class NoAnswer(Exception):
-    """A fault that `false && ...` and `true || ...` overrule, from either side, as CEL defines."""
+    """An error that is ignored if the other operand of `&&` is false or that of `||` is true, as CEL specifies."""
 
 
 class Abort(Exception):
-    """A fault that nothing overrules."""
+    """An error that always ends the evaluation."""
 
 
 class Time(NamedTuple):
-    """A timestamp or a duration, as the library writes it. Python's own types would lose the nanoseconds."""
+    """A timestamp or duration in the library's text form. Python's own types would lose the nanoseconds."""
 
     kind: str
     text: str
 
 
 class BoolKey(NamedTuple):
-    """A dict would take the key `true` for the key 1."""
+    """Wraps a boolean map key, because a dict would treat `true` and 1 as the same key."""
 
     value: bool
 
@@ -51,7 +51,7 @@ _KINDS = {
 
 
 class Meter:
-    """Counts the work for one answer. An operation is about as much work as reading one field."""
+    """Counts the work of one evaluation. One operation is about as much work as reading one field."""
 
     def __init__(self) -> None:
         self.left = OPERATIONS_MAX
@@ -62,9 +62,9 @@ class Meter:
             raise Abort(f"the answer takes more than {OPERATIONS_MAX:,} operations; let a step compute it")
 
     def read(self, value: Any) -> Any:
-        """An item of a list or a map. The charge follows from its value, never from its spelling."""
+        """Convert an item of a list or map to an edition 2 value. The cost depends on its value, not its notation."""
         if type(value) is float:
-            if abs(value) >= 1 << 63:  # the reader of JSON refuses the same number in digits
+            if abs(value) >= 1 << 63:  # the JSON parser refuses the same number if written as an integer
                 raise Abort("a number has more than 64 bits")
             value = exact(value)
         elif type(value) is BoolKey:
@@ -87,7 +87,7 @@ def kind_of(value: Any) -> str:
 
 
 def exact(value: float) -> int | Fraction:
-    """The shortest decimal that gives this float. So 0.1 is a tenth, also if C has written 0.10000000000000001."""
+    """Return the shortest decimal that rounds to this float, so that 0.1 and 0.10000000000000001 both give 1/10."""
     if not math.isfinite(value):
         raise NoAnswer("NaN and infinity are no numbers")
     if abs(value) < 1 << 53 and value == int(value):
@@ -97,8 +97,8 @@ def exact(value: float) -> int | Fraction:
 
 
 def spelled_number(text: str, bits: int = 64) -> int | float:
-    """Reads a number that has a point or an exponent. A float would drop the last digits of 9007199254740993.0, so
-    such a number becomes an integer, if it fits `bits` with its sign."""
+    """Parse a number that has a point or an exponent. A float would drop the last digits of 9007199254740993.0, so such
+    a number becomes an int, if it fits into a signed integer of `bits` bits."""
     value = float(text)
     end = 1 << (bits - 1)
     if 1 << 53 <= abs(value) <= end and (whole := int(Decimal(text))) == Decimal(text) and -end <= whole < end:

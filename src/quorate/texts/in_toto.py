@@ -1,4 +1,4 @@
-"""Statements of in-toto, version 1: what is said about which files. Bundles and the exports of cases contain them."""
+"""Builds in-toto statements (version 1), which make assertions about files. Bundles and case exports contain them."""
 
 from __future__ import annotations
 

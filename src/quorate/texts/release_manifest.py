@@ -1,6 +1,6 @@
-"""The list of a release: the SHA-256 of each file that its wheels put into site-packages, in a signed text.
+"""A release's signed file list, with the SHA-256 of each file that its wheels install into site-packages.
 
-The text has the form that `sha256sum` writes and checks, sorted by path. So one set of files has one digest.
+The list has the format of `sha256sum` and is sorted by path, so a given set of files always has the same digest.
 """
 
 from __future__ import annotations
@@ -19,13 +19,13 @@ _LINE = re.compile(r"([0-9a-f]{64})  ([^\x00-\x1f\x7f\\]+)")
 
 
 def list_text(digests: Mapping[str, str]) -> bytes:
-    """The text for these paths and their digests. Raises BadText for a path that a list cannot hold."""
+    """Return the list for a mapping of paths to digests. Raises BadText for an invalid path."""
     lines = [f"{digests[path]}  {path}" for path in sorted(digests)]
     return "".join(f"{digest}  {path}\n" for path, digest in map(_entry, lines)).encode()
 
 
 def listed_files(text: bytes) -> dict[str, str]:
-    """The digest of each path. Raises BadText."""
+    """Parse a list into a mapping of paths to digests. Raises BadText."""
     digests = dict(map(_entry, text.decode(errors="replace").removesuffix("\n").split("\n")))
     if list_text(digests) != text:
         raise BadText(
@@ -37,7 +37,7 @@ def listed_files(text: bytes) -> dict[str, str]:
 
 
 def read_file_list(data: bytes) -> SignedText:
-    """The envelope of a list. It checks no signature. Raises BadText."""
+    """Parse the signed envelope of a file list, without checking its signatures. Raises BadText."""
     text = typed(read_json(data, FIELD, BadText, FILE_LIST_BYTES_MAX), SignedText, FIELD, BadText)
     if text.payload_type != FILE_LIST_TYPE:
         raise BadText(

@@ -1,10 +1,10 @@
-"""`SignedText`: a DSSE envelope over exact bytes, with several signatures. It does not depend on a network.
+"""`SignedText`: a DSSE envelope with several signatures over exact bytes. It is not tied to a Quorate network.
 
-Every signature covers DSSE's encoding of payload type and payload, so a signed event never passes as a signed clause.
-A signer is named by a DID:
+Every signature covers DSSE's encoding of payload type and payload, so a signed event never passes as a signed clause. A
+signer is named by a DID:
 
 - `did:quorate:<id>` is an identity. The signature carries its public keys in the extra field `key`, and the id is their
-  digest. Both parts of the hybrid sign the SHA-256 of the encoding, in the domain of signed texts (protocol R9).
+  digest. Both parts of the hybrid key sign the encoding's SHA-256, in the domain "signed text" (protocol R9).
 - Any other DID is looked up by a resolver. A plain Ed25519 key signs the encoding itself, as every DSSE library does.
 """
 
@@ -35,7 +35,7 @@ ENVELOPE_BYTES_MAX = 1 << 20
 _DOMAIN = "signed text"
 
 Resolver = Callable[[str], Sequence[bytes | KeyBundle]]
-"""Gives the keys of a DID: plain Ed25519 keys of 32 bytes, or bundles of identities. None if it knows no such DID."""
+"""Returns the keys of a DID: 32-byte Ed25519 keys or identity key bundles. The result is empty for an unknown DID."""
 
 
 def no_resolver(did: str) -> Sequence[bytes | KeyBundle]:
@@ -55,24 +55,24 @@ class SignedText(msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename
 
     @property
     def digest(self) -> str:
-        """The SHA-256 of the text. More signatures do not change it."""
+        """The SHA-256 of the payload. Adding signatures does not change it."""
         return hashlib.sha256(self.payload).hexdigest()
 
     def to_bytes(self) -> bytes:
         return json_bytes(self)
 
     def signed_bytes(self) -> bytes:
-        """DSSE's pre-authentication encoding."""
+        """Return the bytes that are signed: DSSE's pre-authentication encoding."""
         kind = self.payload_type.encode()
         return b"DSSEv1 %d %b %d %b" % (len(kind), kind, len(self.payload), self.payload)
 
     def with_signature(self, signature: TextSignature) -> SignedText:
-        """It replaces an earlier signature of the same signer."""
+        """Return a copy with `signature` added. It replaces an earlier signature by the same signer."""
         others = (each for each in self.signatures if each.keyid != signature.keyid)
         return SignedText(self.payload_type, self.payload, (*others, signature))
 
     def signed_by(self, identity: Identity, did: str = "") -> SignedText:
-        """With one more signature. `did` is another name of the identity, which a resolver must know."""
+        """Return a copy that `identity` has also signed. To sign under another DID, pass a resolvable `did`."""
         identity.require_first_keys("a text that is checked without the ledger")
         signature = identity.sign(_DOMAIN, b"", _hashed(self.signed_bytes()))
         return self.with_signature(TextSignature(did or did_of(identity.node_id), signature, encode(identity.bundle)))
@@ -86,7 +86,7 @@ def sign(payload_type: str, payload: bytes, *identities: Identity) -> SignedText
 
 
 def read_signed(data: bytes, payload_type: str | None, name: str = "envelope", error: Refusal = BadText) -> SignedText:
-    """Reads an envelope of this type, or of any. It checks no signature: `signers_of` does."""
+    """Parse an envelope of `payload_type`, or of any type if None. Use `signers_of` to check the signatures."""
     text = typed(read_json(data, name, error, ENVELOPE_BYTES_MAX), SignedText, name, error)
     if payload_type not in (None, text.payload_type):
         raise error(
@@ -98,8 +98,7 @@ def read_signed(data: bytes, payload_type: str | None, name: str = "envelope", e
 
 
 def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, ...]:
-    """The DIDs that have signed. One key counts once, also under two names. Raises BadSignature if any signature is
-    wrong or its signer is unknown."""
+    """Return the signers' DIDs, counting each key once. Raises BadSignature for any invalid or unknown signature."""
     message, found = text.signed_bytes(), dict[bytes, str]()
     for signature in text.signatures:
         key = next((key for key in _keys(signature, resolve) if _fits(key, message, signature.sig)), None)
@@ -113,7 +112,7 @@ def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, 
 def require_signed(
     text: SignedText, authorities: Collection[str], needed: int, resolve: Resolver = no_resolver, name: str = "text"
 ) -> tuple[str, ...]:
-    """The authorities that have signed. Raises TooFewSignatures or BadSignature."""
+    """Return the `authorities` that signed, if there are at least `needed`. Raises TooFewSignatures or BadSignature."""
     signed = tuple(did for did in signers_of(text, resolve) if did in authorities)
     if len(signed) < max(needed, 1):
         said = f"only {len(signed)} of {len(authorities)} authorities signed"

@@ -1,7 +1,7 @@
-"""Reads TOML and JSON from strangers, so that two readers cannot take one text for two things.
+"""Parses untrusted TOML and JSON strictly, so that two programs cannot interpret one document differently.
 
-Refused are a key given twice, NaN, infinities, integers beyond 64 bits, deep nesting, and strings with NUL or half a
-character. The last two matter because the CEL library ends a string at its first NUL.
+It refuses duplicate keys, NaN, infinities, integers beyond 64 bits, deep nesting, and strings with NUL or a lone
+surrogate. The CEL library mishandles such strings: for example, it truncates a string at its first NUL.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from quorate.errors import BadText, QuorateError
 TEXT_BYTES_MAX = 65_536
 DEPTH_MAX = 32
 _UNITS_MS = {"s": 1000, "m": 60_000, "h": 3_600_000, "d": 86_400_000, "w": 604_800_000, "y": 31_622_400_000}
-"""A year has 366 days, so that nothing is kept for less than the calendar says."""
+"""A year counts as 366 days, so that a retention period is never shorter than in the calendar."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)", re.ASCII)
 _LONG_KEY = re.compile(
@@ -33,7 +33,7 @@ Refusal = type[QuorateError]
 
 
 def read_toml(data: bytes, name: str, error: Refusal = BadText, bytes_max: int = TEXT_BYTES_MAX) -> dict[str, Any]:
-    """The table in `data`. `name` is what the error calls it."""
+    """Parse a TOML document. On failure, raise `error` with `name` as its field."""
     text = _text(data, name, error, bytes_max)
     try:
         if _LONG_KEY.search(text):  # tomllib takes quadratic time and memory for the parts of a dotted key
@@ -60,12 +60,12 @@ def read_json(data: bytes, name: str, error: Refusal = BadText, bytes_max: int =
 
 
 def json_bytes(value: object) -> bytes:
-    """One line with sorted keys."""
+    """Encode a value as one line of JSON with sorted keys."""
     return msgspec.json.encode(value, order="sorted")
 
 
 def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) -> _T:
-    """`value` as a struct. The error names the key."""
+    """Convert `value` to the type `kind`. On failure, raise `error` with the name of the invalid key."""
     try:
         return msgspec.convert(value, kind)
     except msgspec.ValidationError as fault:
@@ -78,7 +78,7 @@ def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) ->
 
 
 def _key_fix(said: str, value: object, kind: type) -> str:
-    """Names all keys at once, so that nobody has to find them one refusal at a time."""
+    """Return advice that lists all missing or allowed keys, so that the user can correct them in one attempt."""
     if not (isinstance(value, Mapping) and isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
         return ""
     fields = msgspec.structs.fields(kind)
@@ -88,7 +88,7 @@ def _key_fix(said: str, value: object, kind: type) -> str:
 
 
 def require_plain(value: object, depth: int = 0) -> None:
-    """Raises ValueError for a value that programs read differently, and RecursionError for a deep one."""
+    """Raise ValueError for a value that programs interpret differently, and RecursionError for deep nesting."""
     if depth > DEPTH_MAX:
         raise RecursionError
     if isinstance(value, str):
@@ -122,7 +122,7 @@ def moment_of(at_ms: int) -> datetime:
 
 
 def time_ms(text: object, field: str, error: Refusal = BadText) -> int:
-    """A time of RFC 3339. It must name its zone."""
+    """Parse an RFC 3339 time, which must include its zone, into milliseconds since 1970."""
     try:
         if isinstance(text, str) and _TIME.fullmatch(text):
             return ms_of(datetime.fromisoformat(text).astimezone(UTC))
