@@ -54,8 +54,8 @@ def _map_errors(field: str) -> Iterator[None]:
     error = _library("errors").OpenvcError
     try:
         yield
-    except (error, ValueError, TypeError, OverflowError, RecursionError) as fault:
-        reason = ascii(str(fault)[:160])[1:-1]
+    except (error, ValueError, TypeError, OverflowError, RecursionError) as exc:
+        reason = ascii(str(exc)[:160])[1:-1]
         raise BadCredential(
             f"the {field} is altered or malformed: {reason}", field=field, fix="ask its issuer for it again"
         ) from None

@@ -29,9 +29,9 @@ def printable(text: str) -> str:
     return "".join(character if character.isprintable() else "?" for character in text)
 
 
-def some(names: Sequence[str], most: int = 5) -> str:
-    more = f" and {len(names) - most:,} more" if names[most:] else ""
-    return printable(", ".join(names[:most])) + more
+def some(names: Sequence[str], limit: int = 5) -> str:
+    more = f" and {len(names) - limit:,} more" if names[limit:] else ""
+    return printable(", ".join(names[:limit])) + more
 
 
 def quote_words(words: Sequence[str]) -> str:

@@ -40,12 +40,12 @@ def job_folders(*, is_nameless: bool) -> JobFolders:
     """Return this machine's directories. If `is_nameless`, or if a job cannot use one, return a placeholder for it."""
     here, home = os.getcwd(), os.path.normpath(os.path.expanduser("~"))
     return JobFolders(
-        here if not is_nameless and _is_free(here) else "/_" * here.count("/"),
-        home if not is_nameless and _is_free(home) else NAMELESS_HOME,
+        here if not is_nameless and _is_usable(here) else "/_" * here.count("/"),
+        home if not is_nameless and _is_usable(home) else NAMELESS_HOME,
     )
 
 
-def _is_free(folder: str) -> bool:
+def _is_usable(folder: str) -> bool:
     is_short = len(os.fsencode(folder)) < PATH_BYTES_MAX // 2
     return (
         is_short and folder.isprintable() and bool(re.match(r"/(?!(dev|resume|usr)(/|$)|tmp$|tmp/\.|\.)[^/]", folder))

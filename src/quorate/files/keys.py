@@ -34,13 +34,13 @@ def write_secrets(folder: Path, secrets: Mapping[str, bytes], bytes_max: int = S
     try:
         make_private_folder(folder)
         for at in range(0, len(names), _OPEN_AT_ONCE):
-            _place({name: secrets[name] for name in names[at : at + _OPEN_AT_ONCE]}, folder, bytes_max)
+            _write_batch({name: secrets[name] for name in names[at : at + _OPEN_AT_ONCE]}, folder, bytes_max)
         sync_folder(folder)
-    except OSError as fault:
-        raise world_error(fault, folder, "writing") from None
+    except OSError as error:
+        raise world_error(error, folder, "writing") from None
 
 
-def _place(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
+def _write_batch(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
     """Write all files before syncing any, so that the file system can batch most of the work."""
     written: list[tuple[Path, Path, int]] = []
     try:
@@ -51,22 +51,22 @@ def _place(secrets: Mapping[str, bytes], folder: Path, bytes_max: int) -> None:
                     field="secret",
                     limit=f"1 to {bytes_max} bytes",
                 )
-            beside = folder / f".{name}.{os.urandom(8).hex()}"
-            written.append((folder / name, beside, create_private_file(beside)))
+            draft = folder / f".{name}.{os.urandom(8).hex()}"
+            written.append((folder / name, draft, create_private_file(draft)))
             write_all(written[-1][2], secret)
-        for path, beside, descriptor in written:
+        for path, draft, descriptor in written:
             os.fsync(descriptor)
-            _name(beside, path)
+            _link(draft, path)
     finally:
-        for _, beside, descriptor in written:
+        for _, draft, descriptor in written:
             os.close(descriptor)
             with contextlib.suppress(OSError):
-                beside.unlink()
+                draft.unlink()
 
 
-def _name(beside: Path, path: Path) -> None:
+def _link(draft: Path, path: Path) -> None:
     try:
-        os.link(beside, path, follow_symlinks=False)
+        os.link(draft, path, follow_symlinks=False)
     except FileExistsError:
         raise PolicyRefused(
             f"{path} exists and a key is never overwritten",
@@ -91,9 +91,9 @@ def read_stored(path: Path, bytes_max: int = SECRET_BYTES_MAX) -> bytes:
         descriptor = os.open(path, _READ)
     except FileNotFoundError:
         raise MissingKey(f"{path} does not exist", field="key", fix="restore it from a backup") from None
-    except OSError as fault:
+    except OSError as error:
         raise UnreadableFile(
-            f"{path}: {fault.strerror}", field="key", fix="make it a regular file that you own"
+            f"{path}: {error.strerror}", field="key", fix="make it a regular file that you own"
         ) from None
     try:
         _refuse_exposed(path, os.fstat(descriptor))

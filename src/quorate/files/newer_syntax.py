@@ -79,7 +79,7 @@ class OlderText:
                 end = self._field(at)
                 older += f"{_FIELD}{len(self._fields) - 1}}}" + "\\\n" * self._source.count("\n", at, end)
                 at = end
-        raise self._fault("unterminated string literal", found.start())
+        raise self._error("unterminated string literal", found.start())
 
     def _field(self, start: int) -> int:
         """Parse one field of an f-string, store its expression, and return where the field ends."""
@@ -87,8 +87,8 @@ class OlderText:
         try:
             inner = OlderText("(" + self._source[start:at].rstrip().rstrip("=,") + "\n,)")
             tree = ast.parse(inner.text, mode="eval")
-        except SyntaxError as fault:
-            raise self._fault(f"f-string: {fault.msg}", start) from None
+        except SyntaxError as error:
+            raise self._error(f"f-string: {error.msg}", start) from None
         inner.fill(tree)
         for node in ast.walk(tree):
             if isinstance(node, ast.Constant) and isinstance(node.value, str):  # or `ast.unparse` would raise
@@ -96,7 +96,7 @@ class OlderText:
         ast.increment_lineno(tree, self._source.count("\n", 0, start))
         while (mark := self._source[at : at + 1]) != "}":
             if not mark:
-                raise self._fault("f-string: expecting '}'", start)
+                raise self._error("f-string: expecting '}'", start)
             at = self._field(at + 1) if mark == "{" else at + 1
         self._fields.append(next(ast.iter_child_nodes(tree.body)))  # type: ignore[arg-type]
         return at + 1
@@ -110,7 +110,7 @@ class OlderText:
                 return found.start()
             depth += (found[0] in "([{") - (found[0] in ")]}")
             at = self._string(found)[1] if found["quote"] else found.end()
-        raise self._fault(f"'{self._source[start - 1]}' was never closed", start)
+        raise self._error(f"'{self._source[start - 1]}' was never closed", start)
 
-    def _fault(self, what: str, at: int) -> SyntaxError:
+    def _error(self, what: str, at: int) -> SyntaxError:
         return SyntaxError(what, ("", self._source.count("\n", 0, at) + 1, 1, ""))

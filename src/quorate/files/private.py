@@ -21,10 +21,10 @@ FOLDER_MODE = 0o700
 _CREATE = os.O_CREAT | os.O_EXCL | os.O_WRONLY | os.O_CLOEXEC
 
 
-def world_error(fault: OSError, path: Path, doing: str) -> WorldError:
+def world_error(error: OSError, path: Path, doing: str) -> WorldError:
     """Convert an OSError to DiskFull if more space would help, and otherwise to WorldError."""
-    reason = fault.strerror or type(fault).__name__
-    if fault.errno in DISK_FULL_CODES:
+    reason = error.strerror or type(error).__name__
+    if error.errno in DISK_FULL_CODES:
         return DiskFull(f"{doing} {path} failed: {reason}", field="disk", fix="free some space, then try again")
     return WorldError(f"{doing} {path} failed: {reason}", field="disk")
 
@@ -97,8 +97,8 @@ def replace_file(path: Path, data: bytes) -> None:
     try:
         with open_private_replacement(path) as file:
             write_all(file.fileno(), data)
-    except OSError as fault:
-        raise world_error(fault, path, "writing") from None
+    except OSError as error:
+        raise world_error(error, path, "writing") from None
 
 
 def await_lock(descriptor: int) -> None:
@@ -120,9 +120,9 @@ def lock_folder(folder: Path, *, is_required: bool = True) -> Iterator[None]:
             descriptor = os.open(folder, os.O_RDONLY)
             stack.callback(os.close, descriptor)
             await_lock(descriptor)
-        except OSError as fault:
+        except OSError as error:
             if is_required:
-                raise world_error(fault, folder, "locking") from None
+                raise world_error(error, folder, "locking") from None
         yield
 
 
@@ -143,8 +143,8 @@ def find_lock_holder(path: Path) -> int | None:
             found = fcntl.fcntl(file, fcntl.F_GETLK, layout.pack(fcntl.F_WRLCK, os.SEEK_SET, 0, 0, 0))
     except (FileNotFoundError, NotADirectoryError):
         return None
-    except OSError as fault:
-        raise world_error(fault, path, "querying the lock on") from None
+    except OSError as error:
+        raise world_error(error, path, "querying the lock on") from None
     kind, *_, pid = layout.unpack(found)
     return None if kind == fcntl.F_UNLCK else int(pid)
 
@@ -168,10 +168,10 @@ class ProcessLock:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, FILE_MODE)
         try:
             fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError as fault:
+        except OSError as error:
             holder = os.pread(self._descriptor, 20, 0)
             os.close(self._descriptor)
-            if fault.errno not in (errno.EACCES, errno.EAGAIN):
+            if error.errno not in (errno.EACCES, errno.EAGAIN):
                 raise
             raise self._taken(int(holder) if holder.isdigit() else 0) from None
         os.ftruncate(self._descriptor, 0)

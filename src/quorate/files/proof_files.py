@@ -20,12 +20,12 @@ def is_proof(data: bytes) -> bool:
     return data.startswith(_START)
 
 
-def read_some(path: Path, most: int) -> bytes:
+def read_some(path: Path, limit: int) -> bytes:
     """Return up to `limit` bytes from the start of a file. Raises UnreadableFile."""
     try:
         with path.open("rb") as file:
-            return file.read(most)
-    except OSError as fault:
+            return file.read(limit)
+    except OSError as error:
         field, writer = ("proof", "proof make") if path.suffix.lower() == PROOF_SUFFIX else ("receipt", "receipt JOB")
-        said = f"{path}: {fault.strerror}"
-        raise UnreadableFile(said, field=field, fix=f"create one with quorate {writer}") from None
+        message = f"{path}: {error.strerror}"
+        raise UnreadableFile(message, field=field, fix=f"create one with quorate {writer}") from None

@@ -25,30 +25,30 @@ UNSPOOLED_BYTES_MAX = 64 * MIB
 def read_bytes(source: Saved, field: str, bytes_max: int, fix: str = RIGHT_FILE) -> bytes:
     """Return all bytes unchanged. Raises UnreadableFile, or TooLarge with the advice `fix`."""
     try:
-        data, size = _bounded(source, bytes_max)
-    except OSError as fault:
-        said = f"{name_of(source)}: {fault.strerror}"
-        raise UnreadableFile(said, field=field, fix="pass a file that you can read") from None
+        data, size = _read_bounded(source, bytes_max)
+    except OSError as error:
+        message = f"{name_of(source)}: {error.strerror}"
+        raise UnreadableFile(message, field=field, fix="pass a file that you can read") from None
     if data is None or len(data) > bytes_max:
-        said = f"{name_of(source)} is too large" + (f": {size:,} bytes" if size > bytes_max else "")
-        raise TooLarge(said, field=field, limit=f"{bytes_max:,} bytes", fix=fix)
+        message = f"{name_of(source)} is too large" + (f": {size:,} bytes" if size > bytes_max else "")
+        raise TooLarge(message, field=field, limit=f"{bytes_max:,} bytes", fix=fix)
     return data
 
 
-def _bounded(source: Saved, bytes_max: int) -> tuple[bytes | None, int]:
+def _read_bounded(source: Saved, bytes_max: int) -> tuple[bytes | None, int]:
     """Return the content (None if it is too large to read) and the size, which is 0 for a stream."""
     if isinstance(source, bytes | bytearray):
         return bytes(source), len(source)
     if not isinstance(source, str | os.PathLike):
-        return _streamed(source, bytes_max), 0
+        return _read_stream(source, bytes_max), 0
     with open(expanded(source), "rb") as file:
         size = os.fstat(file.fileno()).st_size
         if not size:
-            return _streamed(file, bytes_max), 0
+            return _read_stream(file, bytes_max), 0
         return None if size > bytes_max else file.read(bytes_max + 1), size
 
 
-def _streamed(stream: BinaryIO, bytes_max: int) -> bytes | None:
+def _read_stream(stream: BinaryIO, bytes_max: int) -> bytes | None:
     if bytes_max <= UNSPOOLED_BYTES_MAX:
         return stream.read(bytes_max + 1)
     from quorate.files.spool import Spool
@@ -74,8 +74,8 @@ def decode_text(data: bytes, name: str, field: str, error: type[QuorateError] = 
     plain = plain_bytes(data)
     try:
         return plain.decode()
-    except UnicodeDecodeError as fault:
-        line = plain.count(b"\n", 0, fault.start) + 1
+    except UnicodeDecodeError as exc:
+        line = plain.count(b"\n", 0, exc.start) + 1
     if plain.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         cause = "it begins as UTF-16, but continues in another encoding"
     else:

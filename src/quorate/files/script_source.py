@@ -44,16 +44,16 @@ def syntax_of(path: str, source: bytes | str, flags: int = 0) -> Syntax:
         with warnings.catch_warnings(action="ignore"):
             try:
                 return Syntax(_tree(path, source, flags))
-            except SyntaxError as fault:
-                return _newer(path, source, flags, fault)
-    except SyntaxError as fault:
-        place = f"{path}, line {fault.lineno or 1}"
-        is_old = re.search("Missing parentheses in call|use of tabs|exception types must be|leading zeros", fault.msg)
+            except SyntaxError as error:
+                return _parse_newer(path, source, flags, error)
+    except SyntaxError as error:
+        place = f"{path}, line {error.lineno or 1}"
+        is_old = re.search("Missing parentheses in call|use of tabs|exception types must be|leading zeros", error.msg)
         fix = "correct that line" + (f"; or if this is Python 2, {PYTHON_2_FIX}" if is_old else "")
-        raise BadScript(f"syntax error: {fault.msg}", field=place, fix=fix) from None
-    except (ValueError, RecursionError, MemoryError) as fault:
+        raise BadScript(f"syntax error: {error.msg}", field=place, fix=fix) from None
+    except (ValueError, RecursionError, MemoryError) as error:
         raise BadScript(
-            f"the file is binary, or too large or too deeply nested for Python to parse: {fault}",
+            f"the file is binary, or too large or too deeply nested for Python to parse: {error}",
             field=path,
             fix="pass a file of Python source code",
         ) from None
@@ -64,7 +64,7 @@ def _tree(path: str, source: bytes | str, flags: int) -> ast.Module:
     return ast.parse(source, path)
 
 
-def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Syntax:
+def _parse_newer(path: str, source: bytes | str, flags: int, error: SyntaxError) -> Syntax:
     """Retry a failed parse with support for newer syntax. Re-raise `error` if newer syntax was not its cause."""
     from quorate.files.newer_syntax import OlderText
 
@@ -72,11 +72,11 @@ def _newer(path: str, source: bytes | str, flags: int, fault: SyntaxError) -> Sy
         older = OlderText(source if isinstance(source, str) else decode_source(source))
         tree = _tree(path, older.text, flags)
     except SyntaxError as other:
-        raise fault if other.lineno == fault.lineno else other from None
+        raise error if other.lineno == error.lineno else other from None
     except (ValueError, LookupError):  # a `coding` comment may name a codec that is not a text encoding
-        raise fault from None
+        raise error from None
     if older.needs <= sys.version_info[:2]:
-        raise fault
+        raise error
     older.fill(tree)
     return Syntax(tree, older.needs)
 

@@ -50,7 +50,7 @@ def applied(call: Term, values: list[Any], meter: Meter) -> Any:
         return _by_library(f"{{}}.{name}()", values, meter)
     if name in ("int", "uint", "double", "string", "bytes", "bool", "timestamp", "duration"):
         return _converted(call, first, meter)
-    raise _unfit(call, values)
+    raise _misuse(call, values)
 
 
 def zone_offset(zone: Any) -> Time:
@@ -90,7 +90,7 @@ def _operated(call: Term, values: list[Any], meter: Meter) -> Any:
     if type(left) is type(right) and name == "+" and type(left) in (str, bytes, list):
         meter.charge((len(left) + len(right)) // 16)
         return left + right
-    raise _unfit(call, values)
+    raise _misuse(call, values)
 
 
 def _types_of(value: Any) -> frozenset[str]:
@@ -116,7 +116,7 @@ def _converted(call: Term, value: Any, meter: Meter) -> Any:
         rest = Time("duration", f"{int((value - seconds) * 10**9)}ns")
         return _by_library("timestamp({}) + {}", [seconds, rest], meter)
     if type(value) not in (str, bytes, bool, Time):
-        raise _unfit(call, [value])
+        raise _misuse(call, [value])
     try:
         if {name, kind_of(value)} == {"string", "bytes"}:
             meter.charge(len(value) // 64)
@@ -160,6 +160,6 @@ def _by_library(form: str, values: list[Any], meter: Meter) -> Any:
     raise NoAnswer(f"{form.format(*map(kind_of, values))} has no answer for these values")
 
 
-def _unfit(call: Term, values: list[Any]) -> NoAnswer:
+def _misuse(call: Term, values: list[Any]) -> NoAnswer:
     given = " and ".join(f"{part.words} ({kind_of(value)})" for part, value in zip(call.parts, values, strict=True))
     return NoAnswer(f"{call.value} does not take {given}")

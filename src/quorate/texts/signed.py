@@ -101,10 +101,10 @@ def signers_of(text: SignedText, resolve: Resolver = no_resolver) -> tuple[str, 
     """Return the signers' DIDs, counting each key once. Raises BadSignature for any invalid or unknown signature."""
     message, found = text.signed_bytes(), dict[bytes, str]()
     for signature in text.signatures:
-        key = next((key for key in _keys(signature, resolve) if _fits(key, message, signature.sig)), None)
+        key = next((key for key in _keys(signature, resolve) if _is_valid(key, message, signature.sig)), None)
         if key is None:
-            said = f"the signature of {signature.keyid[:80]} is not valid for this document"
-            raise BadSignature(said, field="signatures", fix="sign it again")
+            reason = f"the signature of {signature.keyid[:80]} is not valid for this document"
+            raise BadSignature(reason, field="signatures", fix="sign it again")
         found.setdefault(key if isinstance(key, bytes) else key.ed25519, signature.keyid)
     return tuple(dict.fromkeys(found.values()))
 
@@ -115,9 +115,9 @@ def require_signed(
     """Return the `authorities` that signed, if there are at least `needed`. Raises TooFewSignatures or BadSignature."""
     signed = tuple(did for did in signers_of(text, resolve) if did in authorities)
     if len(signed) < max(needed, 1):
-        said = f"only {len(signed)} of {len(authorities)} authorities signed"
+        message = f"only {len(signed)} of {len(authorities)} authorities signed"
         raise TooFewSignatures(
-            said, field=name, limit=f"at least {needed}", fix="have another authority sign the document"
+            message, field=name, limit=f"at least {needed}", fix="have another authority sign the document"
         )
     return signed
 
@@ -138,7 +138,7 @@ def _keys(signature: TextSignature, resolve: Resolver) -> Sequence[bytes | KeyBu
     return keys
 
 
-def _fits(key: bytes | KeyBundle, message: bytes, signature: bytes) -> bool:
+def _is_valid(key: bytes | KeyBundle, message: bytes, signature: bytes) -> bool:
     try:
         if isinstance(key, KeyBundle):
             verify(node_id(key), key, _DOMAIN, b"", _hashed(message), signature)

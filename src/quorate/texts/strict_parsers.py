@@ -42,8 +42,8 @@ def read_toml(data: bytes, name: str, error: Refusal = BadText, bytes_max: int =
         require_plain(table)
     except RecursionError:
         raise error("the document is nested too deeply", field=name, limit=f"{DEPTH_MAX} levels") from None
-    except ValueError as fault:
-        raise error(f"the document is not valid TOML: {str(fault)[:200]}", field=name) from None
+    except ValueError as exc:
+        raise error(f"the document is not valid TOML: {str(exc)[:200]}", field=name) from None
     return table
 
 
@@ -54,8 +54,8 @@ def read_json(data: bytes, name: str, error: Refusal = BadText, bytes_max: int =
         require_plain(value)
     except RecursionError:
         raise error("the document is nested too deeply", field=name, limit=f"{DEPTH_MAX} levels") from None
-    except ValueError as fault:
-        raise error(f"the document is not strict JSON: {str(fault)[:200]}", field=name) from None
+    except ValueError as exc:
+        raise error(f"the document is not strict JSON: {str(exc)[:200]}", field=name) from None
     return value
 
 
@@ -68,23 +68,23 @@ def typed(value: object, kind: type[_T], name: str, error: Refusal = BadText) ->
     """Convert `value` to the type `kind`. On failure, raise `error` with the name of the invalid key."""
     try:
         return msgspec.convert(value, kind)
-    except msgspec.ValidationError as fault:
-        said, _, place = str(fault).partition(" - at `$")
-        said = said.replace("Object contains unknown field", "unknown key")
-        said = said.replace("Object missing required field", "missing key")
+    except msgspec.ValidationError as exc:
+        reason, _, place = str(exc).partition(" - at `$")
+        reason = reason.replace("Object contains unknown field", "unknown key")
+        reason = reason.replace("Object missing required field", "missing key")
         key = place.strip("`.")[:100]
-        said, fix = said[0].lower() + said[1:200], "" if key else _key_fix(said, value, kind)
-        raise error(said, field=f"{name}: {key}" if key else name, fix=fix) from None
+        reason, fix = reason[0].lower() + reason[1:200], "" if key else _key_fix(reason, value, kind)
+        raise error(reason, field=f"{name}: {key}" if key else name, fix=fix) from None
 
 
-def _key_fix(said: str, value: object, kind: type) -> str:
+def _key_fix(reason: str, value: object, kind: type) -> str:
     """Return advice that lists all missing or allowed keys, so that the user can correct them in one attempt."""
     if not (isinstance(value, Mapping) and isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
         return ""
     fields = msgspec.structs.fields(kind)
-    if said.startswith("missing key"):
+    if reason.startswith("missing key"):
         return "add " + ", ".join(one.encode_name for one in fields if one.required and one.encode_name not in value)
-    return "use only " + ", ".join(one.encode_name for one in fields) if said.startswith("unknown key") else ""
+    return "use only " + ", ".join(one.encode_name for one in fields) if reason.startswith("unknown key") else ""
 
 
 def require_plain(value: object, depth: int = 0) -> None:
