@@ -45,8 +45,8 @@ def start_unbonding(state: State, key: NodeId, amount_micro: int) -> State:
 
 
 def confiscate_stake(state: State, key: NodeId, most_micro: int) -> tuple[State, int]:
-    """Take up to `max_micro` from the stake of `key`. Return the new state and the amount, which the caller must pay
-    out or burn.
+    """Take up to `most_micro` from the stake of `key`. Return the new state and the amount, for the caller to pay or
+    burn.
 
     Unbonding stake is taken first, or an offender would keep its own money and lose the treasury's loan. Sureties
     (stake locked for particular jobs) stay unless everything is taken. Otherwise a cheater could pass them to an

@@ -1,6 +1,6 @@
-"""Pays a provider's earnings into notes, in the transaction that pays the provider (docs/spec/notes.md).
+"""Pays a provider's earnings into anonymous notes, in the transaction that pays the provider (docs/spec/notes.md).
 
-Only the free balance is used. Penalties are taken from the stake, so a note shelters nothing from them.
+Only the free balance is used. Penalties are taken from the stake, so notes do not help to evade them.
 """
 
 from __future__ import annotations
@@ -31,10 +31,7 @@ TREE_LEAVES_MAX = 2**32 - 1
 
 
 def set_payout_order(state: State, call: Incoming[ShieldPayouts]) -> Done:
-    """Start, change or end the payment of the signer's future earnings into notes. This moves no money.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Start, change or end the payment of the signer's future earnings into notes. This moves no money."""
     value = call.value
     account = state.accounts[call.signer]
     # A person's keys can be replaced, and the order would go on paying whoever has the former ones.
@@ -53,10 +50,10 @@ def set_payout_order(state: State, call: Incoming[ShieldPayouts]) -> Done:
 
 
 def shield_payouts(done: Done, value: Value) -> Done:
-    """Add the notes that are due to those whom the accepted transaction `value` has paid.
+    """Add the notes that are due to the accounts that the accepted transaction `value` has paid.
 
-    `done` has the ledger state and the events of the transaction so far; the result continues it. This never refuses,
-    because one provider's order must not hold up the payment of others.
+    This extends `done`, the transaction's state and events so far. It never refuses, because one provider's order must
+    not hold up the payment of others.
     """
     for payee in sorted({payee for event in done.events for payee in _list_payees(event, value)}):
         account = done.state.accounts.get(payee)

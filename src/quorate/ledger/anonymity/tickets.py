@@ -1,9 +1,11 @@
-"""The rules of tickets (docs/adr/privacy.md).
+"""The rules of tickets: blindly signed amounts that pay for a job without revealing the payer (docs/adr/privacy.md).
 
     balance ──BuyTicket──▶ held ──SignTicket──▶ the key's fund ──RedeemTicket──▶ balance of a fresh identity
 
-Each key has its own fund, so an issuer that signs without being paid can take no more than was bought from it. What is
-left when a key ends goes back to its buyers (`ledger.expiry`).
+Each issuing key has its own fund, so an issuer that signs unpaid tickets can take no more than was bought from it. The
+remainder goes back to the buyers when the key expires (`ledger.expiry`).
+
+Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -42,22 +44,14 @@ def ticket_message(key: Digest, prefix: bytes, holder: NodeId) -> bytes:
 
 
 def list_valid_funds(state: State, issuer: NodeId, now_ms: int) -> list[TicketFund]:
-    """Return the funds that back the issuer's anonymous payment tickets, one for each of its keys that is valid at
-    `now_ms`, the oldest first.
-
-    `now_ms` is in Unix milliseconds.
-    """
+    """Return the funds of the issuer's keys that are valid at the Unix time `now_ms`, the oldest first."""
     own = (fund for fund in state.ticket_funds.values() if fund.key.issuer == issuer)
     valid = (fund for fund in own if fund.key.epoch <= now_ms // EPOCH_MS < fund.key.epoch + 2)
     return sorted(valid, key=lambda fund: (fund.key.epoch, fund.key.amount_micro))
 
 
 def post_ticket_key(state: State, call: Incoming[TicketKey]) -> Done:
-    """Register an issuer's key for signing anonymous payment tickets of one amount and period, with an empty fund to
-    back them.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Register an issuer's key for tickets of one amount and period, with an empty fund."""
     key = call.value
     account = state.accounts[call.signer]
     now_ms = call.block.time_ms
@@ -72,12 +66,9 @@ def post_ticket_key(state: State, call: Incoming[TicketKey]) -> Done:
 
 
 def buy_ticket(state: State, call: Incoming[BuyTicket]) -> Done:
-    """Take the price of an anonymous payment ticket from the signer's balance, and hold it until the issuer signs the
-    ticket.
+    """Take the price of a ticket from the signer's balance, and hold it until the issuer signs the ticket.
 
     Repeating a purchase changes nothing for as long as its key is valid, so a client can always finish it.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     value = call.value
     if call.signer + call.id in state.purchases:
@@ -94,12 +85,9 @@ def buy_ticket(state: State, call: Incoming[BuyTicket]) -> Done:
 
 
 def sign_ticket(state: State, call: Incoming[SignTicket]) -> Done:
-    """Verify the issuer's blind signature for a purchased anonymous payment ticket, and move the price into the fund
-    that backs such tickets.
+    """Verify the issuer's blind signature for a purchased ticket, and move the price into the key's fund.
 
     Anybody may post the signature, because only the issuer can have created it.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     name = call.value.buyer + call.value.purchase
     if (purchase := state.purchases.get(name)) is None:
@@ -122,11 +110,7 @@ def sign_ticket(state: State, call: Incoming[SignTicket]) -> Done:
 
 
 def redeem_ticket(state: State, call: Incoming[RedeemTicket]) -> Done:
-    """Verify an anonymous payment ticket, mark it as spent, and pay its amount from the issuing key's fund to the
-    signer.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Verify a ticket, mark it as spent, and pay its amount from the issuing key's fund to the signer."""
     value = call.value
     refuse_if(call.block.time_ms >= valid_until_ms(value.epoch), Status.TICKET_EXPIRED)
     fund = _require_fund(state, value)
@@ -144,9 +128,7 @@ def redeem_ticket(state: State, call: Incoming[RedeemTicket]) -> Done:
 
 
 def _require_fund(state: State, value: BuyTicket | RedeemTicket) -> TicketFund:
-    """Return the fund that backs the anonymous payment ticket that `value` buys or redeems. Raise Refusal if its
-    issuing key is unknown for that period.
-    """
+    """Return the fund of the ticket's issuing key. Raise Refusal if that key is unknown for the period."""
     fund = state.ticket_funds.get(value.key)
     if fund is None or fund.key.epoch != value.epoch:
         raise Refusal(Status.TICKET_KEY_UNKNOWN)
@@ -154,10 +136,6 @@ def _require_fund(state: State, value: BuyTicket | RedeemTicket) -> TicketFund:
 
 
 def _publish_fund(state: State, key: Digest, fund: TicketFund) -> Done:
-    """Store the fund that backs the anonymous payment tickets of the issuing key with the digest `key`, and announce
-    how many were sold.
-
-    Return the new ledger state and the events to log.
-    """
+    """Store the fund of the issuing key with the digest `key`, and log an event with its sales so far."""
     fund = msgspec.structs.replace(fund, place=state.events)
     return Done(replace(state, ticket_funds=state.ticket_funds.put(key, fund)), (fund.sales,))

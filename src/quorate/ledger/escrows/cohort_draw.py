@@ -1,11 +1,10 @@
-"""Draws the members of an escrow with a beacon (message 4).
+"""Draws the providers of a job with a beacon, a random value from a block (message 4 of the protocol).
 
     OpenEscrow ──▶ the ledger holds the money ──▶ entropy of a block ──▶ beacon ──▶ EscrowOpened
 
-The genesis says which block gives the entropy. With `draw_blocks` 0, it is the block that has the transaction. With 1,
-it is the next block: whoever makes a block knows its entropy before it chooses the transactions, and could add an
-escrow only if it likes the draw (docs/adr/ledger.md). Until then the escrow waits, and nothing else can be done with
-it.
+The genesis selects the block that supplies the entropy. With `draw_blocks` 0, it is the block of the transaction. With
+1, it is the next block, because a block's producer knows its entropy before it chooses the transactions, and could
+include an escrow only if the draw suits it (docs/adr/ledger.md). Until its draw, nothing can be done with the escrow.
 """
 
 from __future__ import annotations
@@ -36,18 +35,16 @@ NEXT_BLOCK_DRAWS = "the next block draws its members"
 
 
 class Late(NamedTuple):
-    """An event that answers transactions of the last block. `keys` has signer and id of each."""
+    """An event that responds to transactions of the previous block. `keys` has the signer and id of each."""
 
     event: Value
     keys: tuple[bytes, ...]
 
 
 def draw_members(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
-    """Randomly choose the providers for a job whose payment is already held (`undrawn`), and open its escrow.
+    """Draw the providers for a job whose payment is already held (`undrawn`), and open its escrow.
 
     The beacon combines the entropy of `block` with the agreement's id.
-
-    Return the new ledger state and the events to log.
     """
     agreement = undrawn.agreement
     record = undrawn.record
@@ -120,9 +117,7 @@ def draw_pending(state: State, block: BlockContext) -> tuple[State, tuple[Late, 
 
 
 def _drop_responses(state: State, keys: Iterable[bytes]) -> Table[bytes, Answered]:
-    """Return the ledger's remembered responses without those of `keys`, each a signer's id followed by a transaction's
-    id.
-    """
+    """Return the stored responses without those of `keys`, each a signer's id followed by a transaction's id."""
     answered = state.answered
     for key in keys:
         answered = answered.without(key)
@@ -130,11 +125,8 @@ def _drop_responses(state: State, keys: Iterable[bytes]) -> Table[bytes, Answere
 
 
 def _is_late(state: State, undrawn: Undrawn, now: int) -> bool:
-    """Return whether it is too late to choose providers for a waiting job: the job or an offer has expired, or too
-    little time is left before its settlement deadline.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return whether the Unix time `now` is too late for the draw: the job or an offer has expired, or too little time
+    is left before the settlement deadline."""
     agreement = undrawn.agreement
     term = term_ms_least(agreement.timeouts, agreement.rounds, state.genesis.windows)
     return now >= min(undrawn.record.expires_ms, undrawn.job_expires_ms) or agreement.settle_by_ms < now + term

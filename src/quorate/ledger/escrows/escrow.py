@@ -1,12 +1,12 @@
 """Opens an escrow, after checking the agreement against the job, the valid offers, the network's caps and the
-requester's balance (message 3).
+requester's balance (message 3 of the protocol).
 
 The requester has signed the job with its budget, its node has signed the agreement, and each provider has signed its
-offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: the same agreement
-gets the first event again, and another agreement is refused. `ledger.escrows.cohort_draw` draws the members.
+offer. The ledger checks that they fit together, so nobody has to negotiate. A job has one escrow: a repeated agreement
+gets the first event again, and a different one is refused. `ledger.escrows.cohort_draw` draws the members.
 
-A contract call has no roster. Its members come from the contract's panel, and the event names them. Nor has a
-jury (`ledger.penalties.jury`).
+A *roster* lists the providers that may be drawn. The requester's node supplies none for a contract call, whose members
+come from the contract's panel and are named in the event, or for a jury (`ledger.penalties.jury`).
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ from quorate.model.units import DAY_MS, HOUR_MS, ROUNDS_MAX, Digest, JobId
 from quorate.verify.methods import method_of
 
 HOLDS_MS_MAX = 31 * DAY_MS
-"""The ledger counts the jobs of an ask until its offers end, so that may not be far away."""
+"""The longest validity of the offers for an ask (a request for offers). The ledger counts their uses until then."""
 
 
 class AlreadyOpen(Refusal):
-    """The escrow is open already. The answer has the first event."""
+    """A refusal because the escrow is already open. The response quotes the event that opened it."""
 
     def __init__(self, escrow: Escrow) -> None:
         super().__init__(Status.ALREADY_OPEN)
@@ -60,7 +60,7 @@ class AlreadyOpen(Refusal):
 
 
 class _Asked(NamedTuple):
-    """An agreement with its job, decoded."""
+    """The decoded job and agreement of a request to open an escrow, with their ids."""
 
     job: Job
     job_id: JobId
@@ -69,12 +69,9 @@ class _Asked(NamedTuple):
 
 
 def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
-    """Check a job's agreement, and move its highest possible cost from the requester's balance into an escrow. The
-    providers are then drawn at random.
+    """Check a job's agreement, and move its highest possible cost from the requester's balance into an escrow.
 
-    The response has the beacon of the draw, at once or in the next block.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The providers are drawn at once or in the next block, and the response has the beacon of that draw. Raises Refusal.
     """
     asked = _decode_request(state, call)
     _check_parties(state, call, asked)
@@ -117,9 +114,7 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
 
 
 def _build_undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: RosterRecord) -> Undrawn:
-    """Return the record of a job's escrow before its providers are drawn. `asked` has the job and its agreement, and
-    `record` the candidates.
-    """
+    """Return the record of a job's escrow before its providers are drawn from the candidates in `record`."""
     contract_call = asked.job.core.effective_call
     obstacle = jury.find_jury_obstacle(asked.job.core, call.value.job.body, state.rules)
     return Undrawn(
@@ -166,9 +161,7 @@ def _add_surety(state: State, undrawn: Undrawn, core: JobCore) -> Undrawn:
 
 
 def _decode_request(state: State, call: Incoming[OpenEscrow]) -> _Asked:
-    """Decode the job in a request to open an escrow, and return it with its agreement and their ids. Raise Refusal if
-    it is malformed or for another network.
-    """
+    """Decode a request to open an escrow. Raise Refusal if it is malformed or for another network."""
     value = call.value
     job = read_statement(value.job, {"job": Job})
     agreement = value.agreement
@@ -179,9 +172,7 @@ def _decode_request(state: State, call: Incoming[OpenEscrow]) -> _Asked:
 
 
 def _check_parties(state: State, call: Incoming[OpenEscrow], asked: _Asked) -> None:
-    """Raise Refusal unless a registered requester signed the job in `asked`, its node posts it, and the job has had no
-    escrow before.
-    """
+    """Raise Refusal unless a registered requester signed the job, its node posts it, and it has had no escrow."""
     core = asked.job.core
     agreement = asked.agreement
     node_speaks = call.signer == core.node == agreement.node
@@ -200,19 +191,15 @@ def _check_parties(state: State, call: Incoming[OpenEscrow], asked: _Asked) -> N
 
 
 def _check_terms(state: State, now: int, asked: _Asked) -> None:
-    """Raise Refusal unless the agreement in `asked` fits its job and the network's rules: expiry, trusted ledger, caps,
-    proof method, timeouts and bond.
-
-    `now` is in Unix milliseconds.
-    """
+    """Raise Refusal unless the agreement fits its job and the network's rules at the Unix time `now`: expiry, trusted
+    ledger, caps, proof method, timeouts and bond."""
     core = asked.job.core
     agreement = asked.agreement
     genesis = state.genesis
     refuse_if(core.expires_ms <= now, Status.JOB_EXPIRED)
     refuse_if(agreement.settle_by_ms <= now, Status.AGREEMENT_EXPIRED)
     trust = agreement.ledger_trust
-    # A requester's side that also orders the ledger could influence its own draw, so the job must allow that
-    # explicitly.
+    # A requester or node that also orders the ledger could influence its own draw, so the job must allow that.
     own = not {agreement.requester, agreement.node}.isdisjoint(trust.signers)
     refuse_if(trust != trust_of(genesis), Status.LEDGER_TRUST_REFUSED)
     refuse_if(own and OWN_SEQUENCER not in core.demands.allow, Status.LEDGER_TRUST_REFUSED)
@@ -236,12 +223,10 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
 def _resolve_roster(
     state: State, now: int, given: Roster | None, agreement: Agreement, answers: Mapping[Digest, Offer]
 ) -> tuple[State, RosterRecord]:
-    """Return the state and the checked roster, the list of providers that may be drawn for a job. Raise Refusal if it
-    is unknown or invalid.
+    """Return the state and the verified roster. Raise Refusal if the roster is unknown or invalid.
 
-    `given` is the roster in the transaction, or None to use a cached one. `answers` has offers made for this buyer's
-    request only, by digest. A roster of those is not cached, because another job could then name it. `now` is in Unix
-    milliseconds.
+    `given` is the roster in the transaction, or None to use a cached one. `answers` has the offers made only for this
+    buyer's ask, by digest. A roster of such offers is not cached, because another job could then refer to it.
     """
     record = None if answers else state.rosters.get(agreement.roster)
     if record and record.version == state.offers_version and now < record.expires_ms:
@@ -256,11 +241,10 @@ def _resolve_roster(
 
 
 def _check_roster(state: State, now: int, roster: Roster, key: Digest, answers: Mapping[Digest, Offer]) -> RosterRecord:
-    """Check a job's list of candidate providers, and return it with their prices and limits. Raise Refusal unless it is
-    sorted, names valid offers and states the true operators.
+    """Verify a roster with the digest `key`, and return it with its prices and limits.
 
-    `key` is its digest. `answers` has offers made for this buyer's request only, by digest. `now` is in Unix
-    milliseconds.
+    Raise Refusal unless it is sorted, names valid offers and states the true operators. `answers` has the offers made
+    only for this buyer's ask, by digest.
     """
     entries = roster.entries
     names = [entry.provider for entry in entries]
@@ -301,9 +285,7 @@ def _build_panel_roster(
 
 
 def _build_ledger_roster(state: State, offers: Sequence[Offer], agreement: Agreement) -> RosterRecord:
-    """Return the list of candidate providers, with prices and limits, for a contract call or a jury, whose `offers` the
-    ledger itself has chosen.
-    """
+    """Return the roster record for a contract call or a jury, whose `offers` the ledger itself has chosen."""
     entries = tuple(
         RosterEntry(
             offer=remembered_digest(offer),
@@ -318,9 +300,7 @@ def _build_ledger_roster(state: State, offers: Sequence[Offer], agreement: Agree
 
 
 def _summarise_roster(state: State, roster: Roster, key: Digest, offers: Sequence[Offer]) -> RosterRecord:
-    """Return a job's list of candidate providers with the prices, engines and limits of their `offers`. `key` is the
-    digest by which agreements name the list.
-    """
+    """Return the roster with the prices, engines and limits of its `offers`. Agreements refer to it as `key`."""
     return RosterRecord(
         roster=roster,
         digest=key,
@@ -353,9 +333,7 @@ def _apply_job_prices(
 
 
 def _check_tier(record: RosterRecord, asked: _Asked) -> None:
-    """Raise Refusal if the agreement in `asked`, or the candidate providers in `record`, break the job's privacy tier
-    or its other demands.
-    """
+    """Raise Refusal if the agreement or the roster violates the job's privacy tier or its other demands."""
     try:
         violation = broken_terms(asked.job, asked.agreement, record.roster)
     except PolicyRefused:
@@ -364,9 +342,8 @@ def _check_tier(record: RosterRecord, asked: _Asked) -> None:
 
 
 def _check_offers(record: RosterRecord, asked: _Asked) -> None:
-    """Raise Refusal unless every candidate provider in `record` offers the engine, fuel and memory that the job in
-    `asked` needs, within the agreement's price caps.
-    """
+    """Raise Refusal unless every provider in the roster offers the engine, fuel and memory that the job needs, within
+    the agreement's price caps."""
     agreement = asked.agreement
     limits = asked.job.core.limits
     engines = {agreed_engine(asked.job.core.program.kind, engine) for engine in record.engines}
@@ -385,9 +362,7 @@ def _check_offers(record: RosterRecord, asked: _Asked) -> None:
 
 
 def _check_rounds(record: RosterRecord, agreement: Agreement) -> None:
-    """Raise Refusal unless the candidate providers in `record` have enough different operators for all rounds and
-    reserves of the job.
-    """
+    """Raise Refusal unless the roster has enough different operators for all rounds and reserves of the job."""
     replicas = agreement.proof.replicas
     refuse_if(replicas > record.operators, Status.COHORT_TOO_LARGE, f"{record.operators} operators")
     allowed = min(ROUNDS_MAX, record.operators // replicas)
@@ -398,10 +373,7 @@ def _check_rounds(record: RosterRecord, agreement: Agreement) -> None:
 
 def _check_settlement_deadline(state: State, now: int, agreement: Agreement) -> None:
     """Raise Refusal unless the job's settlement deadline leaves time for all rounds and for posting evidence, and is
-    within the network's maximum.
-
-    `now` is in Unix milliseconds.
-    """
+    within the network's maximum. `now` is a Unix time."""
     runs = method_of(agreement.proof).runs_in_a_row(agreement.rounds)
     least = now + term_ms_least(agreement.timeouts, runs, state.genesis.windows)
     refuse_if(agreement.settle_by_ms < least, Status.TERM_TOO_SHORT, f"settle_by {least}")
@@ -409,9 +381,9 @@ def _check_settlement_deadline(state: State, now: int, agreement: Agreement) -> 
     refuse_if(agreement.settle_by_ms > now + longest, Status.TERM_TOO_LONG, f"{longest} ms")
 
 
-# Checks the offers that answer an `Ask`. They never stand on the ledger: they come with the agreement that uses
-# them. Such an offer serves only the buyer who asked, only jobs as the ask describes them, and only as many as it
-# names. Its provider must have a standing offer too. So stake, score and withdrawals hold for both kinds.
+# Offers that respond to an `Ask` are not stored on the ledger: they arrive with the agreement that uses them. Such an
+# offer is valid only for the buyer and the kind and number of jobs in the ask. Its provider must also have a standing
+# offer, so the rules for stake, score and withdrawals apply to both kinds.
 
 
 def use_ask_offers(state: State, now: int, order: OpenEscrow, core: JobCore) -> tuple[State, dict[Digest, Offer]]:
@@ -429,7 +401,7 @@ def use_ask_offers(state: State, now: int, order: OpenEscrow, core: JobCore) -> 
     if ask is None:
         refuse_if(bool(order.offers), Status.OFFER_CHANGED, "offers without their ask")
         return state, {}
-    # The way counts too: a provider writes a friend's debt only for a job that buys as a friend.
+    # The way of buying must match too: a provider gives a friend credit only for a job that buys as a friend.
     asked = (ask.network, ask.node, ask.requester, ask.wanted, ask.way, ask.hold)
     expected = (state.network, core.node, core.requester, wanted_of(core), buy and buy.way, buy and buy.hold)
     refuse_if(asked != expected, Status.OFFER_CHANGED, "the ask is for another buyer or job")
@@ -460,9 +432,7 @@ def use_ask_offers(state: State, now: int, order: OpenEscrow, core: JobCore) -> 
 
 
 def _decode_offer(signed: Signed) -> Offer:
-    """Decode a provider's offer, and raise Refusal if it is malformed or another account signed it. The caller verifies
-    the signature.
-    """
+    """Decode an offer without verifying its signature. Raise Refusal if it is malformed or has another signer."""
     try:
         offer = decode(signed.body, Offer)
     except PeerError as fault:

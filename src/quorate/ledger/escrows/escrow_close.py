@@ -1,19 +1,19 @@
-"""The transactions that end an agreement: Settle, Cancel, Expire, CloseForced. The first one that closes the escrow is
-final.
+"""The transactions that end an agreement: Settle, Cancel, Expire and CloseForced. The first to close the escrow is
+final. Each rule returns the new state with the events to log, or raises Refusal.
 
-The evidence can prove an end at once: an accepted and delivered outcome, all rounds split, or, in protocol 9, a Cancel
-after every drawn member has said that it never started.
+The escrow closes at once if the evidence proves the end: an accepted and delivered outcome, a split vote in all rounds,
+or, in protocol 9, a Cancel after every drawn member has declared that it never started.
 
-Any other end that the requester's side asks for waits `windows.cancel_ms`, because only that side says who was asked
-and who responded. Until then, a member may earn the attempt fee by showing its commitment (ForceCommit), or by stating
-that it had started (Cancel). It may also force its round for the full price, and
-anyone with a DeliveryAck may still settle. After that, anyone may end the agreement with CloseForced or Expire; the
-sequencer does it if nobody else does. So a requester cannot take the result and then cancel (R6).
+Any other end that the requester or its node requests waits for `windows.cancel_ms`, because only they have reported who
+was assigned and who responded. In that window, a member may earn the attempt fee by posting its commitment
+(ForceCommit), or by declaring that it had started (Cancel). It may also force its round (see `forced_rounds`) for the
+full price, and anyone with a DeliveryAck may still settle. Afterwards, anyone may end the agreement with CloseForced or
+Expire; the sequencer does so if nobody else does. So a requester cannot take the result and then cancel (R6).
 
-A member that forces its round ends the agreement early only if the ledger then pays for a result. Otherwise the job may
-go on: the ledger cannot see whether the requester's node has begun another round. It keeps the evidence until
-`settle_by_ms`, by when every round is over. Before that, the requester's side may end the agreement, and other members
-may force their rounds.
+A forced round ends the agreement early only if the ledger then pays for a result. Otherwise the job may continue,
+because the ledger cannot see whether the requester's node has begun another round. It keeps the evidence until
+`settle_by_ms`, when every round is over. Before that, the requester's side may end the agreement, and other members may
+force their rounds.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from quorate.verify.methods import method_of
 
 
 class AlreadySettled(Refusal):
-    """The agreement is settled already. The answer has the settlement."""
+    """A refusal because the agreement is already settled. The response quotes the settlement."""
 
     def __init__(self, escrow: Escrow) -> None:
         super().__init__(Status.ALREADY_SETTLED)
@@ -75,8 +75,6 @@ def settle_agreement(state: State, call: Incoming[Settle]) -> Done:
     """Pay out a job's escrow if the posted evidence proves the job's outcome.
 
     Otherwise only the requester's side may post it, and it opens a window after which the ledger decides.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     escrow = require_open_escrow(state, call.value.agreement)
     value = call.value
@@ -104,20 +102,18 @@ def cancel_agreement(state: State, call: Incoming[Cancel]) -> Done:
     """Cancel a job for its requester, or accept a provider's statement that it had started the cancelled job.
 
     Members that had started get at least the attempt fee. They have a window to show that, or their commitments.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     escrow = require_open_escrow(state, call.value.agreement)
     own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
     is_cancelled = escrow.pending is not None and escrow.pending.cause == "cancel"
-    # The caller's node may be on the panel of a contract. It speaks as a member only after it has cancelled.
+    # The caller's node may be on a contract's panel too. It counts as a member only once the job is cancelled.
     if call.signer in escrow.terms.members and (is_cancelled or not own_side):
         return _record_member_start(state, escrow, call)
     refuse_if(not own_side, Status.NOT_AUTHORISED)
     refuse_if(escrow.pending is not None and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     ballots = gather_ballots(escrow.terms, call.value.evidence, openings=(), verify=call.verify)
     committed = any(ballot.seats for ballot in ballots.rounds)
-    # A member also says that it never started if it is asked before its assignment. So it needs the window to report.
+    # A member also denies having started if the Cancel overtakes its assignment, so usage reports need the window.
     if not escrow.uses and not committed and ballots.excused.issuperset(escrow.terms.members):
         return _close_escrow(state, escrow, judge_ballots(escrow.terms, ballots), "cancel", call.block)
     return _open_window(state, escrow, ballots, cause="cancel", block=call.block)
@@ -125,10 +121,7 @@ def cancel_agreement(state: State, call: Incoming[Cancel]) -> Done:
 
 def _record_member_start(state: State, escrow: Escrow, call: Incoming[Cancel]) -> Done:
     """Record that a provider had started a job before it was cancelled, which earns it the attempt fee. Raise Refusal
-    without an open cancellation period or without evidence.
-
-    Return the new ledger state and the events to log.
-    """
+    without an open cancellation window or without evidence."""
     pending = escrow.pending
     if pending is None or pending.cause != "cancel":
         raise Refusal(Status.NO_WINDOW)
@@ -143,20 +136,16 @@ def _record_member_start(state: State, escrow: Escrow, call: Incoming[Cancel]) -
 
 
 def report_use(state: State, call: Incoming[ReportUse]) -> Done:
-    """Record a provider's report of the resources that its run of a job used, once, so that an unfinished run can be
-    paid. This needs no open evidence period: the requester's side may be silent.
+    """Record, once, a provider's report of the resources that its run used, so that an unfinished run can be paid.
 
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    This needs no open window, because the requester's side may never open one.
     """
     return Done(with_escrow(state, add_use_report(require_open_escrow(state, call.value.agreement), call)))
 
 
 def _open_window(state: State, escrow: Escrow, ballots: Ballots, cause: SettleCause, block: BlockContext) -> Done:
-    """Start a period in which providers may add evidence, before a job ends without a proven outcome. `ballots` is the
-    evidence so far, and `cause` is "cancel" or "settle".
-
-    Return the new ledger state and the events to log.
-    """
+    """Open a window in which providers may add evidence, before a job ends without a proven outcome. `ballots` is the
+    evidence so far, and `cause` is "cancel" or "settle"."""
     assert cause in ("cancel", "settle")
     until = block.time_ms + state.genesis.windows.cancel_ms
     if escrow.pending is not None:
@@ -190,22 +179,16 @@ def _merge_with_forced(terms: JudgedTerms, forced: Ballots, own: Ballots) -> Bal
 
 
 def close_forced(state: State, call: Incoming[CloseForced]) -> Done:
-    """Pay out a job's escrow by the evidence on the ledger, once the periods for posting evidence are over.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Pay out a job's escrow by the evidence on the ledger, once the windows for posting evidence are over."""
     escrow = require_open_escrow(state, call.value.agreement)
     refuse_if(escrow.pending is None, Status.NO_WINDOW)
     return _close_pending(state, escrow, call.block)
 
 
 def expire_agreement(state: State, call: Incoming[Expire]) -> Done:
-    """End a job whose settlement deadline has passed, and refund its escrow except for the usage that providers
-    reported.
+    """End a job whose settlement deadline has passed, and refund its escrow except for the reported usage.
 
-    If there are or were windows, the evidence on the ledger decides instead.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    If a window for evidence was ever opened, the evidence on the ledger decides instead.
     """
     escrow = require_open_escrow(state, call.value.agreement)
     if escrow.pending is not None:
@@ -216,11 +199,7 @@ def expire_agreement(state: State, call: Incoming[Expire]) -> Done:
 
 
 def _close_pending(state: State, escrow: Escrow, block: BlockContext) -> Done:
-    """Pay out a job's escrow by the evidence that was posted to the ledger. Raise Refusal while providers may still add
-    to it.
-
-    Return the new ledger state and the events to log.
-    """
+    """Pay out a job's escrow by the evidence on the ledger. Raise Refusal while providers may still add to it."""
     pending = escrow.pending
     assert pending is not None
     refuse_if(block.time_ms <= pending.reveal_by_ms or may_continue(escrow, block), Status.TOO_EARLY)
@@ -260,13 +239,11 @@ def _close_escrow(
     block: BlockContext,
     outputs: tuple[bytes, ...] = (),
 ) -> Done:
-    """Pay out a job's whole escrow as the verdict `ruling` says, and record the settlement. `cause` is how the job
-    ended, and `outputs` are the posted outputs of a contract call.
+    """Pay out a job's whole escrow according to `ruling`, and record the settlement. `cause` is how the job ended, and
+    `outputs` are the posted outputs of a contract call.
 
     This also takes the bonds of members that withheld their reveals, updates scores, applies the effect of a contract
     call, and enforces a jury's verdict.
-
-    Return the new ledger state and the events to log.
     """
     terms = escrow.terms
     effect = compute_call_effect(state, escrow, ruling, outputs)

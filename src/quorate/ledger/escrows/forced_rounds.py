@@ -1,21 +1,20 @@
-"""Lets a member force a round on the ledger if the requester's side stalls or cheats: members commit, then open, then
-the round is settled (protocol R7).
+"""Lets a member *force* a round, that is, finish it on the ledger, if the requester's side stalls or cheats (R7).
 
     ForceRound ──▶ commit window ──▶ reveal window ──▶ CloseForced
                    ForceCommit       ForceReveal
 
-A member posts its assignment and commitment, and the RoundClose if it has one. All other members of the agreement may
-commit until the window ends. If a member or the requester's node posts a RoundClose in this window, it fixes whose
-claims count. The commit window lasts `windows.commit_ms`. If the commitments are not fixed yet, it also lasts until the
-transfer and run clocks of the round have run out, so that one member cannot end a job that others still run. Openings
-are accepted only after all commitments, so nobody can copy a vote. A member that posted its commitment itself loses its
+A member posts its assignment and commitment (the hash of its claim), and the RoundClose if it has one. All other
+members may commit until the window ends. If a member or the requester's node posts a RoundClose in this window, it
+fixes whose claims count. The commit window lasts `windows.commit_ms`. Without a RoundClose, it also lasts until the
+round's transfer and run timeouts have passed, so that one member cannot end a job that others still run. Openings are
+accepted only after all commitments, so nobody can copy a vote. A member that posted its commitment itself loses its
 bond if it does not open before the end of the reveal window.
 
 If the ledger cannot pay for a result after the windows, the agreement stays open (`escrow_close.may_continue`), and
 members of other rounds may force theirs.
 
-A posted result replaces a DeliveryAck. One above 256 KiB comes in parts (`ledger.escrows.result_parts`). Both carry a
-deposit (`ledger.escrows.deposits`).
+A posted result replaces a DeliveryAck. A result above 256 KiB comes in parts (`ledger.escrows.result_parts`). Either
+form needs a deposit (`ledger.escrows.deposits`). Each rule returns the new state and events, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -48,12 +47,9 @@ UNSTAKED_MAX = ROUNDS_MAX
 
 
 def force_round(state: State, call: Incoming[ForceRound]) -> Done:
-    """Let a provider move a round of a job onto the ledger, so that it can be paid although the requester stalls or
-    cheats.
+    """Move a round onto the ledger, so that a provider can be paid although the requester stalls or cheats.
 
-    This starts the periods for posting commitments (result hashes) and then revealing results, and puts the provider's
-    bond at stake. Evidence that was posted before is kept. Return the new ledger state and the events to log. Raise
-    Refusal to reject the transaction in `call`.
+    This opens the commit and reveal windows, and puts the provider's bond at stake. Earlier evidence is kept.
     """
     escrow = require_open_escrow(state, call.value.agreement)
     before = escrow.pending
@@ -85,9 +81,7 @@ def force_round(state: State, call: Incoming[ForceRound]) -> Done:
 
 
 def _compute_commit_deadline(state: State, escrow: Escrow, ballots: Ballots, call: Incoming[ForceRound]) -> int:
-    """Return until when, in Unix milliseconds, providers may post commitments (result hashes) for a round that was
-    moved onto the ledger. It waits for the round's timeouts while others may still be running.
-    """
+    """Return the end of the commit window. It includes the round's timeouts if others may still be running."""
     soonest = call.block.time_ms + state.genesis.windows.commit_ms
     ballot = ballots.round(call.value.round)
     is_over = escrow.pending is not None and escrow.pending.cause != "force"
@@ -115,9 +109,7 @@ def _stake_bond(ballots: Ballots, posted: ForceRound | ForceCommit, member: Node
 
 
 def _replace_seat(ballots: Ballots, ballot: Ballot, changed_seat: Seat) -> Ballots:
-    """Return the job's evidence (`ballots`) with one provider's commitment record in the round `ballot` replaced by
-    `changed_seat`.
-    """
+    """Return `ballots` with one member's commitment record in the round `ballot` replaced by `changed_seat`."""
     seats = tuple(changed_seat if seat.member == changed_seat.member else seat for seat in ballot.seats)
     changed = msgspec.structs.replace(ballot, seats=seats)
     rounds = tuple(changed if item.number == ballot.number else item for item in ballots.rounds)
@@ -125,11 +117,7 @@ def _replace_seat(ballots: Ballots, ballot: Ballot, changed_seat: Seat) -> Ballo
 
 
 def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
-    """Accept a provider's commitment (result hash) while the ledger collects evidence about a job, or the statement by
-    which the requester's node fixes whose results count.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Accept a member's commitment in an open window, or the RoundClose that fixes whose results count."""
     escrow = require_open_escrow(state, call.value.agreement)
     pending = escrow.pending
     if pending is None:
@@ -137,7 +125,7 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
     refuse_if(call.block.time_ms > pending.commit_by_ms, Status.TOO_LATE)
     own = gather_ballots(escrow.terms, call.value.evidence, openings=(), verify=call.verify)
     ballots = merge_ballots(escrow.terms, pending.ballots, own)
-    # The caller's node may be on the panel of a contract. With its own commitment, it speaks as a member.
+    # The caller's node may be on a contract's panel too. If it posts its own commitment, it counts as a member.
     commits = any(seat.signed and seat.member == call.signer for ballot in own.rounds for seat in ballot.seats)
     as_member = commits or call.signer != escrow.agreement.node
     if as_member:
@@ -145,7 +133,7 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
         # During a Cancel, a commitment earns the attempt fee. No bond is at stake, because there is no reveal window.
         ballots = staked if pending.forced else ballots
     if not (as_member and pending.forced):
-        # Evidence that stakes no bond is free to post, so each signer gets only a few turns.
+        # Evidence that stakes no bond is free to post, so each signer may post it only a few times.
         is_used_up = pending.unstaked.count(call.signer) >= UNSTAKED_MAX
         refuse_if(is_used_up, Status.ALREADY_COMMITTED, f"{UNSTAKED_MAX} times in one window")
         pending = msgspec.structs.replace(pending, unstaked=(*pending.unstaked, call.signer))
@@ -154,11 +142,7 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
 
 
 def force_reveal(state: State, call: Incoming[ForceReveal]) -> Done:
-    """Accept a provider's reveal of the result that it committed to in a round that was moved onto the ledger, with the
-    result's bytes if they are small enough.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Accept a member's opening in a forced round, with the result's bytes if they are small enough."""
     value = call.value
     escrow = require_open_escrow(state, call.value.agreement)
     refuse_if(call.signer != value.opening.member, Status.NOT_AUTHORISED)
@@ -187,11 +171,8 @@ def force_reveal(state: State, call: Incoming[ForceReveal]) -> Done:
 
 
 def post_result_part(state: State, call: Incoming[PostResultPart]) -> Done:
-    """Accept a part of a job's large, agreed result that the requester has not acknowledged. With the last part it
-    counts as delivered, and so can be paid.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Accept a part of a large, agreed result that the requester has not acknowledged. With the last part, the result
+    counts as delivered and can be paid for."""
     escrow = require_open_escrow(state, call.value.agreement)
     pending = escrow.pending
     opening = find_undelivered_results(escrow).get(call.signer)

@@ -1,10 +1,10 @@
-"""Liveness challenges (roll calls): how a silent member of a contract's panel loses its place (docs/adr/contracts.md).
+"""Liveness challenges (roll calls), which remove silent members from a contract's panel (docs/adr/contracts.md).
 
-    CallRoll ──▶ roll window ──▶ whoever did not say Present stands no longer, and the next of the panel moves up
+    CallRoll ──▶ roll window ──▶ a member that posted no Present is skipped, and the next of the panel moves up
 
-The caller's node asks for a roll call, but it cannot influence the answers: members hear of it from the ledger, and
-answer the ledger. The sequencer tells them again until they answer (`RollCalls`), also after the deadline. So no lost
-message costs a member its place, and a member whose link was down has its place again soon after the link is back.
+The caller's node requests a roll call, but cannot influence the responses: the ledger notifies the members, and they
+respond to the ledger. The sequencer repeats the notification until they respond (`RollCalls`), even after the deadline.
+So a lost message costs no member its place, and a member that was offline regains its place soon after it reconnects.
 """
 
 from __future__ import annotations
@@ -21,17 +21,14 @@ from quorate.model.units import Millis, NodeId
 
 def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
     """Challenge the providers of a running contract call or jury to show that they are online. Those that miss the
-    deadline are skipped until they respond.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    deadline are skipped until they respond. Raises Refusal."""
     escrow = require_open_escrow(state, call.value.agreement)
     refuse_if(escrow.opened.panel is None, Status.CALL_MISMATCH, "not a call")
     refuse_if(call.signer != escrow.agreement.node, Status.NOT_AUTHORISED)
     now = call.block.time_ms
     until = now + state.genesis.windows.commit_ms
     for member in escrow.terms.members:
-        if not state.accounts[member].answer_by_ms:  # a member that was asked before keeps its first deadline
+        if not state.accounts[member].answer_by_ms:  # an earlier, unanswered challenge keeps its deadline
             state = with_account(state, member, answer_by_ms=until)
     event = WindowsOpened(
         network=state.network,
@@ -47,12 +44,9 @@ def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
 
 
 def answer_roll_call(state: State, call: Incoming[Present]) -> Done:
-    """Record that a provider has responded to a challenge to show that it is online (a roll call). A late response
-    counts from now on.
+    """Record a provider's response to a roll call. A late response counts from now on. Raises Refusal.
 
     A response to an earlier roll call does not count, because it may be a replay.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     asked_by_ms = state.accounts[call.signer].answer_by_ms
     refuse_if(not asked_by_ms or call.value.answer_by_ms < asked_by_ms, Status.NO_WINDOW)
@@ -66,9 +60,7 @@ class RollCalls:
         self._asked = {member for member, account in state.accounts.items() if account.answer_by_ms}
 
     def note(self, state: State, event: Value) -> None:
-        """Track the providers that `event` challenges to show that they are online. Call this for each event of the
-        block that led to `state`.
-        """
+        """Track the providers that `event` challenges. Call this for each event of the block that led to `state`."""
         if isinstance(event, WindowsOpened) and event.cause == "roll":
             escrow = state.escrows.get(event.agreement)
             self._asked.update(escrow.terms.members if escrow else ())
