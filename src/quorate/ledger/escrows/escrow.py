@@ -59,7 +59,7 @@ class AlreadyOpen(Refusal):
         self.escrow = escrow
 
 
-class _Asked(NamedTuple):
+class _Request(NamedTuple):
     """The decoded job and agreement of a request to open an escrow, with their ids."""
 
     job: Job
@@ -73,64 +73,64 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
 
     The providers are drawn at once or in the next block, and the response has the beacon of that draw. Raises Refusal.
     """
-    asked = _decode_request(state, call)
-    _check_parties(state, call, asked)
-    _check_terms(state, call.block.time_ms, asked)
-    state, answers = use_ask_offers(state, call.block.time_ms, call.value, asked.job.core)
-    if asked.job.core.disputes:
-        jury_case = jury.check_dispute(state, call.block.time_ms, asked.job, asked.agreement, call.value.roster)
-        record = _build_ledger_roster(state, jury_case.offers, asked.agreement)
-        _check_tier(record, asked)
-        _check_offers(record, asked)
-    elif asked.job.core.call:
-        check_call(state, call.block.time_ms, asked.job.core)
-        record = _build_panel_roster(state, call, asked.job.core.call, asked.agreement)
-        _check_tier(record, asked)
-        _check_offers(record, asked)
+    request = _decode_request(state, call)
+    _check_parties(state, call, request)
+    _check_terms(state, call.block.time_ms, request)
+    state, answers = use_ask_offers(state, call.block.time_ms, call.value, request.job.core)
+    if request.job.core.disputes:
+        jury_case = jury.check_dispute(state, call.block.time_ms, request.job, request.agreement, call.value.roster)
+        record = _build_ledger_roster(state, jury_case.offers, request.agreement)
+        _check_tier(record, request)
+        _check_offers(record, request)
+    elif request.job.core.call:
+        check_call(state, call.block.time_ms, request.job.core)
+        record = _build_panel_roster(state, call, request.job.core.call, request.agreement)
+        _check_tier(record, request)
+        _check_offers(record, request)
     else:
-        state, record = _resolve_roster(state, call.block.time_ms, call.value.roster, asked.agreement, answers)
-        _check_tier(record, asked)
-        record = _apply_job_prices(state, record, asked.job.core, answers)
-        _check_offers(record, asked)
-        _check_rounds(record, asked.agreement)
-    _check_settlement_deadline(state, call.block.time_ms, asked.agreement)
+        state, record = _resolve_roster(state, call.block.time_ms, call.value.roster, request.agreement, answers)
+        _check_tier(record, request)
+        record = _apply_job_prices(state, record, request.job.core, answers)
+        _check_offers(record, request)
+        _check_rounds(record, request.agreement)
+    _check_settlement_deadline(state, call.block.time_ms, request.agreement)
     check_signatures((call.value.job, *call.value.offers), call.verify)
     # The node wrote the agreement, but the money is the requester's: only the budget in the signed job authorises it.
-    agreement = asked.agreement
-    undrawn = _build_undrawn(state, call, asked, record)
+    agreement = request.agreement
+    undrawn = _build_undrawn(state, call, request, record)
     refuse_if(
-        spend_at_most(agreement) > asked.job.core.budget_micro, Status.BUDGET_TOO_LOW, str(spend_at_most(agreement))
+        spend_at_most(agreement) > request.job.core.budget_micro, Status.BUDGET_TOO_LOW, str(spend_at_most(agreement))
     )
-    undrawn = _add_surety(state, undrawn, asked.job.core)
+    undrawn = _add_surety(state, undrawn, request.job.core)
     price = undrawn.held_micro + undrawn.pledge_micro
     refuse_if(price > state.accounts[agreement.requester].balance_micro, Status.BALANCE_TOO_LOW, str(price))
     # This mark outlives the job, so that the node cannot charge the requester twice for one signature.
-    taken = Taken(asked.agreement_id, max(undrawn.job_expires_ms, jury.disputable_until_ms(state.genesis, agreement)))
+    taken = Taken(request.agreement_id, max(undrawn.job_expires_ms, jury.disputable_until_ms(state.genesis, agreement)))
     state = credit_account(consume_quota(state, UNRUN_JOBS, agreement.requester), agreement.requester, -price)
-    state = replace(state, jobs=state.jobs.put(asked.job_id, taken))
+    state = replace(state, jobs=state.jobs.put(request.job_id, taken))
     if state.draws_in_next_block:
-        return Done(replace(state, undrawn=state.undrawn.put(asked.agreement_id, undrawn)))
+        return Done(replace(state, undrawn=state.undrawn.put(request.agreement_id, undrawn)))
     return draw_members(state, undrawn, call.block)
 
 
-def _build_undrawn(state: State, call: Incoming[OpenEscrow], asked: _Asked, record: RosterRecord) -> Undrawn:
+def _build_undrawn(state: State, call: Incoming[OpenEscrow], request: _Request, record: RosterRecord) -> Undrawn:
     """Return the record of a job's escrow before its providers are drawn from the candidates in `record`."""
-    contract_call = asked.job.core.effective_call
-    obstacle = jury.find_jury_obstacle(asked.job.core, call.value.job.body, state.rules)
+    contract_call = request.job.core.effective_call
+    obstacle = jury.find_jury_obstacle(request.job.core, call.value.job.body, state.rules)
     return Undrawn(
-        agreement=asked.agreement,
-        agreement_id=asked.agreement_id,
+        agreement=request.agreement,
+        agreement_id=request.agreement_id,
         record=record,
         panel=build_panel_evidence(state.contracts[contract_call.contract], record.roster) if contract_call else None,
         call=contract_call,
-        price_micro=escrow_micro(asked.agreement),
-        job_expires_ms=asked.job.core.expires_ms,
+        price_micro=escrow_micro(request.agreement),
+        job_expires_ms=request.job.core.expires_ms,
         key=call.signer + call.id,
         job=b"" if obstacle else call.value.job.body,
         beyond_juries=obstacle,
-        dispute=asked.job.core.disputes,
-        meter=meter_of(asked.job),
-        pledge_micro=jury.pledge_due_micro(state, asked.job.core),
+        dispute=request.job.core.disputes,
+        meter=meter_of(request.job),
+        pledge_micro=jury.pledge_due_micro(state, request.job.core),
     )
 
 
@@ -155,12 +155,12 @@ def _add_surety(state: State, undrawn: Undrawn, core: JobCore) -> Undrawn:
         if lacking := find_uncovered_provider(state, undrawn):
             raise Refusal(Status.BOND_UNCOVERED, lacking.hex()[:16])
     if amount or (core.disputes and core.disputes.surety_micro):
-        most = spend_at_most(terms) + undrawn.pledge_micro
-        refuse_if(most > core.budget_micro, Status.BUDGET_TOO_LOW, str(most))
+        total = spend_at_most(terms) + undrawn.pledge_micro
+        refuse_if(total > core.budget_micro, Status.BUDGET_TOO_LOW, str(total))
     return undrawn
 
 
-def _decode_request(state: State, call: Incoming[OpenEscrow]) -> _Asked:
+def _decode_request(state: State, call: Incoming[OpenEscrow]) -> _Request:
     """Decode a request to open an escrow. Raise Refusal if it is malformed or for another network."""
     value = call.value
     job = read_statement(value.job, {"job": Job})
@@ -168,33 +168,33 @@ def _decode_request(state: State, call: Incoming[OpenEscrow]) -> _Asked:
     networks = {job.core.network, agreement.network, value.roster.network if value.roster else state.network}
     refuse_if(networks != {state.network}, Status.OTHER_NETWORK)
     job_id = JobId(body_digest("job", value.job.body))
-    return _Asked(job=job, job_id=job_id, agreement=agreement, agreement_id=value_digest(agreement))
+    return _Request(job=job, job_id=job_id, agreement=agreement, agreement_id=value_digest(agreement))
 
 
-def _check_parties(state: State, call: Incoming[OpenEscrow], asked: _Asked) -> None:
+def _check_parties(state: State, call: Incoming[OpenEscrow], request: _Request) -> None:
     """Raise Refusal unless a registered requester signed the job, its node posts it, and it has had no escrow."""
-    core = asked.job.core
-    agreement = asked.agreement
-    node_speaks = call.signer == core.node == agreement.node
+    core = request.job.core
+    agreement = request.agreement
+    node_signed = call.signer == core.node == agreement.node
     owner_signed = call.value.job.signer == core.requester == agreement.requester
-    refuse_if(not node_speaks or not owner_signed, Status.NOT_AUTHORISED)
-    refuse_if(agreement.job != asked.job_id, Status.JOB_MISMATCH)
+    refuse_if(not node_signed or not owner_signed, Status.NOT_AUTHORISED)
+    refuse_if(agreement.job != request.job_id, Status.JOB_MISMATCH)
     refuse_if(core.requester not in state.accounts, Status.REQUESTER_UNREGISTERED)
-    taken = asked.job_id in state.jobs
+    taken = request.job_id in state.jobs
     if taken or core.expires_ms <= call.block.time_ms:  # a job that had an escrow is marked as taken until it expires
-        known = state.escrows.get(asked.agreement_id)
+        known = state.escrows.get(request.agreement_id)
         if known is not None:
             raise AlreadyOpen(known)
-        refuse_if(asked.agreement_id in state.undrawn, Status.ALREADY_OPEN, NEXT_BLOCK_DRAWS)
+        refuse_if(request.agreement_id in state.undrawn, Status.ALREADY_OPEN, NEXT_BLOCK_DRAWS)
     refuse_if(taken, Status.JOB_TAKEN)
     refuse_if(state.accounts[core.requester].removed, Status.REMOVED, "the requester")
 
 
-def _check_terms(state: State, now: int, asked: _Asked) -> None:
+def _check_terms(state: State, now: int, request: _Request) -> None:
     """Raise Refusal unless the agreement fits its job and the network's rules at the Unix time `now`: expiry, trusted
     ledger, caps, proof method, timeouts and bond."""
-    core = asked.job.core
-    agreement = asked.agreement
+    core = request.job.core
+    agreement = request.agreement
     genesis = state.genesis
     refuse_if(core.expires_ms <= now, Status.JOB_EXPIRED)
     refuse_if(agreement.settle_by_ms <= now, Status.AGREEMENT_EXPIRED)
@@ -207,7 +207,7 @@ def _check_terms(state: State, now: int, asked: _Asked) -> None:
         above = getattr(core.limits, name) > getattr(genesis.caps.limits, name)
         refuse_if(above, Status.ABOVE_CAP, f"{name} {getattr(genesis.caps.limits, name)}")
     for name, value in (
-        ("input_bytes", asked.job.input_bytes),
+        ("input_bytes", request.job.input_bytes),
         ("program_bytes", core.program.size_bytes),
         ("replicas", core.proof.replicas),
     ):
@@ -332,21 +332,21 @@ def _apply_job_prices(
     return _summarise_roster(state, record.roster, record.digest, [priced(core, offer) for offer in offers])
 
 
-def _check_tier(record: RosterRecord, asked: _Asked) -> None:
+def _check_tier(record: RosterRecord, request: _Request) -> None:
     """Raise Refusal if the agreement or the roster violates the job's privacy tier or its other demands."""
     try:
-        violation = broken_terms(asked.job, asked.agreement, record.roster)
+        violation = broken_terms(request.job, request.agreement, record.roster)
     except PolicyRefused:
         raise Refusal(Status.DEMANDS_UNMET, "privacy") from None
     refuse_if(violation is not None, Status.DEMANDS_UNMET, violation.field if violation else "")
 
 
-def _check_offers(record: RosterRecord, asked: _Asked) -> None:
+def _check_offers(record: RosterRecord, request: _Request) -> None:
     """Raise Refusal unless every provider in the roster offers the engine, fuel and memory that the job needs, within
     the agreement's price caps."""
-    agreement = asked.agreement
-    limits = asked.job.core.limits
-    engines = {agreed_engine(asked.job.core.program.kind, engine) for engine in record.engines}
+    agreement = request.agreement
+    limits = request.job.core.limits
+    engines = {agreed_engine(request.job.core.program.kind, engine) for engine in record.engines}
     refuse_if(engines != {agreement.engine}, Status.ENGINE_MISMATCH)
     refuse_if(limits.fuel > record.fuel_max, Status.OFFER_TOO_SMALL, f"fuel {record.fuel_max}")
     refuse_if(
@@ -355,7 +355,7 @@ def _check_offers(record: RosterRecord, asked: _Asked) -> None:
     is_lacking = method_of(agreement.proof).is_proved and not all(prices.prove_micro for prices in record.tariffs)
     refuse_if(is_lacking, Status.DEMANDS_UNMET, "an offer lacks the proof")
     # Pay is capped by the agreement, and any provider may be drawn. So the caps must cover the most expensive offer.
-    highest_price = max(job_price_at_most(prices, asked.job) for prices in record.tariffs)
+    highest_price = max(job_price_at_most(prices, request.job) for prices in record.tariffs)
     refuse_if(agreement.price_max_micro < highest_price, Status.PRICE_BELOW_OFFER, f"price {highest_price}")
     attempt = max(prices.attempt_micro for prices in record.tariffs)
     refuse_if(agreement.attempt_max_micro < attempt, Status.PRICE_BELOW_OFFER, f"attempt {attempt}")
@@ -435,7 +435,7 @@ def _decode_offer(signed: Signed) -> Offer:
     """Decode an offer without verifying its signature. Raise Refusal if it is malformed or has another signer."""
     try:
         offer = decode(signed.body, Offer)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"offer: {fault.field}") from None
+    except PeerError as error:
+        raise Refusal(Status.MALFORMED, f"offer: {error.field}") from None
     refuse_if((signed.noun, signed.signer) != ("offer", offer.provider), Status.OFFER_CHANGED, "another signer")
     return offer
