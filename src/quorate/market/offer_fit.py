@@ -1,7 +1,7 @@
-"""Whether an offer covers what a job asks for.
+"""Checks whether a provider's offer meets a job's requirements.
 
-The requester's node asks this when it matches. The client asks again before it gives out keys, a member before it
-works, and the reader of a receipt at the end, because none of them trusts the node.
+The requester's node runs these checks during matching. The client repeats them before it hands out keys, a provider
+before it works, and the verifier of a receipt at the end, because none of them trusts that node.
 """
 
 from __future__ import annotations
@@ -24,8 +24,7 @@ from quorate.verify.methods import method_of
 
 
 class Misfit(NamedTuple):
-    """The rule that an offer fails, and the field of the job that asks for more. `sentence` continues "the provider
-    ..."."""
+    """A failed `rule`, the job's `field` that it concerns, and the reason, which completes "the provider ..."."""
 
     rule: str
     field: str
@@ -33,7 +32,7 @@ class Misfit(NamedTuple):
 
 
 def misfit(core: JobCore, offer: Offer) -> Misfit | None:
-    """The first rule that the offer fails. Raises PolicyRefused for a privacy tier that is not built."""
+    """Return the first rule that the offer fails, or None. Raise PolicyRefused for an unsupported privacy tier."""
     for rule, field, why in RULES:
         if sentence := why(core, offer):
             return Misfit(rule, field, sentence)
@@ -41,7 +40,7 @@ def misfit(core: JobCore, offer: Offer) -> Misfit | None:
 
 
 def unwanted(demands: Demands, operator: str) -> str:
-    """Why the job excludes this operator, or an empty text. The text continues "the provider ..."."""
+    """Return why the job excludes this operator, or "". The text completes the phrase "the provider ..."."""
     if operator in demands.shunned:
         return f"belongs to {operator}, whom the job shuns"
     is_other = demands.operators and operator not in demands.operators
@@ -49,8 +48,10 @@ def unwanted(demands: Demands, operator: str) -> str:
 
 
 def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
-    """What agreement and roster do against the job's tier or its choice of operators, as a whole sentence. The ledger
-    asks this too. Raises PolicyRefused for a privacy tier that is not built."""
+    """Return how the agreement or roster violates the job's options, or None. The ledger runs this check too.
+
+    The reason is a whole sentence here. Raise PolicyRefused for an unsupported privacy tier.
+    """
     tier, demands = tier_of(job.core), job.core.demands
     if (terms.results, terms.by_neighbourhood, terms.attested) != (tier.results, tier.is_joint, bool(tier.enclave)):
         return Misfit("terms", "privacy", "the agreement draws or delivers otherwise than the privacy tier")
@@ -80,7 +81,7 @@ def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
 
 
 def _unprovable(job: Job, terms: Agreement) -> str:
-    """A member has to be able to show its proof to the ledger, and the ledger to take its bond."""
+    """Return why the ledger could not verify this job's proof and penalise a false one, or "" if it can."""
     try:
         method_of(terms.proof).require_options(job.core)
         require_showable(job)
@@ -90,7 +91,7 @@ def _unprovable(job: Job, terms: Agreement) -> str:
 
 
 def require_showable(job: Job) -> None:
-    """Raises TooLarge unless all that the ledger needs to check a proof of this job fits into a `CheckProof`."""
+    """Raise TooLarge unless the job, its program and its input fit into the ledger's `CheckProof` transaction."""
     for name, size, most in (
         ("program", job.core.program.size_bytes, BYTECODE_BYTES_MAX),
         ("input", job.input_bytes, PROVED_INPUT_BYTES_MAX),
@@ -106,8 +107,8 @@ def require_showable(job: Job) -> None:
 
 
 def unfit_for(offer: Offer, program: Program) -> str:
-    """Why the machine cannot run `program`, or an empty text. The text continues "the provider ...". The device
-    class counts more than the capabilities: a Minimal device that claims a tier does not have it."""
+    """Return why the provider cannot run `program`, or "". A WebAssembly tier that the provider advertises counts only
+    if its device class supports that tier."""
     tier = program.wasm_tier
     if tier in TIER_CLASSES and tier not in tiers_of(offer.device_class):
         return f"is of class {offer.device_class}, tier {tier} needs {TIER_CLASSES[tier]} or above"
@@ -116,7 +117,7 @@ def unfit_for(offer: Offer, program: Program) -> str:
 
 
 def lacks_function(core: JobCore, offer: Offer) -> str:
-    """Why the offer does not cover the job's function, or an empty text. The ledger asks this too."""
+    """Return why the offer does not cover the function that the job calls, or "". The ledger runs this check too."""
     program, function = core.program, offer.function_for(core.program)
     if function is None:
         return f"does not offer function {program.function}" if program.function else ""

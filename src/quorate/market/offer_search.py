@@ -1,8 +1,8 @@
-"""How a node finds offers: what it asks for, whom it asks first, and which offers make a roster (docs/adr/market.md).
+"""The queries with which a node finds offers, and the limits on a job's roster of candidates (docs/adr/market.md).
 
-The rings are the node's neighbourhood, its region, and everywhere. A slice is a sixteenth of a ring, by the first digit
-of the providers' ids. Providers state their regions and nobody checks them, so only the time of an answer says who is
-near.
+A query names a *subject*, such as a kind of program, and providers respond with a *card*, a summary of their offer. A
+node searches in widening *rings*: its neighbourhood, its region, and everywhere. A *slice* is a sixteenth of a ring, by
+the first hex digit of the providers' ids. Stated regions are unverified, so nearness is judged by response time.
 """
 
 from __future__ import annotations
@@ -23,16 +23,16 @@ from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import method_of
 
 ANY = "any"
-"""The subject that every provider answers."""
+"""The subject to which every provider responds."""
 NO_KINDS = ("tier", "runs-on")
-"""Capabilities that begin so are no kinds of program."""
+"""Prefixes of capabilities that do not name a kind of program."""
 SLICES = 16
 MACHINES_MAX = 4
-"""Of one operator in a roster."""
+"""The maximum number of one operator's machines in a roster."""
 NEIGHBOURS_MAX = 16
-"""Of one neighbourhood in a roster whose members must be of different ones."""
+"""The maximum number of machines from one neighbourhood, for a job whose members must be in different ones."""
 NEAR_MS = 16
-"""Answers that take less time count as equally near. Beyond it, each doubling is one step further away."""
+"""Response times below this count as equally near. Above it, each doubling adds one step of distance."""
 _UNMEASURED = 64
 
 
@@ -45,7 +45,7 @@ def function_subject(name: str) -> str:
 
 
 def subjects_of(offer: Offer) -> tuple[str, ...]:
-    """What an offer has: its kinds of program, capabilities, functions and privacy tiers."""
+    """Return the subjects that an offer covers: its kinds of program, capabilities, functions and privacy tiers."""
     return subjects_in(offer.capabilities, [tier.name for tier in offer.tiers])
 
 
@@ -55,15 +55,15 @@ def subjects_in(capabilities: Sequence[str], tiers: Sequence[str]) -> tuple[str,
 
 
 def asked_for(subject: str) -> str:
-    """What a question for this subject names. Each topic is work for the hubs, so there are topics only for kinds of
-    program, functions and tiers. The rest is read off the cards."""
+    """Return the subject to put in a query for `subject`. Each topic costs the relaying nodes work, so only kinds of
+    program, functions and privacy tiers have topics. Finer subjects are matched against the cards."""
     kind = subject.partition(":")[0]
     return subject if kind in (FUNCTION, "privacy") else ANY if kind in NO_KINDS else kind
 
 
 class Wanted(NamedTuple):
-    """A question shows `subject`, and the `regions` unless it `is_private`. Without regions, every one will do. `needs`
-    are more subjects. They stay with the asker, who looks for them on the cards."""
+    """A search's criteria. Queries reveal `subject`, and also `regions` unless `is_private`. Empty `regions` allow any
+    region. `needs` are further subjects, which are not sent but matched against the cards."""
 
     subject: str
     regions: tuple[str, ...] = ()
@@ -76,7 +76,8 @@ class Wanted(NamedTuple):
 
 
 def wanted_by(core: JobCore) -> Wanted:
-    """Hubs and providers see a question, so a private job shows nothing but its kind of program."""
+    """Return a job's search criteria. Queries are visible to others, so a private job reveals only its program's
+    kind."""
     needs = (*core.program.capabilities, *map(tier_subject, core.privacy))
     if core.result_key or core.privacy:
         return Wanted(core.program.kind, core.regions, needs, is_private=True)
@@ -84,7 +85,7 @@ def wanted_by(core: JobCore) -> Wanted:
 
 
 def card_of(offer: Offer) -> bytes:
-    """The answer to a question: the digest of the offer, and marks for its region and its subjects."""
+    """Return the response to a query: the offer's digest, followed by short hashes of its region and subjects."""
     return value_digest(offer) + b"".join(map(_mark, (f"in {offer.region}", *subjects_of(offer))))
 
 
@@ -93,7 +94,7 @@ def offer_on(card: bytes) -> Digest:
 
 
 def is_promising(card: bytes, wanted: Wanted) -> bool:
-    """A card proves nothing. It only saves fetching an offer that cannot fit."""
+    """Return whether the card's offer may fit. A card is unverified, and only avoids fetching useless offers."""
     marks = card[DIGEST_BYTES:]
     is_there = not wanted.regions or any(_mark(f"in {region}") in marks for region in wanted.regions)
     return is_there and all(_mark(subject) in marks for subject in (ANY, *wanted.needs))
@@ -122,7 +123,7 @@ class Ring(NamedTuple):
 
 
 def rings(wanted: Wanted, neighbourhood: str, region: str) -> tuple[Ring, ...]:
-    """From near to far, for a node of this neighbourhood and region. It may have neither."""
+    """Return the rings to search, nearest first, for a node in this neighbourhood and region. Either may be empty."""
     if wanted.regions and not wanted.is_private:
         return tuple(Ring(region=one) for one in sorted(wanted.regions, key=lambda one: one != region))
     near = [Ring(neighbourhood=neighbourhood)] if neighbourhood else []
@@ -130,8 +131,10 @@ def rings(wanted: Wanted, neighbourhood: str, region: str) -> tuple[Ring, ...]:
 
 
 def patterns(subject: str, among: Sequence[Ring], first: int, answers: Callable[[], int]) -> Iterator[str]:
-    """The questions of one search. The asker stops when it has enough. `answers` counts those to the last question, and
-    `first` is a random slice. If a slice shows that few answer in a ring, the whole ring is asked at once."""
+    """Yield the topic patterns to query, slice by slice from the random slice `first`, until the caller has enough.
+
+    `answers` returns the number of responses to the last query. A ring with a sparse first slice is queried whole.
+    """
     for ring in among:
         for step in range(SLICES):
             yield ring.pattern(subject, f"{(first + step) % SLICES:x}")
@@ -141,12 +144,13 @@ def patterns(subject: str, among: Sequence[Ring], first: int, answers: Callable[
 
 
 def distance(answer_ms: int | None) -> int:
-    """0 for the nearest. Whoever has not answered is further away than all who have."""
+    """Return the distance for a response time: 0 for the nearest, and the greatest for a provider that never
+    responded."""
     return _UNMEASURED if answer_ms is None else (answer_ms // NEAR_MS).bit_length()
 
 
 class Seats:
-    """The places in the roster of one job. Offer the nearest first."""
+    """Counts the occupied positions in one job's roster. Call `take` with the nearest offers first."""
 
     def __init__(self, core: JobCore) -> None:
         self.count = max(WANTED, MACHINES_MAX * method_of(core.proof).places)
@@ -160,7 +164,7 @@ class Seats:
         return self.taken >= self.count
 
     def take(self, listing: Listing) -> str:
-        """Seats the offer, or says why not. The text continues "the provider ..."."""
+        """Add the offer and return "", or return why it is refused, as text that completes "the provider ..."."""
         if self.are_full:
             return f"is not among the {self.count} nearest providers that fit"
         if self._operators[listing.operator] >= MACHINES_MAX:

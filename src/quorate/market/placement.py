@@ -1,7 +1,7 @@
-"""Placement: whether the requester's own node runs a job, or the job is bought.
+"""Decides whether the requester's own node runs a job, or the job is bought from providers.
 
-This comes before matching, which rightly leaves out the requester's node. The client asks `place` before it seals a
-job, because only the client may decide who reads the input. The node asks `hindrance` again before it takes the job.
+This comes before matching, which never selects the requester's node. The client calls `place` before it encrypts a job,
+because only the client may decide who reads the input. The node calls `hindrance` again before it accepts the job.
 """
 
 from __future__ import annotations
@@ -14,13 +14,12 @@ from quorate.model.program import TIER_LIMITS
 from quorate.model.responses.views import OwnMachine
 
 SOON_MS = 1_000
-"""A job waits about so long for a slot here. Buying it would take as long."""
+"""The longest expected wait for a free slot on the own node. Buying the job would take about as long."""
 NO_WORKERS = "does not run jobs for you"
 
 
 def place(core: JobCore, machine: OwnMachine) -> str:
-    """Why a job without a named proof is bought, or an empty text if it runs here. The text continues "your node
-    ..."."""
+    """Return why a job without a chosen proof method must be bought, or "". The text completes "your node ..."."""
     if why := hindrance(core, machine):
         return why
     assert machine.offer is not None
@@ -29,7 +28,7 @@ def place(core: JobCore, machine: OwnMachine) -> str:
 
 
 def hindrance(core: JobCore, machine: OwnMachine) -> str:
-    """Why the node cannot run the job, however long the job waits."""
+    """Return why the node cannot run the job even after waiting, or "" if it can."""
     if why := beyond_class(core, machine.device_class):
         return why
     if machine.offer is None:
@@ -53,7 +52,7 @@ def require_here(core: JobCore, machine: OwnMachine) -> None:
 
 
 def beyond_class(core: JobCore, device_class: str) -> str:
-    """A Minimal device runs no guests, and a Community device only those within the light tier."""
+    """Return why the job exceeds the limits of the largest WebAssembly tier that `device_class` supports, or ""."""
     tiers = tiers_of(device_class)
     if len(tiers) == len(TIER_LIMITS):
         return ""
@@ -66,8 +65,8 @@ def beyond_class(core: JobCore, device_class: str) -> str:
 
 
 def everyday_memory_bytes(offer: Offer) -> int:
-    """To how much an open limit of memory is lowered for a run here. It never goes below the full tier: a program
-    must not fail on a small machine if it could be bought."""
+    """Return the cap on the default memory limit of a job on the own node. It is at least the limit of the "full" tier,
+    so that a program which would work at a provider does not fail because the own machine is small."""
     return max(offer.memory_bytes_max, TIER_LIMITS["full"][0])
 
 

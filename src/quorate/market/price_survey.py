@@ -1,4 +1,4 @@
-"""Who sells what, and at which median prices. Nobody sets these prices: they are read off the offers."""
+"""Summarises the providers' offers: what is for sale, and at which median prices."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.model.responses.market_views import MedianPrice
 
 
 def wares(offer: Offer) -> Iterator[tuple[str, Prices]]:
-    """Each kind of program, function and privacy tier of an offer, with its prices."""
+    """Yield each kind of program, function and privacy tier of an offer, with its prices."""
     kinds = (word.partition(":")[0] for word in offer.capabilities if ":" in word)
     yield from ((kind, offer.prices) for kind in dict.fromkeys(kinds) if kind not in (FUNCTION, *NO_KINDS))
     yield from ((function_subject(one.name), one.prices) for one in offer.functions)
@@ -23,7 +23,7 @@ def wares(offer: Offer) -> Iterator[tuple[str, Prices]]:
 
 
 def medians(listings: Sequence[Listing]) -> tuple[MedianPrice, ...]:
-    """Programs first, then functions, then tiers."""
+    """Return the median prices of everything on offer: kinds of program first, then functions, then privacy tiers."""
     sellers: dict[str, list[tuple[str, Prices]]] = {}
     for listing in listings:
         for what, prices in wares(listing.offer):

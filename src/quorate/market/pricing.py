@@ -1,16 +1,16 @@
-"""Computes prices, and the most that an agreement can cost. Quote, ledger and receipt use these same functions. Amounts
-are integers in micro-credits.
+"""Computes prices, and the most that an agreement can cost, in integer micro-credits. Quotes, the ledger and receipts
+all use these functions.
 
-A run costs `base`, and `per_mega_fuel` for each 10^6 of fuel begun. All elements of an array count as one run, with the
-sum of their fuel. A member that agreed gets the price of its own offer, at most `price_max_micro` of the agreement. A
-valid opening in a round without a quorum earns the attempt fee of the offer, at most `attempt_max_micro` (protocol R6),
-unless the agreement `pays_split_vote`. The escrow holds enough for the worst case, so that everybody can be paid.
+A run costs `base`, plus `per_mega_fuel` for each started 10^6 of fuel. All elements of an array job count as one run,
+with the sum of their fuel. A member that voted for the accepted result gets the price of its own offer, at most the
+agreement's `price_max_micro`. A valid reveal in a round without a quorum earns the offer's attempt fee, at most
+`attempt_max_micro` (protocol rule R6), unless the agreement has `pays_split_vote`. The escrow covers the worst case.
 
-A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each second begun,
-and `per_mebibyte` for its input and its result, byte by byte. Each of the two amounts is rounded up.
+A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each started second,
+and `per_mebibyte` for its input and its result, prorated by byte. Each of the two amounts is rounded up.
 
-A proof costs the amount for the smallest class of table that has a row for each cycle of the run. The proof fixes the
-cycles, so a provider earns nothing by proving in a larger table than it needs.
+A cryptographic proof is priced by the smallest size of proof table that has a row for each cycle of the run. The proof
+fixes the number of cycles, so a provider earns nothing by using a larger table than it needs.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ class Usage(NamedTuple):
 
 
 def meter_of(job: Job) -> Meter:
-    """Only calls of functions are billed by time and bytes."""
+    """Return the job's billing limits. Only calls of functions are billed by time and bytes."""
     core = job.core
     if not core.program.function:
         return Meter(is_proved=True) if method_of(core.proof).is_proved else NO_METER
@@ -64,7 +64,8 @@ def meter_of(job: Job) -> Meter:
 
 
 def prices_for(core: JobCore, offer: Offer) -> Prices:
-    """The prices of an offer for this job: times the factor of each privacy tier that it asks for, rounded up."""
+    """Return the offer's prices for this job, multiplied by the factor of each requested privacy tier and rounded
+    up."""
     function = offer.function_for(core.program)
     return in_tiers(function.prices if function else offer.prices, offer, core.privacy)
 
@@ -77,12 +78,12 @@ def in_tiers(prices: Prices, offer: Offer, privacy: Sequence[str]) -> Prices:
 
 
 def times(prices: Prices, part: int, whole: int) -> Prices:
-    """Each amount times the fraction, rounded up."""
+    """Return the prices multiplied by `part / whole`, each rounded up."""
     return prices.scaled(lambda amount: min(-(-amount * part // whole), AMOUNT_MAX))
 
 
 def priced(core: JobCore, offer: Offer) -> Offer:
-    """A copy of the offer with its prices and its engine for this job. Nobody has signed it."""
+    """Return an unsigned copy of the offer with the prices and the engine that apply to this job."""
     if not core.privacy and not core.program.function:
         return offer
     return msgspec.structs.replace(offer, prices=prices_for(core, offer), engine=offer.engine_for(core.program))
@@ -91,50 +92,51 @@ def priced(core: JobCore, offer: Offer) -> Offer:
 def price(
     prices: Prices, fuel_bucket: int, seconds: int = 0, size_bytes: int = 0, is_proved: bool = False
 ) -> MicroCredits:
-    """The price of a run that used `fuel_bucket`. Each 10^6 of fuel begun counts."""
+    """Return the price of a run that used the fuel `fuel_bucket`, which is rounded up to a multiple of 10^6."""
     metered = -(-prices.per_minute_micro * seconds // 60) + -(-prices.per_mebibyte_micro * size_bytes // MIB)
     run = prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL) + metered
     return MicroCredits(run + (proof_price(prices, fuel_bucket) if is_proved else 0))
 
 
 def proof_price(prices: Prices, cycles: int) -> int:
-    """0 for a provider that does not prove."""
+    """Return the price of proving a run of `cycles` cycles, or 0 if the provider sells no proofs."""
     fitting = (amount for rows, amount in zip(PRICED_ROWS, prices.prove_micro, strict=False) if cycles <= rows)
     return next(fitting, max(prices.prove_micro, default=0))
 
 
 def price_at_most(prices: Prices, fuel_limit: int, meter: Meter = NO_METER) -> MicroCredits:
-    """The most that a run with these limits can cost."""
+    """Return the most that a run with these limits can cost."""
     return price(prices, fuel_limit, meter.seconds_max, meter.input_bytes + meter.result_bytes_max, meter.is_proved)
 
 
 def job_price_at_most(prices: Prices, job: Job) -> MicroCredits:
-    """The most that one member can be paid for `job`. `prices` are those for this job."""
+    """Return the most that one member can be paid for `job`. `prices` must come from `prices_for`."""
     return price_at_most(prices, job.core.fuel_most, meter_of(job))
 
 
 def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
-    """The fuel that each of the agreeing members is paid for. Honest members measure different processor times, so
-    these are no part of the vote. The middle one counts, which a minority cannot move past the honest ones."""
+    """Return the fuel that each agreeing member is paid for. Processor time varies among honest members, so it is not
+    voted on. Its median counts instead, which a minority cannot move beyond the honest values."""
     if agreed[0].vote.fuel_bucket != BY_PROCESSOR_TIME:
         return agreed[0].vote.fuel_bucket
     return FUEL_PER_CPU_MS * middle(body.cpu_bucket_ms for body in agreed)
 
 
 def pays_split_vote(core: JobCore, offers: Iterable[Offer]) -> bool:
-    """What an agreement with these offers has to say."""
+    """Return whether an agreement with these offers must pay for a split vote, in which the providers' results
+    differ."""
     is_voted = core.program.may_split and method_of(core.proof).places > 1
     return is_voted and rules_among(offer.protocol for offer in offers).pays_split_votes
 
 
 def billed_split(votes: Sequence[ClaimBody], places: int) -> Usage:
-    """The usage of a split round. Nobody has agreed on its fuel, so the middle of all places counts. One without a vote
-    has used none, so that half of the places cannot raise the bill while the others are absent."""
+    """Return the usage to bill for a round with differing results: the median fuel over all positions. A position
+    without a vote counts as 0, so that half of the members cannot raise the bill while the others are absent."""
     return Usage(middle([billed_fuel([body]) for body in votes] + [0] * (places - len(votes))))
 
 
 def billed(agreed: Sequence[ClaimBody], meter: Meter) -> Usage:
-    """What each of the agreeing members is paid for. Seconds and sizes are no part of the vote either."""
+    """Return the usage that each agreeing member is paid for. Seconds and sizes are not voted on, so medians count."""
     seconds = min(middle(body.seconds for body in agreed), meter.seconds_max)
     result_bytes = min(middle(body.result_bytes for body in agreed), meter.result_bytes_max)
     is_proved = meter.is_proved and bool(agreed[0].evidence)
@@ -147,41 +149,41 @@ def middle(amounts: Iterable[int]) -> int:
 
 
 def member_pay(prices: Prices, usage: Usage, price_max_micro: int) -> MicroCredits:
-    """The pay of a member that agreed."""
+    """Return the pay of a member that voted for the accepted result."""
     return MicroCredits(min(price(prices, *usage), price_max_micro))
 
 
 def attempt_pay(prices: Prices, attempt_max_micro: int) -> MicroCredits:
-    """The pay for a valid opening in a round without a quorum."""
+    """Return the pay for a valid reveal in a round without a quorum."""
     return MicroCredits(min(prices.attempt_micro, attempt_max_micro))
 
 
 def call_cost(prices: Prices, contract: Contract) -> int:
-    """The most that one member can ask for a call of `contract`, with the default limit of a call."""
+    """Return the most that one member can charge for a call of `contract` with its default cycle limit."""
     return price_at_most(prices, contract.cycles_by_default) + prices.attempt_micro
 
 
 def spend_at_most(terms: Agreement) -> MicroCredits:
-    """The most that the requester can have to pay: every place at the highest price, and the attempt fees of all
-    rounds. The budget must cover it."""
+    """Return the most that the requester may have to pay: every position at the highest price, plus the attempt fees of
+    all rounds. The budget must cover it."""
     width = method_of(terms.proof).places
     return MicroCredits(width * terms.price_max_micro + width * terms.rounds * terms.attempt_max_micro)
 
 
 def escrow_micro(terms: Agreement) -> MicroCredits:
-    """What the ledger takes from the requester's balance: `spend_at_most`, and the requester's bond, which is paid
-    back."""
+    """Return the amount that the ledger holds for the job: `spend_at_most` plus the requester's refundable bond."""
     return MicroCredits(spend_at_most(terms) + terms.bond_micro)
 
 
 def storage_price(genesis: Genesis, size_bytes: int) -> MicroCredits:
-    """The price of a place on the ledger for ever. Each KiB begun counts."""
+    """Return the price of storing `size_bytes` on the ledger permanently, rounded up to whole KiB."""
     return MicroCredits(genesis.kibibyte_micro * -(-size_bytes // KIB))
 
 
 def term_ms_least(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
-    """The shortest time that an escrow stays open: all clocks of each run in a row, and then the windows of a
-    forced round. So no member runs out of time. `settle_by_ms` of an agreement must be at least this long after the
-    block that opens the escrow."""
+    """Return the minimum time from the block that opens an escrow to the agreement's `settle_by_ms`.
+
+    It covers the timeouts of `runs` consecutive runs and then a vote on the ledger, so no member runs out of time.
+    """
     clocks = timeouts.until_commit_ms + timeouts.verify_ms
     return Millis(runs * clocks + windows.commit_ms + windows.reveal_ms)

@@ -1,10 +1,10 @@
-"""A provider's standing price, its bids, and the rule by which the price follows the load.
+"""Computes a provider's listed price and its bids, and adjusts the price to the load.
 
-The operator names prices for 10^6 of fuel. The prices for a run and for an attempt move in proportion. Functions keep
+The operator sets prices for 10^6 of fuel. The prices for a run and for an attempt move in proportion. Functions keep
 their own prices.
 
-The rule: once an hour, the price is multiplied by 1 + (busy - 1/2) / 4. `busy` is the share of the slots that were in
-use during that hour. So the price moves by at most an eighth an hour. It never falls under the floor.
+With automatic pricing, the price is multiplied once an hour by 1 + (busy - 1/2) / 4, where `busy` is the share of the
+slots in use during that hour. So the price moves by at most an eighth an hour. It never falls below the floor.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from quorate.model.offer import Prices
 from quorate.model.units import HOUR_MS, MicroCredits
 
 FINE = 1000
-"""A level is a price in thousandths of a micro-credit, so that an eighth of a small price is not rounded away."""
+"""A *level* is a price in thousandths of a micro-credit, so that an eighth of a small price is not rounded away."""
 PRICE_MAX = 10**6
 
 
 class PriceRule(msgspec.Struct, frozen=True):
-    """`level` is the standing price, which the rule has last set at `moved_ms`. `floor` is a level too."""
+    """A provider's listed price (`level`) and lowest price (`floor`), as levels. `moved_ms` is the last adjustment."""
 
     level: int
     floor: int
@@ -34,12 +34,12 @@ class PriceRule(msgspec.Struct, frozen=True):
 
 
 def first_tariff(listed: Prices) -> PriceRule:
-    """A provider gives no discount until its operator has set a floor."""
+    """Return the initial rule. Its floor is the listed price, so there is no discount until the operator sets one."""
     return PriceRule(listed.per_mega_fuel_micro * FINE, listed.per_mega_fuel_micro * FINE)
 
 
 def followed(tariff: PriceRule, busy_per_mille: int, now_ms: int) -> PriceRule:
-    """The tariff after one step of the rule, if one is due. Missed hours are not made up for."""
+    """Return the rule after one automatic adjustment, if one is due. Missed hours are skipped."""
     if not tariff.auto or now_ms < tariff.due_ms:
         return tariff
     off = min(max(busy_per_mille, 0), 1000) - 500
@@ -49,12 +49,12 @@ def followed(tariff: PriceRule, busy_per_mille: int, now_ms: int) -> PriceRule:
 
 
 def bid_level(tariff: PriceRule, busy_per_mille: int) -> int:
-    """An idle machine bids its floor, and a full one its standing price."""
+    """Return the level to bid, from the floor for an idle machine up to the listed price for a full one."""
     return tariff.floor + (tariff.level - tariff.floor) * min(busy_per_mille, 1000) // 1000
 
 
 def prices_at(listed: Prices, level: int) -> Prices:
-    """The prices of the provider's configuration, moved to `level` and rounded up."""
+    """Return the configured prices `listed`, scaled to `level` and rounded up."""
     own = listed.per_mega_fuel_micro * FINE
     if not own:
         return msgspec.structs.replace(listed, per_mega_fuel_micro=MicroCredits(-(-level // FINE)))

@@ -1,8 +1,8 @@
-"""The prices of stoppable and reserved work, when machines are free, and what is due when (docs/adr/market.md).
+"""Prices preemptible ("stoppable") and reserved work, and computes free machines and payments due (docs/adr/market.md).
 
-The buyer pays `AHEAD_MINUTES` in advance, from the booking on, whether it uses the machines or not. That is also the
-rule for an early end: what is paid stays paid, and nothing more is due. The provider keeps the machines for as long as
-they are paid. So neither side has to trust the other for more than these minutes.
+From the time of booking, the buyer keeps a reservation paid `AHEAD_MINUTES` in advance, whether it uses the machines or
+not. If the reservation ends early, nothing is refunded and nothing more is due. The provider keeps the machines for as
+long as they are paid. So neither side has to trust the other for more than these minutes.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ from quorate.model.offer import Offer, Prices
 from quorate.model.units import DAY_MS, MINUTE_MS
 
 STOPPABLE_PER_MILLE = 400
-"""Of the standing prices."""
+"""The price of preemptible work, in thousandths of the listed prices."""
 RESERVED_PER_MILLE = 700
-"""Of what a machine earns at the standing prices when it is never idle."""
+"""The price of a reserved machine, in thousandths of what it would earn at the listed prices if it were never idle."""
 NO_ROOM = "machines free in that time: "
-"""A refusal that ends with a number."""
+"""The prefix of a refusal for lack of capacity. The number of free machines follows it."""
 AHEAD_MINUTES = 10
 LATE_MS_MAX = MINUTE_MS
-"""A reservation "from now" is a little old when it arrives."""
+"""How far in the past a reservation may start, because one "from now" is slightly old when it arrives."""
 LENGTH_MS_MAX = DAY_MS
 LEAD_MS_MAX = DAY_MS
-"""A booking keeps others from booking, and costs only the minutes ahead. So it cannot be made long before."""
+"""How far ahead a reservation may start. This is limited because a booking blocks others at little cost."""
 
 
 def require_bookable(hold: Hold, now_ms: int) -> None:
-    """Raises ReservationInPast or InvalidField."""
+    """Raise ReservationInPast or InvalidField unless the reservation's times and number of machines are valid."""
     if hold.from_ms < now_ms - LATE_MS_MAX or hold.until_ms <= now_ms:
         field, then_ms = ("until", hold.until_ms) if hold.until_ms <= now_ms else ("from", hold.from_ms)
         what = f"the reservation's time passed {minutes_in(now_ms - then_ms):,} min ago"
@@ -73,24 +73,24 @@ def above_capacity(wanted: int, free: int) -> AboveCapacity:
 
 
 def most_kept(holds: Iterable[Hold], from_ms: int, until_ms: int) -> int:
-    """The most machines that are kept at one moment from `from_ms` to before `until_ms`."""
+    """Return the peak number of reserved machines from `from_ms` up to, but excluding, `until_ms`."""
     inside = [hold for hold in holds if hold.from_ms < until_ms and from_ms < hold.until_ms]
     moments = {max(hold.from_ms, from_ms) for hold in inside}
     return max((sum(h.machines for h in inside if h.from_ms <= at < h.until_ms) for at in moments), default=0)
 
 
 def minutes_in(span_ms: int) -> int:
-    """A minute that has begun counts."""
+    """Return the span in minutes, rounded up."""
     return max(0, -(-span_ms // MINUTE_MS))
 
 
 def total_micro(hold: Hold, minute_micro: int) -> int:
-    """`minute_micro` is the price of one machine."""
+    """Return the price of a whole reservation. `minute_micro` is the price of one machine for a minute."""
     return minutes_in(hold.until_ms - hold.from_ms) * hold.machines * minute_micro
 
 
 def due_minutes(hold: Hold, now_ms: int) -> int:
-    """How many minutes have to be paid by now."""
+    """Return how many minutes of the reservation must have been paid by `now_ms`."""
     return min(minutes_in(hold.until_ms - hold.from_ms), max(0, now_ms - hold.from_ms) // MINUTE_MS + AHEAD_MINUTES)
 
 
@@ -112,12 +112,13 @@ def _at_share(standing: Offer, per_mille: int) -> Offer:
 
 
 def minute_micro(standing: Prices) -> int:
-    """The price of one reserved machine for a minute. It is never 0, which marks the jobs inside a reservation."""
+    """Return the price of one reserved machine for a minute. It is at least 1, since 0 marks jobs within a
+    reservation."""
     busy_micro = standing.per_mega_fuel_micro * FUEL_PER_CPU_MS * MINUTE_MS // MEGA_FUEL
     return max(1, busy_micro * RESERVED_PER_MILLE // 1000)
 
 
 def free_in(refusals: Iterable[str]) -> list[int]:
-    """How many machines those providers have free that have refused for lack of room."""
+    """Return the numbers of free machines that providers reported in their refusals for lack of capacity."""
     counts = (refusal.removeprefix(NO_ROOM) for refusal in refusals if refusal.startswith(NO_ROOM))
     return [int(count) for count in counts if count.isascii() and count.isdigit()]

@@ -1,4 +1,4 @@
-"""Says why too few providers can run a job, which rule removed how many, and what to do."""
+"""Builds the error message for a job with too few providers: the cause, the offers removed by each rule, and a fix."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ NO_PROVER = "no provider sells proof stark"
 
 
 def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
-    """The offers that fit can fill `found` places. `rules` has the rule that removed each of the others."""
+    """Return the message for a job whose offers fill only `found` positions. `rules` has each removed offer's rule."""
     counts = Counter(rules)
     lack, fix = cause_and_fix(_lack(core, found, listings))
     if counts["engine"] and not fix:
@@ -52,8 +52,10 @@ def _bond_fix(core: JobCore, listings: Sequence[Listing]) -> str:
 
 
 def absent_operator(core: JobCore, listings: Sequence[Listing]) -> str:
-    """A name that nobody has is probably mistyped, so the job does not go on with the others. The step of a
-    clause does: its list is signed, and one operator could stop all payments by leaving."""
+    """Return an error message if an operator that the job names has no offer, which suggests a typo, or else "".
+
+    A job started by a clause is exempt: its list is signed, so one operator could stop all payments by leaving.
+    """
     if core.cause:
         return ""
     there = {listing.operator for listing in listings}

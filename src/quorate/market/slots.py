@@ -1,7 +1,7 @@
-"""Shares the slots of a provider among firm, stoppable and reserved jobs (docs/adr/market.md).
+"""Schedules a provider's execution slots among three classes of job (docs/adr/market.md).
 
-Reserved machines are kept, used or not. A firm job starts only if its whole run limit fits beside them. Stoppable jobs
-get what is left, and the newest of them gives way first.
+Reserved machines (slots) are held for their buyer, used or not. A *firm* job, which is never interrupted, starts only
+if it cannot overlap a reservation of its slot. *Stoppable* jobs get the rest, and the newest is preempted first.
 """
 
 from __future__ import annotations
@@ -15,8 +15,8 @@ from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCaus
 
 
 class SlotUser(NamedTuple):
-    """A job that has slots or waits for one. An array can use as many as it has `elements`. `slots` is 0 while it
-    waits. `reservation` is empty unless it runs on reserved machines."""
+    """A job that occupies `slots` slots, or 0 while it waits. An array job can use one slot for each of its `elements`.
+    `reservation` is empty unless the job runs on reserved machines. `has_notice` means that it was told to stop."""
 
     key: bytes
     is_stoppable: bool
@@ -33,7 +33,8 @@ class SlotUser(NamedTuple):
 
 
 class Moves(NamedTuple):
-    """Who starts with how many slots, who gets notice, and who cannot run here."""
+    """Scheduling decisions by job key: the slots to start a job with, the cause to stop it, or the reason to refuse
+    it."""
 
     start: dict[bytes, int]
     stop: dict[bytes, StopCause]
@@ -41,7 +42,7 @@ class Moves(NamedTuple):
 
 
 def moves(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, *, drains: bool) -> Moves:
-    """What has to happen now. `jobs` are in the order of their arrival."""
+    """Return which `jobs` (in order of arrival) to start, stop and refuse now. `kept` has the reservations."""
     found = Moves({}, {}, {})
     for reservation in dict.fromkeys(job.reservation for job in jobs if job.reservation):
         _reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)
@@ -65,7 +66,7 @@ def _reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, found: M
 
 
 def _firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> int:
-    """Returns how many slots firm jobs have or wait for."""
+    """Add the decisions for firm jobs to `found`, and return how many slots these jobs occupy or wait for."""
     used, waiting = sum(job.slots for job in jobs), 0
     for job in (job for job in jobs if not job.slots):
         room = slots - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS + job.run_ms)
@@ -95,9 +96,9 @@ def _stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Moves) 
 
 
 def free_for(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], wanted: Hold, now_ms: int) -> int:
-    """How many machines can still be reserved for the time of `wanted`. Firm jobs count until their run limit."""
+    """Return how many machines can be reserved for the period of `wanted`, if firm jobs run until their time limits."""
     firm = [job for job in jobs if job.is_firm and job.slots]
-    if sum(job.slots for job in firm) > slots:  # some wait in the queue of the pool, so their clocks have not begun
+    if sum(job.slots for job in firm) > slots:  # some jobs are still queued, so their run limits have not started
         busy = slots if now_ms + sum(job.run_ms for job in firm) > wanted.from_ms else 0
     else:
         busy = sum(job.slots for job in firm if job.began_ms + job.run_ms > wanted.from_ms)

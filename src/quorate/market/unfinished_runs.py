@@ -1,5 +1,5 @@
-"""The price of runs whose job has no result (docs/adr/jobs.md). Nobody has voted on their use, so each member's word is
-bounded by the time that has passed, and by the words of the others."""
+"""Prices the runs of a job without a result (docs/adr/jobs.md). No vote has confirmed their resource use, so each
+member's report is capped by the elapsed time and by the other members' reports."""
 
 from __future__ import annotations
 
@@ -19,19 +19,20 @@ from quorate.verify.methods import method_of
 
 NO_USE = RunUse(0, 0)
 FASTEST_WASM = 3
-"""A tight loop uses about so many times the usual fuel in a millisecond."""
+"""A tight WebAssembly loop uses about this multiple of the usual fuel per millisecond."""
 ARRAY_SLOTS_MAX = 64
 
 
 def is_paid_by_use(core: JobCore) -> bool:
-    """The other jobs hide their use from the provider or from the public, or pay only for what is checked."""
+    """Return whether the job's unfinished runs are paid by their resource use. They are not if the job hides its use
+    from the provider or the public, or pays only for checked results (contract calls, juries and proved runs)."""
     tier = tier_of(core)
     is_hidden = tier.is_joint or tier.enclave or tier.step_ms
     return not (is_hidden or core.is_drawn_by_ledger or method_of(core.proof).is_proved)
 
 
 def fuel_per_ms_max(core: JobCore) -> int:
-    """The most fuel that an honest member bills for a millisecond, after it has rounded up."""
+    """Return the most fuel that an honest member can bill for a millisecond, allowing for rounding up."""
     program = core.program
     speed = max(1, core.resources.cpu_cores) if program.may_split or program.function else FASTEST_WASM
     rate = FUEL_PER_CPU_MS * speed * min(core.elements, ARRAY_SLOTS_MAX)
@@ -39,7 +40,7 @@ def fuel_per_ms_max(core: JobCore) -> int:
 
 
 def within_time(use: RunUse, core: JobCore, elapsed_ms: int) -> RunUse:
-    """As much of `use` as is possible in so much time, and within the limits of the job."""
+    """Return `use`, capped at what is possible in `elapsed_ms` and at the job's limits."""
     run_ms = max(0, min(use.run_ms, elapsed_ms, core.run_ms_most))
     return RunUse(min(use.fuel, core.fuel_most, run_ms * fuel_per_ms_max(core)), run_ms)
 
@@ -47,10 +48,13 @@ def within_time(use: RunUse, core: JobCore, elapsed_ms: int) -> RunUse:
 def within_others(
     uses: Mapping[NodeId, RunUse], ended: Collection[NodeId], rate: int, proof: Proof
 ) -> dict[NodeId, RunUse]:
-    """Cuts each use to the middle of what the members allow. One whose run has `ended` by itself allows its own use,
-    and none without a report. One that was stopped also allows `rate` for the time that the other has run longer:
-    otherwise a requester would stop most members at once, and read the log of the last. Only the highest words
-    count, one for each place, so a member that was replaced cannot lower the pay of its successor."""
+    """Return each member's reported use, capped at the median of the limits that all members' reports imply.
+
+    A member whose run `ended` by itself implies its own use, or 0 without a report. A member that was stopped implies
+    its own use plus `rate` fuel for each millisecond that the capped member ran longer. Otherwise a requester could
+    stop most members at once, and read the last one's log almost for free. Only the highest limits count, one for each
+    position, so that a member that was replaced cannot lower the pay of its successor.
+    """
     places = method_of(proof).width_at_start(1)
     whole = [uses.get(member, NO_USE) for member in ended]
     stopped = [use for member, use in uses.items() if member not in ended]
@@ -65,7 +69,7 @@ def within_others(
 
 
 def use_pay(prices: Prices, use: RunUse, terms: Agreement, meter: Meter) -> int:
-    """What a finished run with this use costs, and at least the attempt fee."""
+    """Return the pay for an unfinished run: the price of a finished run with this use, but at least the attempt fee."""
     usage = Usage(use.fuel, min(-(-use.run_ms // 1000), meter.seconds_max), meter.input_bytes)
     earned = member_pay(prices, usage, terms.price_max_micro) if use.run_ms else 0
     return max(earned, attempt_pay(prices, terms.attempt_max_micro))

@@ -1,1 +1,2 @@
-"""One round of questions and answers, for every way to buy but the standing price. Begin at `buyer.py`."""
+"""Buying through a request for offers (an *ask*), such as an auction, instead of at listed prices. Start at
+`buyer.py`."""

@@ -1,4 +1,4 @@
-"""What a provider answers to an `Ask`: an offer, or a refusal. A refusal names no price, so it is no counter-offer."""
+"""Builds a provider's response to a request for offers (`Ask`): an offer, or a refusal without a counter-offer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ JOBS_PER_SLOT = 8
 
 
 class Seller(NamedTuple):
-    """A provider at one moment: its standing offer, the prices of its configuration, and how busy it is."""
+    """A provider's current listed offer, its configured prices, its pricing rule and its load."""
 
     offer: Offer
     listed: Prices
@@ -28,7 +28,7 @@ class Seller(NamedTuple):
 
 
 def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
-    """Why this provider makes no offer at any price, or an empty text."""
+    """Return why this provider makes no offer at any price, or "" if it can make one."""
     wanted = ask.wanted
     if ask.closes_ms + CLOCK_SKEW_MS_MAX < now_ms or ask.holds_until_ms <= now_ms:
         return "the ask is over"
@@ -43,7 +43,7 @@ def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
 
 
 def negotiated(ask: Ask, seller: Seller) -> Offer | str:
-    """The highest price between floor and standing price that the buyer accepts."""
+    """Return an offer at the highest price from the floor to the listed price that the buyer accepts, or a refusal."""
     return _at_most(ask, seller, seller.tariff.level)
 
 
@@ -54,7 +54,7 @@ def bid(ask: Ask, seller: Seller) -> Offer | str:
 def _at_most(ask: Ask, seller: Seller, level: int) -> Offer | str:
     offer = seller.offer
     if any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions):
-        return offer  # a function has one price, and the buyer's node compares it
+        return offer  # a function has a fixed price, which the buyer's node checks against its limit
 
     def cost(level: int) -> int:
         return price_at_most(in_tiers(prices_at(seller.listed, level), offer, ask.wanted.privacy), ask.wanted.fuel)
@@ -67,7 +67,7 @@ def _at_most(ask: Ask, seller: Seller, level: int) -> Offer | str:
 
 
 def answer_to(ask: Ask, key: bytes, terms: Offer, now_ms: int) -> Offer:
-    """`terms` as the offer for `ask`, whose digest is `key`."""
+    """Return `terms` as the offer that responds to `ask`, whose digest is `key`."""
     slots = min(ask.jobs, JOBS_PER_SLOT * terms.slots)
     dates = {"issued_ms": now_ms, "expires_ms": ask.holds_until_ms}
     return msgspec.structs.replace(terms, answers=key, hold=ask.hold, slots=slots, **dates)

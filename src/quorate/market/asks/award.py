@@ -1,8 +1,8 @@
-"""Makes the roster of one job from the offers that have answered its ask.
+"""Builds a job's roster of candidates from the offers that responded to its request for offers (its *ask*).
 
-These offers pass the same rules as standing ones. In an auction the price then chooses: the winners get the greatest
-weight that a roster can have, and the next bidders the least, so that they are the reserves. Otherwise the draw chooses
-among all who have answered.
+These offers must pass the same rules as listed ones. In an auction the price then decides: the winners get the greatest
+possible weight in the draw, and the next bidders the least, so that they serve as substitutes. Without an auction, the
+draw chooses among all providers that made an offer.
 """
 
 from __future__ import annotations
@@ -31,8 +31,8 @@ WINNER_WEIGHT, RESERVE_WEIGHT = 1_000_000, 1
 
 
 class Tender(NamedTuple):
-    """An opened bid: `cost_micro` for each of at most `slots` places. No job has two of one `group`, which is the
-    operator, or the neighbourhood where members compute together."""
+    """A revealed bid: `cost_micro` for each of at most `slots` positions. A job takes at most one bid of each `group`,
+    which is the operator, or the neighbourhood for a job on secret shares."""
 
     provider: NodeId
     group: str
@@ -41,16 +41,16 @@ class Tender(NamedTuple):
 
 
 def ranked(tenders: Iterable[Tender], seed: bytes) -> list[Tender]:
-    """The cheapest first. No bidder knows `seed`, so none can choose a key that wins ties."""
+    """Return the bids, cheapest first. Ties are broken by the secret `seed`, so no bidder can pick a key that wins."""
     return sorted(tenders, key=lambda one: (one.cost_micro, digest("auction-tie", seed, one.provider)))
 
 
 def teams(tenders: Iterable[Tender], jobs: int, places: int, seed: bytes) -> list[list[Tender]] | None:
-    """Chooses the winners of an auction for several equal jobs: the cheapest way to fill all of their places.
+    """Return the winners of each of several equal jobs at the lowest total cost, or None if the bids cannot fill them.
 
-    Each job needs different operators, so an operator wins at most one place in each job. The cheapest bids are taken
-    first. That is the best choice, because the limits are nested: a provider's within its operator's, within the whole.
-    The winners of each job, or None if the bids cannot fill all jobs."""
+    An operator wins at most one position in each job. Taking the cheapest bids first is optimal, because the limits are
+    nested: a provider's slots count towards its operator's limit, which counts towards the total.
+    """
     won: list[Tender] = []
     of_group: Counter[str] = Counter()
     for one in ranked(tenders, seed):
@@ -59,13 +59,13 @@ def teams(tenders: Iterable[Tender], jobs: int, places: int, seed: bytes) -> lis
         of_group[one.group] += count
     if len(won) < jobs * places:
         return None
-    # The places of one group lie side by side in the row, and are at most `jobs`. So no job is dealt two of them.
+    # A group's wins are adjacent in `row` and number at most `jobs`, so dealing them out gives no job two of them.
     row = sorted(won, key=lambda one: digest("auction-deal", seed, one.group.encode()))
     return [row[job::jobs] for job in range(jobs)]
 
 
 def next_best(tenders: Iterable[Tender], team: Iterable[Tender], count: int, seed: bytes) -> list[Tender]:
-    """The reserves of one job: the cheapest bids of other groups, one of each."""
+    """Return up to `count` substitutes for one job: the cheapest bid of each group that is not in its `team`."""
     taken, firsts = {one.group for one in team}, dict[str, Tender]()
     for one in ranked(tenders, seed):
         if one.group not in taken:
@@ -74,13 +74,13 @@ def next_best(tenders: Iterable[Tender], team: Iterable[Tender], count: int, see
 
 
 def at_any_price(request: MatchRequest) -> MatchRequest:
-    """The request without a budget, which says nothing until the providers have named their prices."""
+    """Return the request with an unlimited budget, because the budget cannot be checked until the prices are known."""
     core = replace(request.job.core, budget_micro=MicroCredits(AMOUNT_MAX))
     return request._replace(job=replace(request.job, core=core))
 
 
 def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
-    """The terms for a quote. A job that names a price pays no more, whatever the standing offers say."""
+    """Return the expected terms for a quote. A job's own price limit caps them, whatever the listed prices are."""
     core = request.job.core
     most = core.buy.price_micro if core.buy else 0
     if not most or most * method_of(core.proof).places > core.budget_micro:
@@ -94,7 +94,8 @@ def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores)
 
 
 def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | NoMatch:
-    """The terms of a job that has a seat in `asking`. It gives the same terms after a restart."""
+    """Return the terms of one of the jobs in `asking`. The result is deterministic, so it is the same after a
+    restart."""
     scores = scores._replace(
         reputation={one.provider: one.reputation for one in asking.bidders}, absence=lambda provider: "", unheard=()
     )
@@ -113,14 +114,14 @@ def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | No
 
 
 def highest_winning(request: MatchRequest, asking: AskState, found: Match) -> int:
-    """The most that a run costs at a winner of this job."""
+    """Return the most that a run can cost at any of this job's auction winners."""
     winners = {entry.provider for entry in found.roster.entries if entry.weight == WINNER_WEIGHT}
     offers = (decode(one.offer.body, Offer) for one in asking.bidders if one.offer and one.provider in winners)
     return max(job_price_at_most(prices_for(request.job.core, offer), request.job) for offer in offers)
 
 
 def _among(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:
-    """An operator that the job names may decline. Only those who have not are still named."""
+    """Return the request without the named operators that made no offer, so that one may decline without failing it."""
     core, there = request.job.core, {one.operator for one in listings}
     demands = replace(core.demands, operators=tuple(name for name in core.demands.operators if name in there))
     return request._replace(job=replace(request.job, core=replace(core, demands=demands)))
@@ -178,7 +179,7 @@ def _auctioned(
 
 
 def _tender(request: MatchRequest, listing: Listing) -> Tender:
-    """A bid counts with the most that it can cost, because nobody knows yet how much the job will use."""
+    """Return the offer as a bid at its worst-case cost, because the job's actual use is not yet known."""
     offer, is_joint = listing.offer, tier_of(request.job.core).is_joint
     cost = job_price_at_most(offer.prices, request.job) + offer.prices.attempt_micro
     return Tender(offer.provider, listing.neighbourhood if is_joint else listing.operator, cost, offer.slots)

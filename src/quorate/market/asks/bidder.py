@@ -1,9 +1,9 @@
-"""The provider's side of an `Ask`, as a pure machine (docs/adr/market.md).
+"""The provider's state machine for one request for offers (`Ask`), without I/O (docs/adr/market.md).
 
-    sealed ──a closing lists its bid──▶ shown ──the offer ends──▶ done        (no auction: it begins as shown)
+    sealed ──BidsClosed lists its bid──▶ shown ──the offer expires──▶ done
 
-A provider answers each ask once. Its offer and salt are saved before the bid leaves, so after a restart it repeats the
-same bytes.
+In an auction the provider first sends only a hash of its offer; otherwise it starts in `shown`. It saves its offer and
+salt before it sends the bid, so that it repeats the same bytes after a restart.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from quorate.model.offer import Offer
 from quorate.model.units import Digest, Millis
 
 LIFE_MS_MIN = 120_000
-"""A buyer may have only so many open answers. With this least life, that also limits how fast it can fill the disk."""
+"""The minimum lifetime of a bid. Open bids per buyer are limited, so this bounds how fast a buyer can fill the disk."""
 
 
 class Bidding(msgspec.Struct, frozen=True):
@@ -36,7 +36,7 @@ class Bidding(msgspec.Struct, frozen=True):
 
 
 class Show(msgspec.Struct, frozen=True):
-    """Sign the offer, and send it with its salt to the buyer's node."""
+    """The effect that signs the offer and sends it with its salt to the buyer's node."""
 
 
 BidEvent: TypeAlias = BidsClosed | Literal["asked", "ended", "restarted"]
@@ -49,7 +49,7 @@ def begin(ask: Ask, offer: Offer, salt: bytes) -> BidStep:
 
 
 def step(state: Bidding, event: BidEvent, now: Millis) -> BidStep:
-    """The buyer's node repeats its messages until it has an answer, so a restart needs no step."""
+    """Return the next state and its effects. A restart needs none, because the buyer's node repeats its messages."""
     if state.stage == "done" or event == "restarted":
         return state, ()
     if event == "ended":
