@@ -85,23 +85,23 @@ def _unprovable(job: Job, terms: Agreement) -> str:
     try:
         method_of(terms.proof).require_options(job.core)
         require_showable(job)
-    except UserError as fault:
-        return f"{fault.field} does not fit the proof"
+    except UserError as error:
+        return f"{error.field} does not fit the proof"
     return "a channel cannot pay for a proof" if terms.channel else ""
 
 
 def require_showable(job: Job) -> None:
     """Raise TooLarge unless the job, its program and its input fit into the ledger's `CheckProof` transaction."""
-    for name, size, most in (
+    for name, size, limit in (
         ("program", job.core.program.size_bytes, BYTECODE_BYTES_MAX),
         ("input", job.input_bytes, PROVED_INPUT_BYTES_MAX),
         ("job", len(encode(job)), JOB_BYTES_MAX),
     ):
-        if size > most:
+        if size > limit:
             raise TooLarge(
                 f"the {name} has {size} bytes, which is too large for a STARK proof",
                 field=name,
-                limit=f"{most} bytes with --proof stark",
+                limit=f"{limit} bytes with --proof stark",
                 fix="pass --proof quorum",
             )
 
@@ -125,12 +125,12 @@ def lacks_function(core: JobCore, offer: Offer) -> str:
     return f"says that results of {function.name} differ between machines" if is_unfit else ""
 
 
-def _proof(core: JobCore, offer: Offer) -> str:
+def _check_proof(core: JobCore, offer: Offer) -> str:
     is_lacking = method_of(core.proof).is_proved and not offer.prices.prove_micro
     return f"does not offer proof {core.proof.method}" if is_lacking else ""
 
 
-def _size(core: JobCore, offer: Offer) -> str:
+def _check_size(core: JobCore, offer: Offer) -> str:
     limits = core.limits
     if limits.memory_bytes > offer.memory_bytes_max:
         return f"offers {offer.memory_bytes_max} bytes of memory, the job may use {limits.memory_bytes}"
@@ -142,30 +142,30 @@ def _is_on_gpu(core: JobCore, offer: Offer) -> bool:
     return function is not None and bool(function.gpu)
 
 
-def _resources(core: JobCore, offer: Offer) -> str:
-    asked = core.resources
+def _check_resources(core: JobCore, offer: Offer) -> str:
+    requested = core.resources
     for unit, has, wanted in (
-        ("cores", offer.cpu_cores, asked.cpu_cores),
-        ("bytes of storage", offer.storage_bytes, max(asked.storage_bytes, core.data_stored_bytes)),
-        ("bytes per second", offer.bandwidth_bytes_per_s, asked.bandwidth_bytes_per_s),
-        ("GPUs", int(_is_on_gpu(core, offer)) if core.program.function else offer.gpu_units, asked.gpu_units),
+        ("cores", offer.cpu_cores, requested.cpu_cores),
+        ("bytes of storage", offer.storage_bytes, max(requested.storage_bytes, core.data_stored_bytes)),
+        ("bytes per second", offer.bandwidth_bytes_per_s, requested.bandwidth_bytes_per_s),
+        ("GPUs", int(_is_on_gpu(core, offer)) if core.program.function else offer.gpu_units, requested.gpu_units),
     ):
         if has < wanted:
             return f"has {has} {unit}, the job asks for {wanted}"
     return ""
 
 
-def _region(core: JobCore, offer: Offer) -> str:
+def _check_region(core: JobCore, offer: Offer) -> str:
     wanted, region = core.regions, offer.region
     return f"is in {region}, the job allows {', '.join(wanted)}" if wanted and region not in wanted else ""
 
 
-def _privacy(core: JobCore, offer: Offer) -> str:
+def _check_privacy(core: JobCore, offer: Offer) -> str:
     lacking = [word for word in core.privacy if word not in {tier.name for tier in offer.tiers}]
     return f"does not offer privacy tier {', '.join(lacking)}" if lacking else tier_of(core).public.unfit(offer)
 
 
-def _enclave_code(core: JobCore, offer: Offer) -> str:
+def _check_enclave_code(core: JobCore, offer: Offer) -> str:
     wanted, has = core.demands.enclave_code, offer.enclave.measurement if offer.enclave else b""
     if core.demands.launch_measurements and has not in core.demands.launch_measurements:
         return f"has the launch measurement {has.hex()[:8]}, which the job does not name"
@@ -174,18 +174,18 @@ def _enclave_code(core: JobCore, offer: Offer) -> str:
     return f"has the enclave code {has.hex()[:8]}, the job demands {wanted.hex()[:8]}: use one version of Quorate"
 
 
-def _jail(core: JobCore, offer: Offer) -> str:
+def _check_jail(core: JobCore, offer: Offer) -> str:
     held = GPU_JAIL if _is_on_gpu(core, offer) else offer.isolation
     lacking = [layer for layer in core.demands.jail_layers_min if layer not in held]
     return f"lacks jail layers {', '.join(lacking)}" if lacking else ""
 
 
-def _ray(core: JobCore, offer: Offer) -> str:
+def _check_ray(core: JobCore, offer: Offer) -> str:
     is_excluded = core.demands.no_ray and ON_RAY in offer.capabilities
     return "runs its guests on a Ray cluster, which the job excludes" if is_excluded else ""
 
 
-def _simulated(core: JobCore, offer: Offer) -> str:
+def _check_simulated(core: JobCore, offer: Offer) -> str:
     refused = sorted(set(offer.simulated) - set(core.demands.allow))
     return f"has simulated parts that the job does not allow by name: {', '.join(refused)}" if refused else ""
 
@@ -193,13 +193,13 @@ def _simulated(core: JobCore, offer: Offer) -> str:
 RULES: tuple[tuple[str, str, Callable[[JobCore, Offer], str]], ...] = (
     ("capability", "program", lambda core, offer: unfit_for(offer, core.program)),
     ("function", "program", lacks_function),
-    ("proof", "proof", _proof),
-    ("size", "limits", _size),
-    ("resources", "resources", _resources),
-    ("region", "regions", _region),
-    ("privacy", "privacy", _privacy),
-    ("enclave code", "enclave_code", _enclave_code),
-    ("jail", "jail_layers_min", _jail),
-    ("ray", "no_ray", _ray),
-    ("simulated", "allow", _simulated),
+    ("proof", "proof", _check_proof),
+    ("size", "limits", _check_size),
+    ("resources", "resources", _check_resources),
+    ("region", "regions", _check_region),
+    ("privacy", "privacy", _check_privacy),
+    ("enclave code", "enclave_code", _check_enclave_code),
+    ("jail", "jail_layers_min", _check_jail),
+    ("ray", "no_ray", _check_ray),
+    ("simulated", "allow", _check_simulated),
 )

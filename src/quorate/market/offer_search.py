@@ -86,7 +86,7 @@ def wanted_by(core: JobCore) -> Wanted:
 
 def card_of(offer: Offer) -> bytes:
     """Return the response to a query: the offer's digest, followed by short hashes of its region and subjects."""
-    return value_digest(offer) + b"".join(map(_mark, (f"in {offer.region}", *subjects_of(offer))))
+    return value_digest(offer) + b"".join(map(_short_hash, (f"in {offer.region}", *subjects_of(offer))))
 
 
 def offer_on(card: bytes) -> Digest:
@@ -96,22 +96,22 @@ def offer_on(card: bytes) -> Digest:
 def is_promising(card: bytes, wanted: Wanted) -> bool:
     """Return whether the card's offer may fit. A card is unverified, and only avoids fetching useless offers."""
     marks = card[DIGEST_BYTES:]
-    is_there = not wanted.regions or any(_mark(f"in {region}") in marks for region in wanted.regions)
-    return is_there and all(_mark(subject) in marks for subject in (ANY, *wanted.needs))
+    is_there = not wanted.regions or any(_short_hash(f"in {region}") in marks for region in wanted.regions)
+    return is_there and all(_short_hash(subject) in marks for subject in (ANY, *wanted.needs))
 
 
 @lru_cache(maxsize=1024)
-def _mark(subject: str) -> bytes:
+def _short_hash(subject: str) -> bytes:
     return digest("topic", subject.encode())[:4]
 
 
 @lru_cache(maxsize=1024)
-def _word(text: str) -> str:
+def _topic_part(text: str) -> str:
     return text if text == EVERY else digest("topic", text.encode())[:8].hex()
 
 
 def topic(subject: str, neighbourhood: str, region: str, node: NodeId) -> str:
-    return f"{_word(asked_for(subject))}/{_word(neighbourhood)}/{_word(region)}/{node.hex()[0]}"
+    return f"{_topic_part(asked_for(subject))}/{_topic_part(neighbourhood)}/{_topic_part(region)}/{node.hex()[0]}"
 
 
 class Ring(NamedTuple):
@@ -119,13 +119,13 @@ class Ring(NamedTuple):
     region: str = EVERY
 
     def pattern(self, subject: str, part: str = EVERY) -> str:
-        return f"{_word(asked_for(subject))}/{_word(self.neighbourhood)}/{_word(self.region)}/{part}"
+        return f"{_topic_part(asked_for(subject))}/{_topic_part(self.neighbourhood)}/{_topic_part(self.region)}/{part}"
 
 
 def rings(wanted: Wanted, neighbourhood: str, region: str) -> tuple[Ring, ...]:
     """Return the rings to search, nearest first, for a node in this neighbourhood and region. Either may be empty."""
     if wanted.regions and not wanted.is_private:
-        return tuple(Ring(region=one) for one in sorted(wanted.regions, key=lambda one: one != region))
+        return tuple(Ring(region=name) for name in sorted(wanted.regions, key=lambda name: name != region))
     near = [Ring(neighbourhood=neighbourhood)] if neighbourhood else []
     return (*near, *([Ring(region=region)] if region else []), Ring())
 

@@ -31,9 +31,9 @@ def common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int, at
     Of several such engines, take the most offered, then the first by name. For `at_tie`, exactly half are enough.
     """
     backers = _backers(offered)
-    most = min(backers, key=lambda engine: (-backers[engine], engine), default="")
-    if 2 * backers[most] > operators:
-        return most
+    leading = min(backers, key=lambda engine: (-backers[engine], engine), default="")
+    if 2 * backers[leading] > operators:
+        return leading
     return at_tie if at_tie and 2 * backers[at_tie] == operators > 0 else None
 
 

@@ -71,11 +71,11 @@ def everyday_memory_bytes(offer: Offer) -> int:
 
 
 def _needs_others(core: JobCore) -> str:
-    asked = {
+    features = {
         "a contract call": core.call,
         f"privacy {','.join(core.privacy)}": core.privacy,
         "a bond": core.demands.bond_micro,
         "a choice of operators": core.demands.operators,
         "a --buy option": core.buy,
     }
-    return next((what for what, given in asked.items() if given), "")
+    return next((what for what, given in features.items() if given), "")

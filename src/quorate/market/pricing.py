@@ -185,5 +185,5 @@ def term_ms_least(timeouts: Timeouts, runs: int, windows: Windows) -> Millis:
 
     It covers the timeouts of `runs` consecutive runs and then a vote on the ledger, so no member runs out of time.
     """
-    clocks = timeouts.until_commit_ms + timeouts.verify_ms
-    return Millis(runs * clocks + windows.commit_ms + windows.reveal_ms)
+    timeouts_ms = timeouts.until_commit_ms + timeouts.verify_ms
+    return Millis(runs * timeouts_ms + windows.commit_ms + windows.reveal_ms)

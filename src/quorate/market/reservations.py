@@ -36,9 +36,9 @@ def require_bookable(hold: Hold, now_ms: int) -> None:
     """Raise ReservationInPast or InvalidField unless the reservation's times and number of machines are valid."""
     if hold.from_ms < now_ms - LATE_MS_MAX or hold.until_ms <= now_ms:
         field, then_ms = ("until", hold.until_ms) if hold.until_ms <= now_ms else ("from", hold.from_ms)
-        what = f"the reservation's time passed {minutes_in(now_ms - then_ms):,} min ago"
+        message = f"the reservation's time passed {minutes_in(now_ms - then_ms):,} min ago"
         raise ReservationInPast(
-            what, field=field, limit="now or later", fix="specify a time in the future, such as +10m"
+            message, field=field, limit="now or later", fix="specify a time in the future, such as +10m"
         )
     length_ms = hold.until_ms - hold.from_ms
     if not MINUTE_MS <= length_ms <= LENGTH_MS_MAX:
@@ -50,9 +50,9 @@ def require_bookable(hold: Hold, now_ms: int) -> None:
             fix="specify another end time",
         )
     if hold.from_ms > now_ms + LEAD_MS_MAX:
-        what = f"the reservation would start in {minutes_in(hold.from_ms - now_ms):,} min, which is too far ahead"
+        message = f"the reservation would start in {minutes_in(hold.from_ms - now_ms):,} min, which is too far ahead"
         limit = f"{minutes_in(LEAD_MS_MAX):,} min from now"
-        raise InvalidField(what, field="from", limit=limit, fix="make the reservation closer to its start")
+        raise InvalidField(message, field="from", limit=limit, fix="make the reservation closer to its start")
     if not 1 <= hold.machines <= MACHINES_MAX:
         raise InvalidField(
             f"a reservation cannot have {hold.machines} machines",
@@ -107,7 +107,7 @@ def for_nothing(standing: Offer) -> Offer:
 
 
 def _at_share(standing: Offer, per_mille: int) -> Offer:
-    functions = tuple(replace(one, prices=times(one.prices, per_mille, 1000)) for one in standing.functions)
+    functions = tuple(replace(item, prices=times(item.prices, per_mille, 1000)) for item in standing.functions)
     return replace(standing, prices=times(standing.prices, per_mille, 1000), functions=functions)
 
 

@@ -25,7 +25,7 @@ NO_PROVER = "no provider sells proof stark"
 def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
     """Return the message for a job whose offers fill only `found` positions. `rules` has each removed offer's rule."""
     counts = Counter(rules)
-    lack, fix = cause_and_fix(_lack(core, found, listings))
+    cause, fix = cause_and_fix(_describe_cause(core, found, listings))
     if counts["engine"] and not fix:
         fix = "request fewer replicas, or wait until all providers run the same engine"
     if counts["bond"] and not fix:
@@ -33,10 +33,10 @@ def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Seque
     providers, operators = len({one.offer.provider for one in listings}), len({one.operator for one in listings})
     if not fix and 0 < found == operators < min(providers, OPERATORS_MIN):
         fix = advise_on_operators(providers, operators)
-    dear = counts.pop("price", 0)
-    lack += (f", and {dear} for {TOO_DEAR}" if dear else "") + out_of_reach(counts.pop(UNREACHABLE, 0))
+    costly = counts.pop("price", 0)
+    cause += (f", and {costly} for {TOO_DEAR}" if costly else "") + out_of_reach(counts.pop(UNREACHABLE, 0))
     each = ", ".join(f"rule {rule} removed {count}" for rule, count in counts.most_common())
-    return lack + (f" ({each})" if each else "") + (f"; fix: {fix}" if fix else "")
+    return cause + (f" ({each})" if each else "") + (f"; fix: {fix}" if fix else "")
 
 
 def _bond_fix(core: JobCore, listings: Sequence[Listing]) -> str:
@@ -58,16 +58,16 @@ def absent_operator(core: JobCore, listings: Sequence[Listing]) -> str:
     """
     if core.cause:
         return ""
-    there = {listing.operator for listing in listings}
-    absent = [name for name in core.demands.operators if name not in there]
+    present = {listing.operator for listing in listings}
+    absent = [name for name in core.demands.operators if name not in present]
     return (
-        f"operator {absent[0]} has no offer on this network; fix: choose among {', '.join(sorted(there)[:8])}"
+        f"operator {absent[0]} has no offer on this network; fix: choose among {', '.join(sorted(present)[:8])}"
         if absent
         else ""
     )
 
 
-def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
+def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     wanted, regions = core.regions, sorted({listing.offer.region for listing in listings})
     if wanted and regions and not set(wanted) & set(regions):
         return f"no provider is in region {' or '.join(wanted)}; the available regions are: {', '.join(regions)}"
@@ -88,7 +88,7 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
             f"the program is a component or uses newer features of WebAssembly, which only {len(able)} of "
             f"{len(everybody)} operators offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"
         )
-    if offered and (lack := _lack_of_enclaves(core, [one.offer for one in listings])):
+    if offered and (lack := _describe_enclave_gap(core, [one.offer for one in listings])):
         return lack
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
         fix = "pass --proof quorum, or wait a minute if the providers are new, because they test their prover first"
@@ -113,7 +113,7 @@ def _lack(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
     return f"{what} independent operators, but only {found} can run this job{among}"
 
 
-def _lack_of_enclaves(core: JobCore, offers: list[Offer]) -> str:
+def _describe_enclave_gap(core: JobCore, offers: list[Offer]) -> str:
     for family in tier_of(core).simulated:
         if not any(family in offer.capabilities for offer in offers):
             return f"no provider offers {family}; fix: start providers with --{family}"

@@ -45,14 +45,14 @@ def moves(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_
     """Return which `jobs` (in order of arrival) to start, stop and refuse now. `kept` has the reservations."""
     found = Moves({}, {}, {})
     for reservation in dict.fromkeys(job.reservation for job in jobs if job.reservation):
-        _reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)
-    firm = _firm(slots, kept, [job for job in jobs if job.is_firm], now_ms, found)
+        _plan_reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)
+    firm = _plan_firm(slots, kept, [job for job in jobs if job.is_firm], now_ms, found)
     room = slots - firm - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS)
-    _stoppable(0 if drains else room, [job for job in jobs if job.is_stoppable], drains, found)
+    _plan_stoppable(0 if drains else room, [job for job in jobs if job.is_stoppable], drains, found)
     return found
 
 
-def _reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> None:
+def _plan_reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> None:
     is_over = hold is None or now_ms >= hold.until_ms - NOTICE_MS
     free = hold.machines - sum(job.slots for job in jobs) if hold and now_ms >= hold.from_ms else 0
     for job in jobs:
@@ -65,7 +65,7 @@ def _reserved(hold: Hold | None, jobs: Sequence[SlotUser], now_ms: int, found: M
             free -= found.start[job.key]
 
 
-def _firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> int:
+def _plan_firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, found: Moves) -> int:
     """Add the decisions for firm jobs to `found`, and return how many slots these jobs occupy or wait for."""
     used, waiting = sum(job.slots for job in jobs), 0
     for job in (job for job in jobs if not job.slots):
@@ -80,7 +80,7 @@ def _firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_
     return used + waiting
 
 
-def _stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Moves) -> None:
+def _plan_stoppable(room: int, jobs: Sequence[SlotUser], drains: bool, found: Moves) -> None:
     for job in (job for job in jobs if job.slots and not job.has_notice):
         if job.slots > room:
             found.stop[job.key] = "draining" if drains else "needed"

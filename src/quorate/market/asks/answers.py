@@ -44,14 +44,14 @@ def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
 
 def negotiated(ask: Ask, seller: Seller) -> Offer | str:
     """Return an offer at the highest price from the floor to the listed price that the buyer accepts, or a refusal."""
-    return _at_most(ask, seller, seller.tariff.level)
+    return _offer_up_to(ask, seller, seller.tariff.level)
 
 
 def bid(ask: Ask, seller: Seller) -> Offer | str:
-    return _at_most(ask, seller, bid_level(seller.tariff, seller.busy_per_mille))
+    return _offer_up_to(ask, seller, bid_level(seller.tariff, seller.busy_per_mille))
 
 
-def _at_most(ask: Ask, seller: Seller, level: int) -> Offer | str:
+def _offer_up_to(ask: Ask, seller: Seller, level: int) -> Offer | str:
     offer = seller.offer
     if any(f"function:{one.name}" in ask.wanted.capabilities for one in offer.functions):
         return offer  # a function has a fixed price, which the buyer's node checks against its limit

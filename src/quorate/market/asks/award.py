@@ -82,14 +82,14 @@ def at_any_price(request: MatchRequest) -> MatchRequest:
 def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
     """Return the expected terms for a quote. A job's own price limit caps them, whatever the listed prices are."""
     core = request.job.core
-    most = core.buy.price_micro if core.buy else 0
-    if not most or most * method_of(core.proof).places > core.budget_micro:
+    limit = core.buy.price_micro if core.buy else 0
+    if not limit or limit * method_of(core.proof).places > core.budget_micro:
         return match(request, listings, scores)
     found = match(at_any_price(request), listings, scores)
     if isinstance(found, NoMatch):
         return found
     return found._replace(
-        agreement=replace(found.agreement, price_max_micro=min(most, found.agreement.price_max_micro))
+        agreement=replace(found.agreement, price_max_micro=min(limit, found.agreement.price_max_micro))
     )
 
 
@@ -99,8 +99,8 @@ def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | No
     scores = scores._replace(
         reputation={one.provider: one.reputation for one in asking.bidders}, absence=lambda provider: "", unheard=()
     )
-    listings, lost = _counting(request, asking)
-    fit = match(_among(at_any_price(request), listings), listings, scores)
+    listings, lost = _collect_offers(request, asking)
+    fit = match(_limit_to_bidders(at_any_price(request), listings), listings, scores)
     lost += fit.removed
     if isinstance(fit, NoMatch):
         return _no_deal(asking, len(listings), lost)
@@ -110,7 +110,7 @@ def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | No
     ]
     if not asking.ask.is_sealed:
         return terms_among(request, listings, scores, lost)
-    return _auctioned(request, asking, listings, scores, lost)
+    return _award_auction(request, asking, listings, scores, lost)
 
 
 def highest_winning(request: MatchRequest, asking: AskState, found: Match) -> int:
@@ -120,17 +120,17 @@ def highest_winning(request: MatchRequest, asking: AskState, found: Match) -> in
     return max(job_price_at_most(prices_for(request.job.core, offer), request.job) for offer in offers)
 
 
-def _among(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:
+def _limit_to_bidders(request: MatchRequest, listings: Sequence[Listing]) -> MatchRequest:
     """Return the request without the named operators that made no offer, so that one may decline without failing it."""
-    core, there = request.job.core, {one.operator for one in listings}
-    demands = replace(core.demands, operators=tuple(name for name in core.demands.operators if name in there))
+    core, present = request.job.core, {one.operator for one in listings}
+    demands = replace(core.demands, operators=tuple(name for name in core.demands.operators if name in present))
     return request._replace(job=replace(request.job, core=replace(core, demands=demands)))
 
 
-def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], list[Removal]]:
+def _collect_offers(request: MatchRequest, asking: AskState) -> tuple[list[Listing], list[Removal]]:
     listings = list[Listing]()
     lost = list[Removal]()
-    most = asking.ask.price_micro
+    limit = asking.ask.price_micro
     for one in sorted(asking.bidders, key=lambda one: one.provider):
         if one.loss or one.offer is None:
             lost.append(Removal(one.provider, one.loss, one.why))
@@ -141,10 +141,10 @@ def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], l
             lost.append(
                 Removal(one.provider, "price", f"charges money for a job that is bought with --buy {asking.ask.way}")
             )
-        elif most and cost > most:
+        elif limit and cost > limit:
             lost.append(
                 Removal(
-                    one.provider, "price", f"charges {in_credits(cost)} per run, but the limit is {in_credits(most)}"
+                    one.provider, "price", f"charges {in_credits(cost)} per run, but the limit is {in_credits(limit)}"
                 )
             )
         else:
@@ -154,7 +154,7 @@ def _counting(request: MatchRequest, asking: AskState) -> tuple[list[Listing], l
     return listings, lost
 
 
-def _auctioned(
+def _award_auction(
     request: MatchRequest, asking: AskState, listings: Sequence[Listing], scores: Scores, lost: list[Removal]
 ) -> Match | NoMatch:
     ask, tenders = asking.ask, [_tender(request, one) for one in listings]
@@ -189,10 +189,10 @@ def _no_deal(asking: AskState, offers: int, lost: Sequence[Removal]) -> NoMatch:
     ask = asking.ask
     needs = "the job needs" if ask.jobs == 1 else f"each of {ask.jobs} jobs needs"
     rules = ", ".join(f"{count} {rule}" for rule, count in sorted(Counter(one.rule for one in lost).items()))
-    said = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
+    reason = next((f" (one {one.sentence})" for one in lost if one.rule == "declined"), "")
     needs += f" {ask.places} operator{'s' if ask.places > 1 else ''}"
     detail = f"{needs}; {offers} of {len(asking.bidders)} providers made an acceptable offer"
-    return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{said}; fix: {_advice(ask, lost)}", tuple(lost))
+    return NoMatch("NoDeal", f"{detail}{'; ' if lost else ''}{rules}{reason}; fix: {_advice(ask, lost)}", tuple(lost))
 
 
 def _advice(ask: Ask, lost: Sequence[Removal]) -> str:
