@@ -13,7 +13,7 @@ from quorate.language.compiler.constants import Constant
 from quorate.language.compiler.syntax import is_name, stored_names
 
 Oracle = Callable[[ast.expr], bool]
-"""Whether a call or an index gives such an int."""
+"""Returns whether the value of a call or a subscript is never negative."""
 Folded = Callable[[ast.expr], Constant | None]
 
 _BOTH: Final = (ast.Add, ast.Mult, ast.FloorDiv, ast.BitOr, ast.BitXor)
@@ -21,7 +21,7 @@ _LEFT: Final = (ast.RShift, ast.LShift, ast.Pow)
 
 
 class ReturnedValue(NamedTuple):
-    """One of the values that a call gives."""
+    """One of the several values that a call returns."""
 
     call: ast.Call
     position: int
@@ -31,15 +31,17 @@ Assigned = ast.expr | ast.For | ReturnedValue | None
 
 
 class Naturals:
-    """What is known in one function. `names` are the local ints that only ever hold such values. `given` says whether a
-    value of a call that gives several is one."""
+    """The sign analysis of one function. `names` has the local ints that are never negative.
+
+    `given` returns whether a call's result at a given position is never negative.
+    """
 
     def __init__(self, folded: Folded, oracle: Oracle, given: Callable[[ast.Call, int], bool]) -> None:
         self._folded, self._oracle, self._given = folded, oracle, given
         self.names: set[str] = set()
 
     def holds(self, node: ast.expr) -> bool:
-        """Whether `node` is known to be at least zero."""
+        """Return whether `node` is known to be at least zero."""
         value = self._folded(node)
         if value is not None:
             return isinstance(value, int) and value >= 0
@@ -73,8 +75,10 @@ class Naturals:
         return name == "abs" or self._oracle(node)
 
     def learn(self, function: ast.FunctionDef, checked: set[str], never: set[str]) -> None:
-        """Finds `names`: every local is taken for one, until something else is assigned to it. What is assigned to a
-        `checked` name is tested in the run."""
+        """Compute `names`: start with all locals but `never`, and drop each that may be assigned a negative value.
+
+        Names in `checked` always stay, because their assignments are tested at run time.
+        """
         pairs = [pair for node in ast.walk(function) for pair in _assignments(node)]
         self.names = ({name for name, _ in pairs} - never) | checked
         while wrong := {name for name, value in pairs if name in self.names - checked and not self._fits(value)}:
@@ -88,7 +92,7 @@ class Naturals:
         return value is not None and self.holds(value)
 
     def _counts_up(self, loop: ast.For) -> bool:
-        """Whether a loop over a range only ever gives such ints."""
+        """Return whether `loop` iterates over a `range` that has no negative values."""
         if not isinstance(loop.iter, ast.Call) or not 1 <= len(loop.iter.args) <= 3:
             return False
         if not is_name(loop.iter.func, "range"):
@@ -102,7 +106,7 @@ class Naturals:
 
 
 def _assignments(node: ast.AST) -> Iterator[tuple[str, Assigned]]:
-    """Each name that `node` assigns to, with the value; None for what is not looked into."""
+    """Yield each name that `node` assigns to, with its value, or with None if the value is not analysed."""
     if isinstance(node, ast.Assign):
         for target in node.targets:
             yield from _pairs(target, node.value)

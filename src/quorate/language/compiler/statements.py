@@ -1,4 +1,4 @@
-"""Statements: assignment, tests, returns, `assert` and `raise`. Loops are in `loops`."""
+"""Compiles statements: assignments, conditionals, `return`, `assert` and `raise`. Loops are in `loops.py`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.language.opcodes import Mode, Op
 
 
 def function_body(scope: NameScope) -> None:
-    """The whole function: tests of what comes from outside, statements, and the end."""
+    """Compile a whole function: the checks of its arguments if it is exported, its statements, and the final RET."""
     node, signature = scope.function.node, scope.function.signature
     scope.code.line = node.lineno
     if scope.function.exported:
@@ -120,7 +120,7 @@ def _store(scope: NameScope, target: ast.Name) -> None:
 
 
 def _assign_several(scope: NameScope, target: ast.Tuple, value: ast.expr) -> None:
-    """All values are computed before the first is assigned."""
+    """Compile an assignment to a tuple of targets. All values are computed before the first is assigned."""
     names = [one for one in target.elts if isinstance(one, ast.Name) and one.id not in scope.module.fields]
     kept = [name.id for name in names if name.id != scope.discarded]
     any_order = len(names) == len(target.elts) and len(set(kept)) == len(kept)
@@ -158,7 +158,7 @@ def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
 
 
 def _receive(scope: NameScope, name: ast.Name, kind: Kind) -> None:
-    """Puts cells that are on the stack already into a local; `_` takes what is not wanted, of any kind."""
+    """Pop a value of `kind` into the local `name`. If that is `_`, discard the value."""
     if name.id == scope.discarded:
         scope.code.pop(kind.cells)
         return
@@ -193,7 +193,11 @@ def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> No
 
 
 def _is_value_first(scope: NameScope, key: ast.expr, value: ast.expr) -> bool:
-    """Python computes the value first. Released sources, which have no heap, tuple or `:=`, keep their binaries."""
+    """Return whether `state[key] = value` must evaluate the value before the key, as Python does.
+
+    A source without heap, tuples and `:=` keeps the key first, so that it compiles to the same binary as in earlier
+    releases.
+    """
     parts = [one for side in (key, value) for one in ast.walk(side) if isinstance(one, ast.expr)]
     if any(isinstance(one, ast.NamedExpr) for one in parts):
         return True
@@ -308,7 +312,7 @@ def _expression(scope: NameScope, node: ast.Expr) -> None:
         kinds = calls.results_of(scope, node.value)
         scope.code.pop(sum(kind.cells for kind in kinds))
     elif not (isinstance(node.value, ast.Constant) and isinstance(node.value.value, (str, EllipsisType))):
-        expressions.expression(scope, node.value)  # a form outside the subset has a better error
+        expressions.expression(scope, node.value)  # raises a more specific error if it is unsupported
         raise scope.error(node, "the value of this expression is not used", "assign it, or call a function")
 
 
@@ -320,10 +324,10 @@ def _global(scope: NameScope, node: ast.Global) -> None:
 
 
 def _pass(scope: NameScope, node: ast.Pass) -> None:
-    """Nothing is done."""
+    """Compile `pass`, which emits no code."""
 
 
-# Compiles `assert` and `raise`. Both end the run as ABORTED, with a code or a text.
+# `assert` and `raise` both end the run as ABORTED, with a code or a message.
 
 
 def assertion(scope: NameScope, node: ast.Assert) -> None:
@@ -345,7 +349,7 @@ def raising(scope: NameScope, node: ast.Raise) -> None:
 
 
 def with_inline_reason(scope: NameScope, body: Sequence[ast.stmt]) -> Sequence[ast.stmt]:
-    """Linters ask for `message = "why"` before `raise Error(message)`. No variable can hold a text, so it moves."""
+    """Merge `message = "why"` into a following `raise Error(message)`, because no variable can hold a string."""
     match body:
         case [*first, ast.Assign([ast.Name(name)], text), ast.Raise(ast.Call(error, [ast.Name(given)], []))]:
             if name == given and scope.module.text(text) is not None:

@@ -1,7 +1,7 @@
-"""The subset of Python for contracts, and the error for everything outside of it.
+"""Parses a contract's source, and builds the errors for Python outside of the supported subset.
 
-A contract is a file with constants, static buffers, state fields and functions. Everything that this folder does not
-know is refused. The error has file, line and column, and says what to write instead. Nothing is ignored.
+A contract is a file with constants, static buffers, state fields and functions. The compiler rejects everything else
+instead of ignoring it. The error has the file, line and column, and says what to write instead.
 """
 
 from __future__ import annotations
@@ -39,19 +39,19 @@ _INSTEAD: Final[dict[type[ast.AST], tuple[str, str]]] = {
     ast.Starred: ("`*` before a value", "write each value out"),
     ast.Tuple: ("a tuple as a value", "give each item a name: `a, b = x, y`"),
 }
-"""What a programmer calls each form that is refused, and what to write instead."""
+"""For each unsupported syntax node, its description in the error and the advice on what to write instead."""
 _HIDDEN_PREFIX: Final = re.compile(r"\$[0-9]+\$")
 
 
 def refuse(file: str, node: ast.AST, message: str, fix: str = "") -> CompileError:
-    """The error to raise at `node`."""
+    """Return a CompileError at the location of `node`."""
     line, column = getattr(node, "lineno", 1), getattr(node, "col_offset", 0) + 1
     message, fix = (_HIDDEN_PREFIX.sub("", text) for text in (message, fix))
     return CompileError(message, field=f"{file}:{line}:{column}", fix=fix)
 
 
 def outside(file: str, node: ast.AST) -> CompileError:
-    """The error for a form of Python that the subset lacks."""
+    """Return the error for syntax that contracts do not support."""
     what, fix = _INSTEAD.get(type(node)) or (quoted(node), "see docs/spec/contract-python.md")
     return refuse(file, node, f"{what} is outside the subset of Python that contracts support", fix)
 
@@ -61,15 +61,15 @@ def too_large(file: str, node: ast.AST) -> CompileError:
 
 
 def quoted(node: ast.AST) -> str:
-    """The beginning of the source of `node`."""
+    """Return the beginning of the source of `node` in backticks, for an error message."""
     try:
         return f"`{ast.unparse(node).splitlines()[0][:60]}`"
-    except ValueError:  # Python prints no int of thousands of digits
+    except ValueError:  # Python refuses to format an int with thousands of digits
         return "this number"
 
 
 def parse(source: str, file: str) -> ast.Module:
-    """The syntax tree of a contract. Raises CompileError for text that is not Python."""
+    """Return the syntax tree of a contract. Raises CompileError if the source is not valid Python."""
     if len(source) > SOURCE_CHARACTERS_MAX:
         raise CompileError("the source file is too long", field=file, limit=f"{SOURCE_CHARACTERS_MAX} characters")
     try:

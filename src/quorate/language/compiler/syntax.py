@@ -1,6 +1,6 @@
-"""Builds and rewrites syntax trees. Many forms of Python are compiled by saying them again in simpler ones.
+"""Builds and rewrites syntax trees, so that the compiler can reduce complex Python constructs to simpler ones.
 
-A name that begins with `$` is the compiler's own: no source can have it.
+Names that begin with `$` are reserved for the compiler, because no source can contain them.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ _Node = TypeVar("_Node", bound=ast.AST)
 
 
 def at(place: ast.AST, node: _Node) -> _Node:
-    """`node`, whose new parts get the line and column of `place`."""
+    """Give `node` and its new children the line and column of `place`, and return `node`."""
     return ast.fix_missing_locations(ast.copy_location(node, place))
 
 
@@ -32,7 +32,7 @@ def call(name: str, *arguments: ast.expr) -> ast.Call:
 
 
 def library_call(path: str, *arguments: ast.expr) -> ast.Call:
-    """A call of `library.function`, which needs no import."""
+    """Return a call of the library function `path`, such as `heap.used`, that works without an import."""
     library, function = path.split(".")
     return ast.Call(ast.Attribute(read(f"${library}"), function, ast.Load()), list(arguments), [])
 
@@ -46,14 +46,14 @@ def is_name(node: ast.AST | None, name: str) -> bool:
 
 
 def stored_names(node: ast.AST) -> list[str]:
-    """The names that are assigned to in `node`, once for each assignment."""
+    """Return the names that are assigned to in `node`, once for each assignment."""
     return [one.id for one in ast.walk(node) if isinstance(one, ast.Name) and isinstance(one.ctx, ast.Store)]
 
 
 def separate_comprehensions(function: ast.FunctionDef) -> None:
-    """Renames the variables of comprehensions, because Python keeps them apart from those of the function."""
+    """Rename the variables of comprehensions, because in Python they are separate from the function's variables."""
     found = [node for node in ast.walk(function) if isinstance(node, (ast.GeneratorExp, ast.ListComp))]
-    for number, node in enumerate(reversed(found)):  # the inner ones first
+    for number, node in enumerate(reversed(found)):  # innermost first
         own = {name for clause in node.generators for name in stored_names(clause.target)}
         outer = set(ast.walk(node.generators[0].iter))
         for one in ast.walk(node):
@@ -62,8 +62,8 @@ def separate_comprehensions(function: ast.FunctionDef) -> None:
 
 
 class QualifiedNames(ast.NodeTransformer):
-    """Turns `mhr.name` into a plain name, and notes the import that it stands for. A builtin keeps its prefix, so that
-    `sender = mhr.sender()` has two names."""
+    """Rewrites `mhr.name` as a plain name, and collects the implied `imports`. A builtin's name keeps the prefix, so
+    that `sender = mhr.sender()` causes no name clash."""
 
     def __init__(self, package: str) -> None:
         self._package = package

@@ -1,9 +1,9 @@
-"""Kinds of values, how many cells each takes, and what a function takes and gives.
+"""The types (kinds) of values in a contract, their sizes in 64-bit cells, and function signatures.
 
-int      one cell, signed, 64 bits. Written `nat`, it is checked to be at least zero wherever it comes in
-bool     one cell, 1 or 0; may stand wherever an int may
-bytes    two cells, address and length: a view that is only read
-buffer   the same, and may be written to; may stand wherever bytes may
+- int: one signed cell. If it is declared `nat`, every assignment checks that it is not negative.
+- bool: one cell, 1 or 0. It can be used as an int.
+- bytes: two cells, the address and the length of a read-only view.
+- buffer: like bytes, but writable. It can be used as bytes.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class Kind(StrEnum):
         return _CELLS[self]
 
     def accepts(self, other: Kind) -> bool:
-        """Whether a value of kind `other` may be put where this kind is asked for."""
+        """Return whether a value of kind `other` can be used where this kind is expected."""
         return other is self or (self, other) in _WIDER
 
 
@@ -37,21 +37,21 @@ NAMES: Final = ("int", "nat", "bool", "bytes", "buffer")
 
 
 class Pushed(NamedTuple):
-    """What is on top of the stack. `size` is the length of bytes where it is known, otherwise -1."""
+    """The type of the value on top of the stack. `size` is the length of bytes if it is known, or else -1."""
 
     kind: Kind
     size: int = -1
 
 
 class Declared(NamedTuple):
-    """A kind as it is written in a program."""
+    """The type in an annotation. `natural` is true for `nat` and `bool`, which are never negative."""
 
     kind: Kind
     natural: bool = False
 
 
 class SourceSignature(NamedTuple):
-    """What a function takes, by name, and what it gives."""
+    """The parameter names, parameter types and result types of a function."""
 
     names: tuple[str, ...]
     parameters: tuple[Declared, ...]
@@ -67,14 +67,14 @@ class SourceSignature(NamedTuple):
 
 
 def join(one: Kind, other: Kind) -> Kind | None:
-    """The kind of a value that is either; None if they have nothing in common."""
+    """Return the kind that accepts both `one` and `other`, or None if they are incompatible."""
     if one.accepts(other):
         return one
     return other if other.accepts(one) else None
 
 
 def declared(file: str, node: ast.expr | None, what: str) -> Declared:
-    """The kind that an annotation names."""
+    """Return the type that an annotation names."""
     if node is None:
         raise refuse(file, ast.Pass(), f"{what} has no type", f"use one of {', '.join(NAMES)}")
     if not isinstance(node, ast.Name) or node.id not in NAMES:
@@ -90,7 +90,7 @@ def declared(file: str, node: ast.expr | None, what: str) -> Declared:
 
 
 def returned(node: ast.Return) -> list[ast.expr]:
-    """The values behind `return`."""
+    """Return the values of a `return` statement."""
     if node.value is None or (isinstance(node.value, ast.Constant) and node.value.value is None):
         return []
     return node.value.elts if isinstance(node.value, ast.Tuple) else [node.value]
@@ -101,7 +101,7 @@ def kind_of_constant(value: int | bytes) -> Kind:
 
 
 def results(file: str, function: ast.FunctionDef) -> tuple[Declared, ...]:
-    """What the annotation behind the arrow says: nothing, one kind, or a tuple of them."""
+    """Return the result types in a function's return annotation."""
     node = function.returns
     if node is None:
         if not any(isinstance(one, ast.Return) and returned(one) for one in ast.walk(function)):

@@ -1,1 +1,1 @@
-"""One function for each opcode, in the same four blocks: stack, cost, operation, program counter."""
+"""One function per opcode. Each takes its operands, charges its cycles, operates, and sets the program counter."""

@@ -1,4 +1,4 @@
-"""AND OR XOR NOT SHL SHR: cells as 64 bits. A shift count outside 0 to 63 traps."""
+"""The bitwise opcodes AND OR XOR NOT SHL SHR, on 64-bit values. A shift count outside 0 to 63 traps."""
 
 from __future__ import annotations
 
@@ -10,49 +10,33 @@ from quorate.language.opcodes import Op, Trap
 
 
 def both(m: Machine) -> None:
-    # stack
     b = m.pop()
     a = m.pop()
-    # cost
     m.charge(Op.AND)
-    # operation
     m.push(a & b)
-    # program counter
     m.advance()
 
 
 def either(m: Machine) -> None:
-    # stack
     b = m.pop()
     a = m.pop()
-    # cost
     m.charge(Op.OR)
-    # operation
     m.push(a | b)
-    # program counter
     m.advance()
 
 
 def differing(m: Machine) -> None:
-    # stack
     b = m.pop()
     a = m.pop()
-    # cost
     m.charge(Op.XOR)
-    # operation
     m.push(a ^ b)
-    # program counter
     m.advance()
 
 
 def inverted(m: Machine) -> None:
-    # stack
     a = m.pop()
-    # cost
     m.charge(Op.NOT)
-    # operation
     m.push(~a)
-    # program counter
     m.advance()
 
 
@@ -63,28 +47,20 @@ def _count(b: int) -> int:
 
 
 def shift_left(m: Machine) -> None:
-    """Bits that leave at the top are lost."""
-    # stack
+    """Shift left, and discard the bits that overflow."""
     b = m.pop()
     a = m.pop()
-    # cost
     m.charge(Op.SHL)
-    # operation
     m.push(signed(unsigned(a) << _count(b)))
-    # program counter
     m.advance()
 
 
 def shift_right(m: Machine) -> None:
-    """Zeros come in at the top, also for a negative cell."""
-    # stack
+    """Shift right logically: the top bits become zero, even for a negative value."""
     b = m.pop()
     a = m.pop()
-    # cost
     m.charge(Op.SHR)
-    # operation
     m.push(signed(unsigned(a) >> _count(b)))
-    # program counter
     m.advance()
 
 

@@ -1,4 +1,4 @@
-"""HASH VERIFY_SIG VERIFY_VRF over bytes in memory. All ranges are checked before the length is paid for."""
+"""The opcodes HASH VERIFY_SIG VERIFY_VRF. They check all memory ranges before they charge for the length."""
 
 from __future__ import annotations
 
@@ -13,49 +13,37 @@ from quorate.language.opcodes import BETA_BYTES, DIGEST_BYTES, PROOF_BYTES, PUBL
 
 
 def hash_bytes(m: Machine) -> None:
-    """BLAKE3-256. The digest may overwrite what it is of."""
-    # stack
+    """Write the BLAKE3-256 digest of a memory range. The digest may overlap its input."""
     pointer, length, destination = m.pop_many(3)
-    # cost
     m.charge(Op.HASH)
     data, out = m.span(pointer, length), m.span(destination, DIGEST_BYTES)
     m.charge_length(TABLE[Op.HASH].surcharge, length)
-    # operation
     m.memory[out] = blake3(m.memory[data]).digest()
-    # program counter
     m.advance()
 
 
 def verify_signature(m: Machine) -> None:
-    """Ed25519 by the rules of ZIP-215; 1 or 0, never a trap for what the bytes are."""
-    # stack
+    """Push whether an Ed25519 signature is valid under ZIP-215. A malformed key or signature gives 0, not a trap."""
     message, length, key, signature = m.pop_many(4)
-    # cost
     m.charge(Op.VERIFY_SIG)
     data, public = m.span(message, length), m.span(key, PUBLIC_KEY_BYTES)
     signed = m.span(signature, SIGNATURE_BYTES)
     m.charge_length(TABLE[Op.VERIFY_SIG].surcharge, length)
-    # operation
     m.push(int(verify_zip215(bytes(m.memory[public]), bytes(m.memory[data]), bytes(m.memory[signed]))))
-    # program counter
     m.advance()
 
 
 def verify_random(m: Machine) -> None:
-    """ECVRF-EDWARDS25519-SHA512-TAI (RFC 9381). The output is written only if the proof holds."""
-    # stack
+    """Push whether an ECVRF-EDWARDS25519-SHA512-TAI proof (RFC 9381) is valid, and only then write its output."""
     alpha, length, key, proof, output = m.pop_many(5)
-    # cost
     m.charge(Op.VERIFY_VRF)
     data, public = m.span(alpha, length), m.span(key, PUBLIC_KEY_BYTES)
     proven, out = m.span(proof, PROOF_BYTES), m.span(output, BETA_BYTES)
     m.charge_length(TABLE[Op.VERIFY_VRF].surcharge, length)
-    # operation
     beta = verify_vrf(bytes(m.memory[public]), bytes(m.memory[data]), bytes(m.memory[proven]))
     if beta is not None:
         m.memory[out] = beta
     m.push(int(beta is not None))
-    # program counter
     m.advance()
 
 

@@ -1,4 +1,4 @@
-"""LOAD STORE MSIZE: memory, local slots and the contract's state, chosen by the mode byte."""
+"""The opcodes LOAD STORE MSIZE. The mode byte of LOAD and STORE selects memory, a local or the contract's state."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.language.state import KEY_BYTES_MAX
 from quorate.language.verify import mode_of
 
 REMOVE = -1
-"""The length with which STORE removes an entry, and which LOAD answers when there is none."""
+"""The length that makes STORE remove a state entry. LOAD pushes the same value for a missing entry."""
 
 
 def _key_span(m: Machine, pointer: int, length: int) -> slice:
@@ -21,11 +21,8 @@ def _key_span(m: Machine, pointer: int, length: int) -> slice:
 
 
 def load(m: Machine) -> None:
-    # stack
     mode = mode_of(m.instruction.immediate)
-    # cost
     m.charge(Op.LOAD)
-    # operation
     if mode is Mode.STATE:
         _load_state(m)
     elif mode is Mode.LOCAL:
@@ -33,12 +30,11 @@ def load(m: Machine) -> None:
     elif mode is not None:
         data = m.memory[m.span(m.pop(), WIDTH[mode])]
         m.push(signed(int.from_bytes(data, "little")))
-    # program counter
     m.advance()
 
 
 def _load_state(m: Machine) -> None:
-    """Copies as much of the value as fits `cap` bytes, pays for `cap`, and leaves the whole size, or -1 for none."""
+    """Copy up to `room` bytes of a state entry, charge for `room`, and push its full size, or -1 if it is missing."""
     pointer, length, destination, room = m.pop_many(4)
     key, out = _key_span(m, pointer, length), m.span(destination, room)
     m.charge_length(STATE_LOADED, room)
@@ -52,11 +48,8 @@ def _load_state(m: Machine) -> None:
 
 
 def store(m: Machine) -> None:
-    # stack
     mode = mode_of(m.instruction.immediate)
-    # cost
     m.charge(Op.STORE)
-    # operation
     if mode is Mode.STATE:
         _store_state(m)
     elif mode is Mode.LOCAL:
@@ -64,12 +57,11 @@ def store(m: Machine) -> None:
     elif mode is not None:
         value, pointer = m.pop(), m.pop()
         m.memory[m.span(pointer, WIDTH[mode])] = unsigned(value).to_bytes(8, "little")[: WIDTH[mode]]
-    # program counter
     m.advance()
 
 
 def _store_state(m: Machine) -> None:
-    """Sets an entry, or removes it if `len` is -1; then `src` is not looked at."""
+    """Set a state entry, or remove it if `size` is -1, in which case `source` is ignored."""
     pointer, length, source, size = m.pop_many(4)
     key = _key_span(m, pointer, length)
     if size == REMOVE:
@@ -81,13 +73,9 @@ def _store_state(m: Machine) -> None:
 
 
 def memory_size(m: Machine) -> None:
-    # stack
     size = len(m.memory)
-    # cost
     m.charge(Op.MSIZE)
-    # operation
     m.push(size)
-    # program counter
     m.advance()
 
 

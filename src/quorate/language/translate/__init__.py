@@ -1,2 +1,2 @@
-"""Translates contract bytecode to WebAssembly, for contracts with long runs. Every run ends like in the reference
-interpreter, with the same cycles. `docs/internals/translation.md` explains how."""
+"""Translates contract bytecode to WebAssembly, to speed up long runs. Every run has the same outcome and cycles as in
+the reference interpreter. `docs/internals/translation.md` explains how."""

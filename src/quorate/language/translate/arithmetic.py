@@ -1,4 +1,4 @@
-"""ADD SUB MUL DIV MOD NEG ABS MIN MAX, with their traps; checks that a constant operand answers are left out."""
+"""Translates ADD SUB MUL DIV MOD NEG ABS MIN MAX, omitting trap checks that a constant operand makes unnecessary."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _HALF: Final = 1 << 31
 
 
 def _moved(e: Emitter, a: ValueCell, number: int, instruction: W) -> None:
-    """`a` plus or minus a constant: the result lies on the side of `a` to which it was moved, or it did not fit."""
+    """Emit `a` plus or minus a constant. The result has overflowed if it is on the wrong side of `a`."""
     up = (number > 0) == (instruction is W.I64_ADD)
     e.write(a, number, instruction)
     result = e.operands.keep()
@@ -56,7 +56,7 @@ def sub(e: Emitter) -> None:
 
 
 def mul(e: Emitter) -> None:
-    """Operands of 32 bits always fit; others are looked at by a function of the module."""
+    """Emit a multiplication. Only operands wider than 32 bits need the call of `product_overflows`."""
     b, a = e.pop(), e.pop()
     e.write(a, _HALF, W.I64_ADD, b, _HALF, W.I64_ADD, W.I64_OR, 32, W.I64_SHR_U, 0, W.I64_NE)
     e.code.open_unlikely()
@@ -68,8 +68,10 @@ def mul(e: Emitter) -> None:
 
 
 def product_overflows() -> WasmCode:
-    """The body of the function (a, b) -> whether a * b does not fit. -1 cannot be divided by: the least cell would
-    trap."""
+    """Return the body of a WebAssembly function that tests whether a * b overflows, by checking a * b / a == b.
+
+    It handles a = 0 and a = -1 separately, because the division could trap for them.
+    """
     code = WasmCode()
     code.get(0)
     code.raw(W.I64_EQZ)

@@ -17,8 +17,8 @@ Edges = list[tuple[int, ...]]
 
 
 class BasicBlock(NamedTuple):
-    """Instructions that always run one after the other. Successors are block numbers; of a conditional jump the target
-    is the first of two, or the only one if both ways lead to one place."""
+    """Instructions that always run in sequence, and the numbers of the blocks that can follow. For a conditional jump,
+    the target comes first, and is the only successor if it is also the next block."""
 
     instructions: tuple[Instruction, ...]
     successors: tuple[int, ...]
@@ -39,7 +39,7 @@ def _leaders(instructions: list[Instruction]) -> set[int]:
 
 
 def blocks_of(code: Instructions, start: int, end: int) -> list[BasicBlock]:
-    """The basic blocks of the function in `code` from `start` to `end`, in order of address; block 0 is its entry."""
+    """Return the basic blocks of the function from `start` to `end`, in address order. Block 0 is the entry."""
     instructions = [code[pc] for pc in _addresses(code, start, end)]
     leaders = _leaders(instructions)
     groups: list[list[Instruction]] = []
@@ -67,7 +67,7 @@ def _successors(last: Instruction, numbers: dict[int, int]) -> tuple[int, ...]:
 
 
 def _depth_first(edges: Edges) -> tuple[list[int], list[int], list[int]]:
-    """Blocks in the order in which a walk from block 0 enters and leaves them, and from where it entered each."""
+    """Return the preorder and the postorder of a depth-first search from block 0, and each block's parent."""
     entered, left, parents = [0], [], [-1] * len(edges)
     seen = [False] * len(edges)
     seen[0] = True
@@ -88,7 +88,7 @@ def _depth_first(edges: Edges) -> tuple[list[int], list[int], list[int]]:
 
 
 class _Forest:
-    """Lengauer and Tarjan's forest: from each block the best semidominator on the way to its root."""
+    """Lengauer and Tarjan's forest. `best` finds the block with the least semidominator on the path to a root."""
 
     def __init__(self, size: int) -> None:
         self.semi = [-1] * size
@@ -109,7 +109,7 @@ class _Forest:
 
 
 def dominators(edges: Edges) -> list[int]:
-    """The immediate dominator of each block; -1 for block 0. Every block can be reached from block 0."""
+    """Return the immediate dominator of each block, and -1 for block 0, from which all must be reachable."""
     entered, _, parents = _depth_first(edges)
     forest, result = _Forest(len(edges)), [-1] * len(edges)
     waiting: list[list[int]] = [[] for _ in edges]
@@ -140,8 +140,11 @@ def predecessors(edges: Edges) -> list[list[int]]:
 
 
 class Flow:
-    """What structured emission asks of a function: the place of each block in reverse postorder, the blocks that each
-    immediately dominates, the heads of loops, the joins of forward edges, and whether every loop has one entry."""
+    """The analysis that is needed to turn a function's jumps into WebAssembly's structured control flow.
+
+    `order` has each block's position in reverse postorder, and `children` the blocks that it immediately dominates.
+    `loops` are the loop headers, `joins` have several forward edges, and `reducible` means each loop has one entry.
+    """
 
     def __init__(self, edges: Edges) -> None:
         _, left, _ = _depth_first(edges)
@@ -166,7 +169,7 @@ class Flow:
         return self.order[target] <= self.order[source]
 
     def _spans(self) -> tuple[list[int], list[int]]:
-        """When a walk over the dominator tree enters and leaves each block: a block dominates those inside its span."""
+        """Return each block's preorder and postorder number in the dominator tree, for testing dominance."""
         edges = [tuple(children) for children in self.children]
         entered, left, _ = _depth_first(edges)
         entered_at, left_at = [0] * len(edges), [0] * len(edges)
@@ -178,7 +181,7 @@ class Flow:
 
 
 class Graph(NamedTuple):
-    """A function's blocks and their flow."""
+    """A function's basic blocks and the analysis of their control flow."""
 
     blocks: list[BasicBlock]
     flow: Flow

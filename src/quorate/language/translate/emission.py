@@ -1,8 +1,8 @@
-"""Writes one function, with the cycles of each segment and the places where a run can stop.
+"""Emits the WebAssembly of one function, including its cycle accounting and the places where a run can stop.
 
-A segment is a straight run of instructions that ends with its block, or behind a call or an instruction that the host
-carries out. Its fixed cycles are paid at its start. `sites` remembers, for each place where the module can stop, what
-turns the cycles that are left then into those that the reference would have left.
+A segment is a straight sequence of instructions that ends with its basic block, a call, or an instruction that the host
+executes. Its fixed cycles are charged at its start. Each place where the module can stop is a `Site`, which records how
+many prepaid cycles to refund so that the count matches the reference interpreter's.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from quorate.language.translate.stack_bounds import Counted
 from quorate.language.translate.writer import I32, I64, TypeCodes, W, WasmCode
 
 MODULE_BYTES_MAX: Final = 1 << 20
-"""A contract whose translation would be larger is not translated. Laying out 381 cells at each of thousands of segments
-would otherwise turn 64 KiB of code into tens of megabytes."""
+"""The maximum size of a translation. Without it, code that saves 381 cells at each of thousands of segments could turn
+64 KiB of bytecode into tens of megabytes."""
 OTHER_ENGINE: Final = "use the reference engine"
 
 
 class StopReason(IntEnum):
-    """Why a module stops at a site."""
+    """The reason why the translated module stops at a site."""
 
     TRAP = 0
     HALT = 1
@@ -36,9 +36,10 @@ class StopReason(IntEnum):
 
 
 class Site(NamedTuple):
-    """A place to stop at. `refund` are cycles of the segment that were paid and not used; `function` is where it
-    stands. TRAP has its trap. When a SEGMENT costs more than is left, the reference interpreter continues at its
-    start."""
+    """A place in `function` where the module can stop. `refund` is the segment's prepaid but unused cycles.
+
+    A SEGMENT stop means that too few cycles remain for the segment, so the reference interpreter resumes at its start.
+    """
 
     stop: StopReason
     pc: int
@@ -48,19 +49,22 @@ class Site(NamedTuple):
 
 
 INSIDE_BYTES_MAX: Final = 1 << 17
-"""How much of a module may be callees that are written inside their callers."""
+"""The maximum total size of the inlined functions in a module."""
 
 
 class Room:
-    """The remaining part of `INSIDE_BYTES_MAX`."""
+    """The remaining budget for inlining, in bytes."""
 
     def __init__(self) -> None:
         self.left = INSIDE_BYTES_MAX
 
 
 class Parts(NamedTuple):
-    """What all functions of a module share: what they count, the graphs of all, indices of functions of the module,
-    the sites, and the room for callees inside callers."""
+    """The state that all functions of a module share.
+
+    `counted` says whether they track call depth and stack cells at run time. `host`, `stop` and `product` are the
+    indices of helper functions, and `first` is the index of the contract's first function.
+    """
 
     binary: Binary
     counted: Counted
@@ -82,7 +86,7 @@ def check_size(size: int) -> None:
 
 
 class Emitter:
-    """The function being written: its code, its operands, and where in it the writing is."""
+    """Emits one function. It tracks the code so far, the operand stack and the current bytecode address."""
 
     def __init__(self, parts: Parts, index: int, outer: Emitter | None = None) -> None:
         self.parts, self.index = parts, index
@@ -90,9 +94,9 @@ class Emitter:
         self.function = parts.binary.functions[index]
         self.exchange = exchange_of(parts.binary)
         self.level: int = outer.level + 1 if outer else 0
-        """How many functions this one is written inside of. Each is one more that is active."""
+        """The inlining depth of this function. Each level counts towards the call depth."""
         self.below = 0
-        """Cells of these functions that lie below its own."""
+        """The number of stack cells that belong to the functions into which this one is inlined."""
         self.code: WasmCode = outer.code if outer else WasmCode()
         self.names: Locals = self.own_locals()
         self.numbers: Numbers = Numbers(self.names.end)
@@ -103,13 +107,13 @@ class Emitter:
         self.operands = Operands(self.code, self.names, self.numbers)
         self.pc = 0
         self.unused = 0
-        """Cycles of the segment behind the instruction at `pc`."""
+        """The prepaid cycles of the segment's instructions after the one at `pc`."""
 
     def own_locals(self) -> Locals:
         return locals_of(self.function, self.parts.counted)
 
     def signature(self) -> TypeCodes:
-        """Takes the contract's parameters, cycles left, and what is counted; gives the results and cycles left."""
+        """Return the WebAssembly type: (parameters, remaining cycles, counters) -> (results, remaining cycles)."""
         counts = (I32,) * (self.parts.counted.depth + self.parts.counted.cells)
         function = self.function
         return TypeCodes((I64,) * (function.parameters + 1) + counts, (I64,) * (function.results + 1))
@@ -119,14 +123,14 @@ class Emitter:
         return len(self.parts.sites) - 1
 
     def stop(self, stop: StopReason, trap: Trap = Trap.NONE) -> None:
-        """Ends the run here."""
+        """Emit code that ends the run here."""
         self.code.i32(self.site(stop, trap))
         self.code.get(self.names.left)
         self.code.call(self.parts.stop)
         self.code.raw(W.UNREACHABLE)
 
     def trap_if(self, trap: Trap) -> None:
-        """Traps if the 32-bit number on the WebAssembly stack is not zero."""
+        """Emit code that traps if the 32-bit number on the WebAssembly stack is not zero."""
         self.code.open_unlikely()
         self.stop(StopReason.TRAP, trap)
         self.code.end()
@@ -138,15 +142,15 @@ class Emitter:
         self.pay(cost)
 
     def hand_over_cycles(self) -> None:
-        """Leaves for a callee or a caller what is left of them."""
+        """Emit code that pushes the remaining cycles, in order to pass them to a callee or return them to a caller."""
         self.code.get(self.names.left)
 
     def take_back_cycles(self) -> None:
-        """Takes from the WebAssembly stack what a callee has left of them."""
+        """Emit code that pops the remaining cycles that a callee returned."""
         self.code.set(self.names.left)
 
     def pay(self, cost: int) -> None:
-        """Pays for a segment. If that cannot be done, the run stops with all cells of the function laid out."""
+        """Emit code that charges for a segment, or saves the function's cells and stops if too few cycles remain."""
         self.code.get(self.names.left)
         self.code.i64(cost)
         self.code.raw(W.I64_SUB)
@@ -173,7 +177,7 @@ class Emitter:
             self.lay_out(cell, slots + at)
 
     def cell_at(self, index: int) -> int:
-        """The address of a cell of the exchange area."""
+        """Return the address of a cell in the exchange area, the memory through which module and host pass values."""
         return self.exchange + CELLS + CELL_BYTES * index
 
     def lay_out(self, value: ValueCell, index: int) -> None:
@@ -182,7 +186,7 @@ class Emitter:
         self.code.access(W.I64_STORE, self.cell_at(index))
 
     def write(self, *items: ValueCell | W | int) -> None:
-        """Operands and instructions in turn; a number is a constant."""
+        """Emit operands and instructions in order. A plain int is a 64-bit constant."""
         for item in items:
             if isinstance(item, W):
                 self.code.raw(item)
@@ -198,15 +202,15 @@ class Emitter:
         return self.operands.take()
 
     def compute(self, *items: ValueCell | W | int) -> None:
-        """Writes `items`; what they leave is the new top cell."""
+        """Emit `items`, and make their result the new top of the operand stack."""
         self.write(*items)
         self.operands.store()
 
 
 def number_of(value: ValueCell) -> int | None:
-    """The number of a constant."""
+    """Return the value of a constant cell, or None if it is not constant."""
     return value.value if isinstance(value, ConstantCell) else None
 
 
 HOSTED = frozenset({Op.HASH, Op.VERIFY_SIG, Op.VERIFY_VRF, Op.BALANCE, Op.TRANSFER, Op.LOG, Op.EMIT})
-"""What the host carries out, besides LOAD and STORE of state."""
+"""The opcodes that the host executes, in addition to LOAD and STORE of state."""
