@@ -13,7 +13,7 @@ from quorate.language.translate.writer import W, WasmCode
 _HALF: Final = 1 << 31
 
 
-def _moved(e: Emitter, a: ValueCell, number: int, instruction: W) -> None:
+def _add_constant(e: Emitter, a: ValueCell, number: int, instruction: W) -> None:
     """Emit `a` plus or minus a constant. The result has overflowed if it is on the wrong side of `a`."""
     up = (number > 0) == (instruction is W.I64_ADD)
     e.write(a, number, instruction)
@@ -31,7 +31,7 @@ def add(e: Emitter) -> None:
     if number == 0:
         e.push(a)
     elif number is not None:
-        _moved(e, a, number, W.I64_ADD)
+        _add_constant(e, a, number, W.I64_ADD)
     else:
         e.write(a, b, W.I64_ADD)
         result = e.operands.keep()
@@ -46,7 +46,7 @@ def sub(e: Emitter) -> None:
     if number == 0:
         e.push(a)
     elif number is not None:
-        _moved(e, a, number, W.I64_SUB)
+        _add_constant(e, a, number, W.I64_SUB)
     else:
         e.write(a, b, W.I64_SUB)
         result = e.operands.keep()
