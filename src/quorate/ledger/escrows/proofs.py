@@ -1,11 +1,11 @@
-"""Checks the claim of a job with proof `stark`, with the verifier that the genesis names (docs/adr/proofs.md).
+"""Checks a claim of a job with the proof method `stark`, using the verifier in the genesis (docs/adr/proofs.md).
 
-Usually the ledger sees no proof: the acknowledgement of the requester's node pays. A member that gets none forces its
-round and has its claim checked. The requester's side has a claim checked that does not hold, and gets the bond.
+Usually the ledger sees no proof: it pays on the acknowledgement of the requester's node. A member that gets none forces
+its round and has its own claim checked. The requester's side can have a false claim checked, and then gets the bond.
 
 A check costs far more than any other transaction. So it comes after all cheap refusals, it has fixed fuel, each claim
-is checked once, and only so many claims of one provider are checked in an hour. Whoever has made it necessary pays
-for it (`ledger.escrows.deposits`).
+is checked once, and each provider has an hourly quota of checks. The party that made a check necessary pays for it
+(`ledger.escrows.deposits`).
 """
 
 from __future__ import annotations
@@ -35,12 +35,9 @@ from quorate.verify.claims import commit_digest, needs_check
 
 
 def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
-    """Verify a provider's cryptographic proof of a job's result, and either record the result as proved or take the
-    provider's bond.
+    """Verify a provider's proof of a job's result, and either record the result as proved or take its bond.
 
-    An accusation by the requester's side may come after the settlement.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    An accusation by the requester's side may come after the settlement. Raises Refusal.
     """
     from quorate.verify.proved_claims import are_files_of, check_proved_claim  # most ledgers never need the verifier
     from quorate.verify.stark.network_system import load_network_system
@@ -90,9 +87,7 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
 
 
 def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:
-    """Raise Refusal unless a provider has staked its bond on this `commitment`, the hash of its result, in a round of
-    the job that was moved onto the ledger.
-    """
+    """Raise Refusal unless a provider has staked its bond on this `commitment` in a forced round."""
     pending = escrow.pending
     if pending is None or not pending.forced:
         raise Refusal(Status.NO_WINDOW)
@@ -101,11 +96,7 @@ def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:
 
 
 def _punish_false_proof(state: State, escrow: Escrow, call: Incoming[CheckProof]) -> Done:
-    """Punish a provider whose proof of a job's result is invalid: pay its bond to the requester, and reset its
-    reputation score.
-
-    Return the new ledger state and the events to log.
-    """
+    """Punish a provider whose proof is invalid: pay its bond to the requester, and reset its reputation score."""
     member = call.value.opening.member
     terms = msgspec.structs.replace(escrow.terms, refuted=(*escrow.terms.refuted, member))
     escrow = msgspec.structs.replace(escrow, terms=terms)

@@ -22,17 +22,13 @@ from quorate.model.units import HOUR_MS, NodeId
 
 
 def is_large(opening: Opening | None) -> bool:
-    """Return whether the job result that a provider's reveal describes is too large to post in one transaction. For
-    None it is not.
-    """
+    """Return whether `opening` is not None and describes a result that is too large for one transaction."""
     return opening is not None and opening.body.result_bytes > POSTED_RESULT_BYTES_MAX
 
 
 def find_undelivered_results(escrow: Escrow) -> dict[NodeId, Opening]:
-    """Return, by provider, the revealed claims to a job's agreed result that are unpaid only because the result is
-    large and not yet delivered.
-    """
-    if escrow.pending is None or escrow.call or not escrow.uses:  # in an escrow of protocol 9, no node fetches it
+    """Return, by provider, the openings of an agreed result that is unpaid only because it is large and undelivered."""
+    if escrow.pending is None or escrow.call or not escrow.uses:  # under protocol 9, no node fetches the result
         return {}
     ruling = judge_ballots(escrow.terms, escrow.pending.ballots)
     agreed = ruling.verdict.rounds[-1].agreed if ruling.verdict.accepted and not ruling.paid else ()
@@ -57,9 +53,7 @@ def is_awaited(state: State, escrow: Escrow, now_ms: int) -> bool:
 
 
 def is_uploaded(state: State, windows: OpenWindows) -> bool:
-    """Return whether a provider has completely posted a large job result to the ledger during these periods for posting
-    evidence.
-    """
+    """Return whether a provider has posted all parts of a large result during these windows."""
     seats = (seat for ballot in windows.ballots.rounds for seat in ballot.seats)
     return state.rules.takes_large_results and any(seat.delivered and is_large(seat.opening) for seat in seats)
 
@@ -71,9 +65,7 @@ def get_uploaded_parts(state: State, member: NodeId, agreement: bytes) -> tuple[
 
 
 def split_result_and_log(parts: Iterable[bytes], result_bytes: int) -> tuple[bytes, bytes]:
-    """Join the posted parts of a job's output, and return its result (the first `result_bytes` bytes) and its log (the
-    rest).
-    """
+    """Join the posted parts, and return the result (the first `result_bytes` bytes) and the log (the rest)."""
     whole = b"".join(parts)
     return whole[:result_bytes], whole[result_bytes:]
 
@@ -97,7 +89,7 @@ def add_result_part(state: State, part: PostResultPart, opening: Opening) -> Sta
         is_full = part.left_bytes == 0 or (part.left_bytes > 0 and len(part.data) == RESULT_PART_BYTES)
         refuse_if(not is_full or part.offset != sum(map(len, parts)), Status.RESULT_MISMATCH, "not the next part")
         parts += (part.data,)
-    if state.rules.holds_deposits:  # an upload that the quota ends halfway would cost the member its deposit
+    if state.rules.holds_deposits:  # if the quota ran out in mid-upload, the member would lose its deposit
         check_quota(state, RESULT_PARTS, member, uses=1 + -(-part.left_bytes // RESULT_PART_BYTES))
     state = consume_quota(state, RESULT_PARTS, member)
     if not part.left_bytes:

@@ -1,5 +1,5 @@
-"""Keeps what members say that their runs have used, and pays for it if the agreement ends without an accepted result
-(docs/adr/jobs.md). Each member reports for itself, so the requester's side can hide nothing."""
+"""Stores the usage that members report for their runs, and pays for it if the agreement ends without an accepted result
+(docs/adr/jobs.md). Each member reports for itself, so the requester's side cannot omit a report."""
 
 from __future__ import annotations
 
@@ -23,14 +23,13 @@ from quorate.verify.verdicts import vote_of
 STOP_MS = 1_000
 """How long a program may keep running, and be paid, after the requester's side has asked the ledger to end the job."""
 CUT_NOTE = "a member claimed more use than the others"
-"""Hashed into the log: never reword it."""
+"""This text is hashed into the event log, so it must never be reworded."""
 
 
 def add_use_report(escrow: Escrow, call: Incoming[ReportUse]) -> Escrow:
-    """Return the job's escrow with the signing provider's report of the resources that its run used, by which an
-    unfinished run is paid.
+    """Return the escrow with the signer's report of the resources that its run used.
 
-    Raise Refusal unless the job pays for use, the signer was assigned and has not reported yet, and the use is
+    Raise Refusal unless the job pays for usage, the signer was assigned and has not reported yet, and the usage is
     possible.
     """
     value = call.value
@@ -44,24 +43,19 @@ def add_use_report(escrow: Escrow, call: Incoming[ReportUse]) -> Escrow:
     refuse_if(not any(call.signer in dict(ballot.assigned) for ballot in shown.rounds), Status.NOT_STARTED)
     refuse_if(call.signer in dict(known.reports), Status.USE_REPORTED)
     refuse_if(within_time(value.use, core, value.use.run_ms) != value.use, Status.USE_IMPOSSIBLE)
-    # Clocks differ, so a time above the ledger's is cut and not refused.
+    # Clocks differ, so a run time above the ledger's elapsed time is reduced instead of refused.
     until_ms = min(call.block.time_ms, known.ended_ms + STOP_MS) if known.ended_ms else call.block.time_ms
     report = call.signer, within_time(value.use, core, until_ms - escrow.opened.time_ms)
     return replace(escrow, uses=replace(known, reports=(*known.reports, report), rate=fuel_per_ms_max(core)))
 
 
 def stop_use_clock(escrow: Escrow, time_ms: int) -> Escrow:
-    """Record when the requester's side asked to end the job. Use is paid only up to `STOP_MS` after that.
-
-    `time_ms` is in Unix milliseconds.
-    """
+    """Record the Unix time at which the requester's side asked to end the job. Pay stops `STOP_MS` later."""
     return replace(escrow, uses=replace(escrow.uses, ended_ms=time_ms)) if escrow.uses else escrow
 
 
 def awaits_reports(escrow: Escrow, ruling: Judgement) -> bool:
-    """Return whether settling a job must wait, because the verdict `ruling` has providers whose runs failed and who may
-    still report their resource usage to be paid for it.
-    """
+    """Return whether the settlement must wait, because members whose runs failed may still report their usage."""
     is_paid = bool(escrow.uses) and escrow.opened.panel is None and not escrow.agreement.is_joint
     return is_paid and any(tally.failed for tally in ruling.verdict.rounds)
 

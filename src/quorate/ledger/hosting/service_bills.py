@@ -23,16 +23,13 @@ from quorate.model.services.service_bill import PostBill, ServiceBill
 from quorate.model.units import MINUTE_MS, Millis, NodeId
 
 LAST_BILL_EARLY_MS = MINUTE_MS
-"""A bill is the last one only if it reaches to within this time of the service's end. Otherwise a seat that sides with
-the owner could post an old bill as the last, and the ledger would refund money that the members have earned since."""
+"""A bill counts as the last only if its period ends at most this long before the service did. Otherwise a member that
+colludes with the owner could post an old bill as the last, and the ledger would refund money earned since then."""
 
 
 def post_bill(state: State, call: Incoming[PostBill]) -> Done:
-    """Pay the hosts of a web service for a usage bill that enough of them have signed. After the last bill of an ended
-    service, refund its balance to the owner.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Pay the hosts of a service for a usage bill that enough of them have signed. After the last bill of an ended
+    service, refund its balance to the owner. Raises Refusal."""
     bill = call.value.bill
     row = state.services.get(bill.service)
     if row is None or row.is_refunded:
@@ -47,16 +44,14 @@ def post_bill(state: State, call: Incoming[PostBill]) -> Done:
         state, row = refund_service(state, row)
         return publish_service(state, row)
     state, row = _pay_bill(consume_quota(state, BILLS, bill.service), row, bill)
-    # The ledger adds read replicas after it has paid, so that it pays none for the time before it joined.
+    # Read replicas are added after the payment, so that none is paid for the time before it joined.
     return publish_service(
         state, adjust_read_replicas(state, row, bill.copies, call.block, bill.missing), is_billed=True
     )
 
 
 def _pay_bill(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, ServiceRow]:
-    """Pay the hosts of a web service for its usage since the previous bill. Return the new state and the service's
-    updated row, which the caller stores.
-    """
+    """Pay the hosts for the usage since the previous bill. Return the state and the row, which the caller stores."""
     record = row.record
     now = state.time_ms
     # Members cannot bill for the future, or for the time after the service ended.

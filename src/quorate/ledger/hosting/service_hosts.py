@@ -1,7 +1,7 @@
-"""Draws the members of a service from the offers (docs/adr/services.md).
+"""Draws the providers that host a service from the offers (docs/adr/services.md). A *seat* is one host's place.
 
-The draw at the opening also orders a reserve. Substitutes and copies come from it, so whoever makes a later block
-cannot choose them. Only when nobody of the reserve stands, the entropy of the present block decides.
+The draw at the opening also orders a reserve. Substitutes and read replicas come from it, so the producer of a later
+block cannot choose them. The current block's entropy decides only if no operator of the reserve is available.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from quorate.model.units import Digest, NodeId
 
 RESERVE_MAX = 16
 REGION_OPERATORS_MIN = 2
-"""Nobody checks a region, so one operator must not be able to invent one that every service lacks."""
+"""The fewest operators that make a region count. Regions are unverified, so one operator could invent its own."""
 SEATS_FULL = "the seats are full"
 
 UNINVITED_SEATS_MAX = SERVICES_MAX // 4
@@ -49,9 +49,7 @@ def draw_seats(state: State, owner: NodeId, request: OpenService, beacon: Digest
 
 
 def _order_available_seats(able: list[ServiceSeat], shares: SeatShares, beacon: Digest) -> list[ServiceSeat]:
-    """Return the candidate hosts in `able` that have capacity for the web service's owner according to `shares`,
-    ordered by the random value `beacon`.
-    """
+    """Return the hosts in `able` that have capacity for the service's owner, in the random order of `beacon`."""
     seats = {seat.member: seat for seat in able if shares.has_room(seat.member)}
     return [seats[provider] for provider in panel_order(seats, beacon)]
 
@@ -62,7 +60,7 @@ def _list_capable_hosts(state: State, needs: Sequence[str], beacon: Digest, shar
     capacity.
     """
     offers = _find_hosting_offers(state, needs)
-    # One draw chooses the node of each operator and another the order, or many nodes would bring an earlier place.
+    # Nodes and their order are drawn separately, or an operator with many nodes would tend to come first.
     chosen: dict[str, NodeId] = {}
     nodes = list(panel_order(offers, digest("service node", beacon)))
     if state.rules.caps_organisations:
@@ -99,7 +97,7 @@ def list_newcomers(
 
 
 def order_by_reserve(row: ServiceRow, seats: Sequence[ServiceSeat]) -> list[ServiceSeat]:
-    """Return the seats in the order of the service's first draw. Those that it did not reach come last."""
+    """Return the seats in the order of the service's reserve. Operators that are not in the reserve come last."""
     places = {operator: place for place, operator in enumerate(row.reserve)}
     return sorted(seats, key=lambda seat: places.get(seat.operator, RESERVE_MAX))
 
@@ -114,7 +112,7 @@ def order_by_region(state: State, members: Sequence[ServiceSeat], drawn: Sequenc
         offers = state.accounts[seat.member].offers
         return state.offers[offers[-1]].region if offers else ""
 
-    operators = Counter(map(region_of, drawn))  # each candidate has another operator
+    operators = Counter(map(region_of, drawn))  # candidates all have different operators
     served = {"", *map(region_of, members)}
     first: dict[str, ServiceSeat] = {}
     for seat in drawn:
@@ -155,22 +153,20 @@ def _get_hosting_prices(hosting: HostingOffer) -> tuple[int, ...]:
     return hosting.minute_micro, hosting.giga_fuel_micro, hosting.mebibyte_day_micro
 
 
-# How many seats of a provider one organisation may hold (docs/adr/services.md). A read replica counts as a seat. It
-# gets another seat only while it holds fewer than are free. So the first can take 32 of 64, the next 16, and so on.
-# Anybody may be behind an account that nobody has admitted, so the seats of these count for every organisation.
+# A provider's seats are limited per organisation (docs/adr/services.md); a read replica counts as a seat. An
+# organisation gets another seat only while it holds fewer than are free. So the first can take 32 of 64, the next 16,
+# and so on. An uninvited account could belong to anybody, so its seats count against every organisation.
 
 
 class SeatShares:
     """The capacity that providers have for one more service of `owner`.
 
-    A substitute adds nothing to the owner's seats, so it needs only a free one. Otherwise whoever exhausts a share
-    could keep a member that was voted out.
+    A substitute does not increase the owner's seats, so it needs only a free seat. Otherwise, exhausting an
+    organisation's share would prevent the replacement of a member that was voted out.
     """
 
     def __init__(self, state: State, owner: NodeId, *, for_substitute: bool = False) -> None:
-        """Count the web services that each provider hosts, by their owners' organisations, to decide where `owner` may
-        place one more. `for_substitute` lifts the organisation's limit, for replacing a host.
-        """
+        """Count each provider's services by organisation. `for_substitute` lifts the organisation's limit."""
         self._is_capped = state.rules.caps_organisations and not for_substitute
         organisations = _map_organisations(state)
         self.organisation = organisations.of(owner)
@@ -184,9 +180,7 @@ class SeatShares:
         return SERVICES_MAX - self._held[provider].total()
 
     def has_room(self, provider: NodeId) -> bool:
-        """Return whether this provider may host one more web service of the owner, within its capacity and the fair
-        share of the owner's organisation.
-        """
+        """Return whether the provider has a free seat that is within the share of the owner's organisation."""
         held = self._held[provider]
         free = self.free(provider)
         if not self._is_capped:
@@ -198,7 +192,7 @@ class SeatShares:
 
 
 def _map_organisations(state: State) -> Organisations:
-    """Return the organisation of each account that was founded or admitted."""
+    """Return the organisation of each account that is in the genesis or was admitted later."""
     founders = ((node_id(entry.bundle), entry.operator) for entry in state.genesis.accounts)
     return Organisations(
         (*founders, *(entry for kept in state.changes.values() for entry in _list_admitted_accounts(kept.event)))

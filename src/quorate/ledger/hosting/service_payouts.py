@@ -50,8 +50,6 @@ def pay_service_members(state: State, row: ServiceRow, earned: Mapping[NodeId, i
 
 
 def _prorate_dues(due: Counter[NodeId], most_micro: int) -> Counter[NodeId]:
-    """Divide at most `most_micro` micro-credits among a web service's hosts. If that does not cover what they are
-    `due`, each gets the same fraction.
-    """
+    """Divide at most `most_micro` among the hosts. If that does not cover `due`, each gets the same fraction."""
     total = due.total()
     return due if total <= most_micro else Counter({member: own * most_micro // total for member, own in due.items()})

@@ -1,9 +1,10 @@
-"""Services on the ledger: who owns them, who runs them, and who leads (docs/adr/services.md).
+"""Services on the ledger: who owns them, who hosts them, and who leads (docs/adr/services.md).
 
     OpenService ──▶ running ◀──ChangeService──▶ stopped ──ChangeService, or 30 days──▶ ended ──the last bill──▶ refund
 
-Each change of a record is one `ServiceChanged`. `ledger.hosting.service_bills` pays the members, and `ledger.expiry`
-ends what has been without money or stopped for too long.
+In a service's record, `seats` are its voting replicas and `copies` its read replicas. Each change of a record logs one
+`ServiceChanged`. `ledger.hosting.service_bills` pays the members, and `ledger.expiry` ends a service that has been
+unpaid or stopped for too long. Each rule returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -55,16 +56,12 @@ from quorate.model.units import DIGEST_BYTES, Digest, MicroCredits, Millis, Node
 
 def service_id(owner: NodeId, transaction: Digest) -> Digest:
     """Return the id of the service that a transaction opens. The transaction expires before the ledger forgets it, so
-    no id is opened twice.
-    """
+    no id is opened twice."""
     return digest("service", owner, transaction)
 
 
 def open_service(state: State, call: Incoming[OpenService]) -> Done:
-    """Check a request for a new service, and create the service now or schedule its draw for the next block.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Check a request for a new service, and create the service now or schedule its draw for the next block."""
     value = call.value
     key = call.signer + call.id
     refuse_if(value.members not in (1, SEATS_MAX), Status.MALFORMED, f"members: {SEATS_MAX} or 1")
@@ -75,7 +72,7 @@ def open_service(state: State, call: Incoming[OpenService]) -> Done:
     done = create_service(state, key, value, call.block)
     if not state.draws_in_next_block:
         return Done(consume_quota(done.state, MOVES, call.signer), done.events)
-    # This block only shows that it can be opened. The next one draws its members.
+    # This block only checks that the service can be opened. The next block draws its members.
     return Done(
         replace(consume_quota(state, MOVES, call.signer), undrawn_services=state.undrawn_services.put(key, value))
     )
@@ -84,9 +81,7 @@ def open_service(state: State, call: Incoming[OpenService]) -> Done:
 def create_service(state: State, key: bytes, value: OpenService, block: BlockContext) -> Done:
     """Draw the members of a new service with the entropy of `block`, and fund it from the owner's balance.
 
-    `key` is the signer followed by the id of the transaction. Raise Refusal.
-
-    Return the new ledger state and the events to log.
+    `key` is the signer followed by the id of the transaction.
     """
     owner = NodeId(key[:DIGEST_BYTES])
     service = service_id(owner, Digest(key[DIGEST_BYTES:]))
@@ -122,10 +117,7 @@ def create_service(state: State, key: bytes, value: OpenService, block: BlockCon
 
 
 def change_service(state: State, call: Incoming[ChangeService]) -> Done:
-    """Apply the owner's deposit, new terms or new status to a service.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Apply the owner's deposit, new terms or new status to a service."""
     value = call.value
     if value.terms:
         _check_terms(state, value.terms)
@@ -142,18 +134,17 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
     if not row.is_live:
         state = replace(state, service_names=state.service_names.without(record.name))
     elif state.rules.enforces_rent and record.meter.idle_ms:
-        # Else a limit that is raised, and lowered before the next bill, would begin the last days anew for nothing.
+        # Pay debts now. Otherwise raising the limit, and lowering it before the next bill, would restart the countdown
+        # to the service's end for free.
         state, row = pay_service_members(state, row, {})
     return publish_service(state, adjust_read_replicas(state, row, len(record.copies), call.block))
 
 
 def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
-    """Start the next leadership term of a web service, if enough of its hosts have voted to end the current one. A
-    leader that signed conflicting blocks loses its bond.
+    """Start the next leadership term of a service, if enough of its hosts have voted to end the current one.
 
-    Anybody may post the view-change votes. Several members do, and all but the first are told that the term is over.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    A leader that signed conflicting blocks loses its bond. Anybody may post the view-change votes (`vows`). Usually
+    several members do, and all but the first get the status `TERM_OVER`.
     """
     vows = call.value.vows
     refuse_if(len({vote.by.member for vote in vows}) < len(vows), Status.MALFORMED, "vows: two of one member")
@@ -178,11 +169,11 @@ def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
 def _substitute_member(
     state: State, row: ServiceRow, unwanted: NodeId | None, willing: set[NodeId], block: BlockContext
 ) -> ServiceRow:
-    """Return the web service's row with the `unwanted` host, or else one that was removed from the network, replaced if
-    a substitute is available. `block` supplies randomness.
+    """Return the service's row with the `unwanted` host, or else one that was removed from the network, replaced if a
+    substitute is available. `block` supplies randomness.
 
-    At most one seat changes per term, so that the others can pass on the state. A sole seat never changes. A member in
-    `willing` leaves by its own choice, and is still paid by the next bill.
+    At most one voting replica changes per term, so that the others can pass on the state. A sole replica never changes.
+    A member in `willing` leaves by its own choice, and is still paid by the next bill.
     """
     record = row.record
     removed = (seat.member for seat in record.seats if state.accounts[seat.member].removed)
@@ -191,7 +182,8 @@ def _substitute_member(
         return row
     copies = (seat for seat in record.copies if _has_valid_offer(state, seat.member))
     newcomers = list_newcomers(state, row, block, for_substitute=True)
-    # A replica has the state already. But a stated region may have brought it that place, and must not bring a vote.
+    # A read replica already has the state. But if an unverified region may have won it that place, it gets no priority
+    # for a voting seat.
     candidates = order_by_reserve(row, [*newcomers, *copies]) if state.rules.spreads_replicas else [*copies, *newcomers]
     if not candidates:
         return row
@@ -213,12 +205,9 @@ def _has_valid_offer(state: State, member: NodeId) -> bool:
 
 
 def _slash_leader(done: Done, record: ServiceRecord) -> Done:
-    """Punish the leader of a web service for signing two conflicting blocks: pay its bond to the service's owner, and
-    reset its reputation score.
+    """Punish a service's leader for signing two conflicting blocks: pay its bond to the owner, and reset its score.
 
-    Its term is over, so the same evidence cannot be used again.
-
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
+    This extends the state and events in `done`. The leader's term is over, so the evidence cannot be used again.
     """
     offender = record.leader
     owner = record.owner
@@ -254,7 +243,7 @@ def adjust_read_replicas(
     record = row.record
     gone = set(missing)
     if not row.is_live:
-        return row  # the last bill pays them
+        return row  # keep the replicas, so that the last bill pays them
     count = min(max(wanted, record.terms.copies_min), record.terms.copies_max) if can_work(record, state.time_ms) else 0
     copies = [seat for seat in record.copies if seat.member not in gone and _has_valid_offer(state, seat.member)]
     if len(copies) < count:
@@ -263,10 +252,7 @@ def adjust_read_replicas(
 
 
 def publish_owner_keys(state: State, owner: NodeId) -> Done:
-    """Publish the current keys of `owner` to the members of all its services.
-
-    Return the new ledger state and the events to log.
-    """
+    """Publish the current keys of `owner` to the members of all its services."""
     keys = state.accounts[owner].bundle
     events = list[Value]()
     for service in sorted(key for key, row in state.services.items() if row.is_live and row.record.owner == owner):
@@ -289,11 +275,8 @@ def update_record(row: ServiceRow, **changes: Any) -> ServiceRow:
 
 
 def publish_service(state: State, row: ServiceRow, *, is_billed: bool = False) -> Done:
-    """Store a web service's changed row as its next revision, and announce it with an event. `is_billed` says that a
-    bill was just paid, which clears the list of hosts that joined since the last one.
-
-    Return the new ledger state and the events to log.
-    """
+    """Store a service's changed row as its next revision, and announce it with an event. `is_billed` means that a bill
+    was just paid, which clears the list of hosts that joined since the last one."""
     before = state.services.get(row.record.service)
     now = Millis(state.time_ms)
     record = msgspec.structs.replace(update_idle_time(row.record, now, state.rules), revision=row.record.revision + 1)
@@ -331,9 +314,7 @@ def find_services(state: State, ask: AskServices) -> list[ServiceRow]:
 
 
 def _check_terms(state: State, terms: ServiceTerms) -> None:
-    """Raise Refusal if a web service's settings have an unknown gateway, a minimum of read replicas above the maximum,
-    or an invalid domain.
-    """
+    """Raise Refusal for an unknown gateway, an invalid domain, or a minimum of read replicas above the maximum."""
     are_members = all((account := state.accounts.get(gateway)) and account.name for gateway in terms.gateways)
     refuse_if(not are_members, Status.MALFORMED, "gateways: one was never a member of this network")
     refuse_if(terms.copies_min > terms.copies_max, Status.MALFORMED, "copies_min is above copies_max")

@@ -1,8 +1,10 @@
-"""The rules by which governors propose and approve (docs/adr/networks.md).
+"""The rules by which governors propose and approve decisions (docs/adr/networks.md).
 
-A removal, an appointment or a payment takes effect with its last approval. An invitation, an upgrade or a handover is a
-permission, which `Register`, `Upgrade` or `RetireSequencer` uses later. Its approvals are counted then, so none
-outlives its governor.
+A removal, an appointment or a payment takes effect with its last approval. An invitation, an upgrade or a handover is
+only a permission, which `Register`, `Upgrade` or `RetireSequencer` uses later. Its approvals are counted at that time,
+so those of former governors no longer count.
+
+Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -45,10 +47,9 @@ MACHINE_ROLES = frozenset({"provider", "node", "validator"})
 
 
 def propose_motion(state: State, call: Incoming[Propose]) -> Done:
-    """Open a governor's proposal, such as admitting or removing a member, with the signer's approval, or approve an
-    identical open one. Payments are never merged.
+    """Open a governor's proposal with the signer's approval, or approve an identical open one.
 
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    Identical proposals for payments stay separate.
     """
     motion = call.value.motion
     proposals = list_open_proposals(state)
@@ -63,7 +64,7 @@ def propose_motion(state: State, call: Incoming[Propose]) -> Done:
     if motion.hand_over:
         refuse_if(state.has_validators, Status.TOO_LATE, "validators order this ledger")
         refuse_if(motion.hand_over not in state.sequencers, Status.MALFORMED, "hand_over")
-    _enact_motion(state, call, motion)  # nobody is asked to approve what would be refused
+    _enact_motion(state, call, motion)  # a dry run, so that an invalid motion is refused before anyone approves it
     own = sum(other.proposer == call.signer for other in proposals)
     refuse_if(own >= PROPOSALS_MAX, Status.QUOTA_USED, f"{PROPOSALS_MAX} open proposals; withdraw one")
     until_ms = motion.invite.expires_ms if motion.invite else Millis(state.time_ms + PROPOSAL_MS)
@@ -79,13 +80,12 @@ def propose_motion(state: State, call: Incoming[Propose]) -> Done:
 def approve_proposal(state: State, call: Incoming[Approve]) -> Done:
     """Add or withdraw a governor's approval of a proposal.
 
-    A sponsor that withdraws ends its invitation. No other proposer can end what others approve.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    An invitation ends if its sponsor withdraws. Any other proposal stays open while others approve it.
     """
     proposal = next((other for other in list_open_proposals(state) if other.number == call.value.proposal), None)
     takes_back = call.value.withdraws and proposal is not None and call.signer in proposal.approvers
-    state = _authorise_governor(state, call, None if takes_back else APPROVALS)  # the approval itself was counted
+    # the approval has already used the quota
+    state = _authorise_governor(state, call, None if takes_back else APPROVALS)
     if proposal is None:
         raise Refusal(Status.UNKNOWN_PROPOSAL, str(call.value.proposal))
     if not call.value.withdraws:
@@ -96,10 +96,7 @@ def approve_proposal(state: State, call: Incoming[Approve]) -> Done:
 
 
 def set_admission_endpoint(state: State, call: Incoming[NameDesk]) -> Done:
-    """Publish the address and certificate at which the signing governor accepts machines that want to join the network.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Publish the address and certificate at which the signing governor admits machines to the network."""
     own = Governor(account=call.signer, authority_pem=call.value.authority_pem, address=call.value.address)
     refuse_if(not (own.address.isascii() and own.address.isprintable()), Status.MALFORMED, "address")
     members = tuple(own if governor.account == own.account else governor for governor in state.governors.members)
@@ -131,9 +128,7 @@ def _check_invitation(state: State, terms: InvitationTerms, signer: NodeId) -> N
 def _add_approval(state: State, call: Incoming[Any], proposal: Proposal) -> Done:
     """Add the signing governor's approval to a proposal, and carry the proposal out if it now has enough approvals.
 
-    The proposal's event comes last, so a node that has it also knows the effects.
-
-    Return the new ledger state and the events to log.
+    The proposal's event comes last, so a node that has received it has also received the effects.
     """
     proposal = replace(proposal, approvers=tuple(sorted({*state.governors.approving(proposal), call.signer})))
     enacted = _enact_motion(state, call, proposal.motion) if state.governors.carry(proposal) else None
@@ -152,10 +147,7 @@ def _enact_motion(state: State, call: Incoming[Any], motion: Motion) -> Done | N
 
 
 def _expel_member(state: State, call: Incoming[Any], key: NodeId) -> Done:
-    """Remove a member and end the invitations that depend on it, even if it has already left.
-
-    Return the new ledger state and the events to log.
-    """
+    """Remove a member, and end the invitations that depend on it even if it has already left."""
     account = require_removable(state, key)
     done = Done(state) if account.removed else end_membership(state, key, by=call.signer)
     for proposal in list_open_proposals(state):
@@ -166,10 +158,7 @@ def _expel_member(state: State, call: Incoming[Any], key: NodeId) -> Done:
 
 def _appoint_governors(state: State, appointment: Appointment) -> Done:
     """Replace the network's governors and the number of approvals that they need. Raise Refusal unless each belongs to
-    a different organisation and that number can be reached.
-
-    Return the new ledger state and the events to log.
-    """
+    a different organisation and that number can be reached."""
     organisations = [_require_organisation(state, key) for key in appointment.accounts]
     for name in organisations:
         refuse_if(organisations.count(name) > 1, Status.GOVERNORS_INVALID, f"two belong to {name}")
@@ -201,10 +190,7 @@ def _require_organisation(state: State, key: NodeId) -> str:
 
 
 def _pay_from_treasury(state: State, payment: TreasuryPayment) -> Done:
-    """Pay an account from the treasury. Raise Refusal if the treasury has too little.
-
-    Return the new ledger state and the events to log.
-    """
+    """Pay an account from the treasury. Raise Refusal if the treasury has too little."""
     to = payment.to
     amount = payment.amount_micro
     refuse_if(amount == 0, Status.AMOUNT_ZERO)

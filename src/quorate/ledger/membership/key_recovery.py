@@ -2,7 +2,8 @@
 
     NameRecovery, once, by the first keys ──▶ ReplaceKeys, by the recovery key, which names the next one ──▶ ...
 
-The present keys can neither replace keys nor change a recovery key. So a thief who has them cannot keep the account.
+An account's current keys can neither replace themselves nor change the recovery key, so a thief who has them cannot
+keep the account. Each rule returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -38,10 +39,7 @@ from quorate.model.users.key_recovery import (
 
 
 def hold_shares(state: State, call: Incoming[HoldShares]) -> Done:
-    """Publish the key with which the signer receives shares of other people's account recovery keys, to keep them safe.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Publish the key with which the signer receives shares of other people's recovery keys for safekeeping."""
     check_expiry(call.value.expires_ms, call.block)
     record = msgspec.structs.replace(state.accounts[call.signer].key_record, holding=call.value)
     return Done(with_account(consume_quota(state, MOVES, call.signer), call.signer, key_record=record))
@@ -50,15 +48,14 @@ def hold_shares(state: State, call: Incoming[HoldShares]) -> Done:
 def set_recovery_key(state: State, call: Incoming[NameRecovery]) -> Done:
     """Set a person's first recovery key, which can replace the account's keys if they are lost or stolen.
 
-    A machine cannot have one: its keys must stay, because its certificate and its seats name them.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    A machine cannot have one. Its keys must stay the same, because its certificate and its roles as a replica use them.
     """
     account = state.accounts[call.signer]
     rule = state.genesis.joining
     _check_plan(call.value.plan)
     refuse_if(account.key_record.plan is not None, Status.ALREADY_REGISTERED, "it has a recovery key")
-    is_person = account.role in ("requester", ANONYMOUS)  # anybody can make an empty account anonymous, with a note
+    # anyone can make an empty account anonymous by paying it a note
+    is_person = account.role in ("requester", ANONYMOUS)
     is_machine = not is_person or call.signer in (rule.authority, rule.treasury, *state.sequencers)
     refuse_if(is_machine, Status.NOT_AUTHORISED, "only a person has a recovery key")
     record = msgspec.structs.replace(account.key_record, plan=call.value.plan)
@@ -68,10 +65,8 @@ def set_recovery_key(state: State, call: Incoming[NameRecovery]) -> Done:
 def replace_keys(state: State, call: Incoming[ReplaceKeys]) -> Done:
     """Replace an account's keys on the order of its recovery key, inform its services, and close its channels.
 
-    The former keys stay among the components, so no order can be applied twice. The key for other people's shares ends
-    too, because a thief knows it.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The former keys stay registered in `State.components`, so no order can be applied twice. The account's key for
+    receiving other people's shares is removed too, because a thief would know it.
     """
     replacement = call.value.replacement
     _check_plan(replacement.successor)
@@ -132,10 +127,9 @@ def _check_plan(plan: RecoveryPlan) -> None:
 
 
 def _close_channels(done: Done, payer: NodeId, call: Incoming[ReplaceKeys]) -> Done:
-    """Start closing the payment channels of `payer`, whose keys are being replaced. The node that signs their payments
-    may be on the lost device.
+    """Start closing the payment channels of `payer`, whose keys are being replaced, and add the events to `done`.
 
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
+    The node that signs its payments may be on the lost device.
     """
     for channel in done.state.accounts[payer].channels:
         if not done.state.channels[channel].ends_ms:

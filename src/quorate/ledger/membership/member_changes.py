@@ -1,4 +1,7 @@
-"""Records the changes of members, which every node follows. Those of governors and proposals are among them."""
+"""Records the changes of members, governors and proposals, which every node follows.
+
+Each function that takes `done`, the state and events of a transaction so far, returns it with the change added.
+"""
 
 from __future__ import annotations
 
@@ -17,20 +20,14 @@ MemberChange = Joined | Removed | KeysReplaced | Upgraded | GovernorsChanged | P
 
 
 def record_member_change(done: Done, event: MemberChange) -> Done:
-    """Record a change of the network's members or governance, and keep its `event` for nodes that request it later.
-
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
-    """
+    """Record a change of members or governance, and keep its `event` for nodes that request it later."""
     state = done.state
     kept = KeptEvent(encode(event), state.events + len(done.events))
     return Done(replace(state, changes=state.changes.put(event.number, kept)), (*done.events, event))
 
 
 def set_governors(done: Done, governors: Governors) -> Done:
-    """Replace the governors, and record the change.
-
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
-    """
+    """Replace the governors, and record the change."""
     state = replace(done.state, named_governors=governors)
     event = GovernorsChanged(
         network=state.network,
@@ -48,11 +45,8 @@ def list_open_proposals(state: State) -> tuple[Proposal, ...]:
 
 
 def update_proposal(done: Done, call: Incoming[Any], proposal: Proposal, *, is_done: bool = False) -> Done:
-    """Store a governors' proposal that the transaction `call` changed, and log the change. Drop it if it was carried
-    out (`is_done`) or has no approvers, and drop expired ones.
-
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
-    """
+    """Store a proposal that the transaction `call` changed, and log the change. Drop it if it was carried out
+    (`is_done`) or has no approvers, and drop expired ones."""
     others = tuple(other for other in list_open_proposals(done.state) if other.number != proposal.number)
     state = replace(done.state, proposals=others if is_done or not proposal.approvers else (*others, proposal))
     event = ProposalChanged(
