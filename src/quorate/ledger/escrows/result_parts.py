@@ -81,8 +81,8 @@ def add_result_part(state: State, part: PostResultPart, opening: Opening) -> Sta
     is_as_claimed = (part.result_bytes, part.log_bytes) == (body.result_bytes, body.log_bytes)
     refuse_if(not is_as_claimed, Status.RESULT_MISMATCH, "another size than it claimed")
     # The network's cap on output can be far higher, but large files are never part of the result that is claimed.
-    most = 2 * ARRAY_OUTPUT_BYTES_MAX  # with logs, padding and seals
-    refuse_if(body.result_bytes + body.log_bytes > most, Status.ABOVE_CAP, f"result_bytes {most}")
+    cap = 2 * ARRAY_OUTPUT_BYTES_MAX  # with logs, padding and seals
+    refuse_if(body.result_bytes + body.log_bytes > cap, Status.ABOVE_CAP, f"result_bytes {cap}")
     parts: tuple[bytes, ...] = ()
     if part.data or part.offset:
         parts = get_uploaded_parts(state, member, part.agreement)

@@ -144,7 +144,8 @@ def _drop_outliers(offers: list[Offer], at_tie: str) -> list[Offer]:
     return [
         offer
         for offer in offers
-        if offer.engine == engine and all(own <= most for own, most in zip(prices[offer.provider], limits, strict=True))
+        if offer.engine == engine
+        and all(own <= limit for own, limit in zip(prices[offer.provider], limits, strict=True))
     ]
 
 

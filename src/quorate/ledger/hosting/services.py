@@ -143,20 +143,20 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
 def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     """Start the next leadership term of a service, if enough of its hosts have voted to end the current one.
 
-    A leader that signed conflicting blocks loses its bond. Anybody may post the view-change votes (`vows`). Usually
+    A leader that signed conflicting blocks loses its bond. Anybody may post the view-change votes (`votes`). Usually
     several members do, and all but the first get the status `TERM_OVER`.
     """
-    vows = call.value.vows
-    refuse_if(len({vote.by.member for vote in vows}) < len(vows), Status.MALFORMED, "vows: two of one member")
+    votes = call.value.vows
+    refuse_if(len({vote.by.member for vote in votes}) < len(votes), Status.MALFORMED, "vows: two of one member")
     row = require_live_service(state, call.value.service)
     record = row.record
-    refuse_if(any(vote.vow.term != record.term for vote in vows), Status.TERM_OVER, f"it is term {record.term}")
-    refuse_if(not all(is_valid_vow(record, vote) for vote in vows), Status.BAD_SIGNATURE, "vows")
-    takeover = compute_takeover(record, vows)
+    refuse_if(any(vote.vow.term != record.term for vote in votes), Status.TERM_OVER, f"it is term {record.term}")
+    refuse_if(not all(is_valid_vow(record, vote) for vote in votes), Status.BAD_SIGNATURE, "vows")
+    takeover = compute_takeover(record, votes)
     if takeover is None:
         raise Refusal(Status.UNDECIDED, f"{record.needed} vows must count")
     state = consume_quota(state, TERMS, record.service)
-    willing = {vote.by.member for vote in vows if vote.vow.without == vote.by.member and not takeover.caught}
+    willing = {vote.by.member for vote in votes if vote.vow.without == vote.by.member and not takeover.caught}
     row = _substitute_member(state, row, takeover.leaving, willing, call.block)
     heirs = [member for member in takeover.heirs if row.record.seat_of(member)]
     leader = min(heirs, key=lambda member: member == takeover.leaving or state.accounts[member].removed)
@@ -304,12 +304,12 @@ def record_event_positions(state: State, events: Iterable[Value], first: int) ->
     return state
 
 
-def find_services(state: State, ask: AskServices) -> list[ServiceRow]:
+def find_services(state: State, request: AskServices) -> list[ServiceRow]:
     """Return the services that a request selects by id, name or account. Ended services come last."""
-    if ask.service or ask.name:
-        key = ask.service or state.service_names.get(ask.name)
+    if request.service or request.name:
+        key = request.service or state.service_names.get(request.name)
         return [row] if key and (row := state.services.get(key)) else []
-    rows = (row for row in state.services.values() if ask.account in (row.record.owner, *row.record.members))
+    rows = (row for row in state.services.values() if request.account in (row.record.owner, *row.record.members))
     return sorted(rows, key=lambda row: (not row.is_live, row.record.name, row.record.service))[:SERVICES_MAX]
 
 
