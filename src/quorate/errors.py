@@ -29,15 +29,13 @@ OPTION_OF_FIELD = {
     "verify_ms": "verify-seconds",
     "prove_ms": "prove-seconds",
 }
-"""The fields of a job that the command line sets under another name."""
+"""The command-line option for each job field whose option has a different name."""
 _OPTION_OF_KEYWORD = OPTION_OF_FIELD | {"files": "file", "dirs": "dir"}
 
 
 class Options:
-    """Options that a fix advises together. They are named by their keywords in Python.
-
-    `names` are only named. Among `values`, True stands for a switch, and a list for an option that is repeated.
-    """
+    """Options that a fix recommends together, named by their Python keywords. `names` are mentioned without a value. In
+    `values`, True means a switch, and a list means an option that is repeated."""
 
     def __init__(self, *names: str, **values: str | int | list[str]) -> None:
         self.names = names
@@ -61,13 +59,13 @@ class Options:
         return " ".join(map(quote_word, self.as_words()))
 
     def __str__(self) -> str:
-        # A plain text may reach a shell as well, for example through the API, so it has both spellings.
+        # Plain text may also reach a shell user, for example through the API, so it includes both spellings.
         keywords = [*self.names, *(f"{name}={value!r}" for name, value in self.values.items())]
         return f"{', '.join(keywords)} ({self.for_command_line()})"
 
 
 class Fix:
-    """Advice that consists of texts and options. `str` spells it for Python, and the texts are never changed."""
+    """Advice made of text and options. `str` writes the options as Python keywords. Text parts are never changed."""
 
     def __init__(self, *parts: str | Options | Fix) -> None:
         self.parts = parts
@@ -87,7 +85,7 @@ class Fix:
 
 
 def quote_word(name: str | PurePath) -> str:
-    """Quote a name for a shell. An error is one printable line, so other characters become escapes."""
+    """Quote a name for a shell. Unprintable characters are escaped, because an error must be one printable line."""
     import shlex  # slow to load, and most commands do not fail
 
     word = str(name)

@@ -1,7 +1,7 @@
-"""Interfaces to the outside world. Adapters implement them and nodes use them. Machines never see them.
+"""Interfaces to the outside world. Adapters implement them and nodes use them. The pure state machines never do.
 
-Each interface states its guarantees. Every adapter has to pass the tests of its port in `tests/contract/`. The
-adapters of Chain are tested in `tests/world/`.
+Each interface states its guarantees. Every adapter has to pass the tests of its port in `tests/contract/`. The adapters
+of Chain are tested in `tests/world/`.
 """
 
 from __future__ import annotations
@@ -14,8 +14,7 @@ from quorate.model.units import Digest, Millis, NodeId
 
 
 class Clock(Protocol):
-    """Time. `now_ms` is civil time (UTC, for expiry dates in signed values); `monotonic_ms` never jumps (for
-    durations)."""
+    """`now_ms` is UTC, for expiry dates in signed values. `monotonic_ms` never jumps, and is for durations."""
 
     def now_ms(self) -> Millis: ...
 
@@ -23,8 +22,8 @@ class Clock(Protocol):
 
 
 class KernelTime(NamedTuple):
-    """What the kernel knows of time. `boot` names this start of the machine, or is empty. `up_ms` is the time since,
-    sleep included. `served_ms` is civil time if a time server sets the clock, and else 0."""
+    """The kernel's time information. `boot` identifies the current boot, or is empty. `up_ms` is the uptime, including
+    sleep. `served_ms` is UTC if a time server synchronizes the clock, and otherwise 0."""
 
     boot: bytes
     up_ms: int
@@ -32,46 +31,47 @@ class KernelTime(NamedTuple):
 
 
 class Entropy(Protocol):
-    """Randomness that is fit for keys. Only simulations may make it deterministic; production refuses that."""
+    """Randomness that is suitable for keys. Only simulations may make it deterministic; production refuses that."""
 
     def draw(self, size: int) -> bytes: ...
 
 
 Handler = Callable[[NodeId, bytes], Awaitable[None]]
-"""A transport calls this for each message, with the sender and the bytes. The transport guarantees who the sender is.
-Messages that others have to believe too are signed as well."""
+"""A transport calls this for each message, with the authenticated sender and the bytes. Messages that third parties
+must be able to verify are signed as well."""
 
 FrameHandler = Callable[[NodeId, bytes], None]
-"""Gets each frame of the second channel at once, with its sender. It must neither wait nor raise."""
+"""Called immediately with each frame (see `Transport`) and its sender. It must neither block nor raise."""
 
 ReplyHandler = Callable[[NodeId, bytes], None]
-"""Gets each answer to a question at once, with the node that it names. It must neither wait nor raise."""
+"""Called immediately with each reply to `Transport.ask` and its claimed sender. It must neither block nor raise."""
 
 BlobSource = Callable[[NodeId, Digest, int, int], Awaitable[bytes | None]]
-"""Answers a peer's request for bytes [offset, offset + size) of a blob; None when the blob is not here for it."""
+"""Returns the bytes [offset, offset + size) of a blob for a peer, or None if the blob is not available to that peer."""
 
 
 class Transport(Protocol):
-    """Messages between nodes.
+    """Sends and receives messages between nodes.
 
-    `send` does not wait for an answer, and blocks only until the operating system has the message. A message may be
-    lost, repeated or reordered, but it never arrives altered. `fetch` asks a peer for a byte range of a blob and raises
-    WorldError when it does not answer in time. Closing is idempotent.
+    `send` does not wait for a response, and blocks only until the operating system has the message. A message may be
+    lost, repeated or reordered, but it never arrives altered. `fetch` requests a byte range of a blob from a peer, and
+    raises WorldError on a timeout. Closing is idempotent.
 
-    Frames are a second channel, for the parties of a shares job. They pass beside the messages and never hold them up.
-    The frames of one sender keep their order. They are lost if the peer is out of reach, if nobody hears frames there,
-    or if this transport is closed.
+    Frames are a second channel, for the parties of a job on secret shares. They never delay messages, and one sender's
+    frames keep their order. They are lost if the peer is unreachable or has not called `hear_frames`, or after `close`.
 
-    `answer` sets what this node replies to each topic (`model/market/discovery.py`), in place of the last call, before
-    or after the start. `ask` reaches every other member that answers a topic of `pattern`, and returns when all have
-    replied or after `wait_ms`. A reply may be lost or repeated. It may be forged, so it needs a signature.
+    `answer` replaces this node's replies to each topic (`model/market/discovery.py`). `ask` queries every other member
+    that has a reply for a topic matching `pattern`, and returns when all have replied or after `wait_ms`. A reply may
+    be lost or repeated. It may also be forged, so it needs a signature.
 
-    `set_members` names the nodes that may take part, before or after the start. From then on nobody else is heard,
-    served or written to, and a node that is not among them has no peers. `reload_credentials` takes up a renewed
-    certificate, and raises if it is unusable. Neither waits, and the other peers stay in `peers` meanwhile.
+    `set_members` restricts all communication to the given nodes. If this node is not among them, it has no peers.
+    `reload_credentials` loads a renewed certificate, and raises if it is unusable. Neither method blocks, and the other
+    peers stay in `peers` meanwhile.
 
-    After `require_seals`, before or after the start, a certificate no longer proves who writes or reads a message, a
-    frame or a blob. Only the peer's identity does. Peers need not call it at the same time.
+    After `require_seals`, the sender and recipient of a message, frame or blob are authenticated by their identity
+    keys, and no longer by their certificates. Peers need not call it at the same time.
+
+    `answer`, `set_members` and `require_seals` may be called before or after `start`.
     """
 
     async def start(self, handler: Handler, blobs: BlobSource) -> None: ...
@@ -91,9 +91,9 @@ class Transport(Protocol):
     def peers(self) -> frozenset[NodeId]: ...
 
     def follow(self, peer: NodeId) -> bool:
-        """Keep `peers` right about this member for the next minutes. Return whether it is still being looked for.
+        """Track this member's presence in `peers` for the next minutes. Return whether it is still being searched for.
 
-        Behind hubs, `peers` may lack a member that this node has neither followed nor exchanged a message with.
+        When nodes connect through hubs, `peers` may lack a member that was neither followed nor contacted.
         """
 
     def has_second_copy(self) -> bool:
@@ -109,12 +109,13 @@ class Transport(Protocol):
 
 
 class Chain(Protocol):
-    """The way to the ledger.
+    """A node's connection to the ledger.
 
-    A node addresses its transactions and questions to `address`, and `send` takes them there in an envelope. It may be
-    lost, like any message, so the node repeats a transaction until the ledger answers. `speaks` says whether the
-    answers of a peer are those of the ledger. Events need no such trust, because each brings its proof.
-    `address` changes with the first `set_validators` if the network began with a sequencer, so do not keep it.
+    A node addresses its transactions and queries to `address`, and `send` delivers them in an envelope, which may be
+    lost, so the node repeats a transaction until the ledger responds. `speaks` returns whether a peer's responses count
+    as the ledger's. Ledger events need no such trust, because each comes with a proof.
+
+    Do not cache `address`: it changes with the first `set_validators` if the network began with a sequencer.
     """
 
     address: NodeId
@@ -127,17 +128,17 @@ class Chain(Protocol):
 
 
 class Application(Protocol):
-    """The ledger, as a consensus engine sees it (ABCI 2.0). Call it on the node's loop, and the methods from `prepare`
-    to `commit` one at a time. No bytes from outside make a method raise; if one does, the node must end."""
+    """The ledger's interface to a consensus engine (ABCI 2.0). Call it on the node's loop, and call the methods from
+    `prepare` to `commit` one at a time. Untrusted input never makes a method raise; if one does, the node must exit."""
 
     async def info(self) -> Agreed:
-        """The last committed block. At height 0, `changes` has the first voters."""
+        """Return the last committed block. At height 0, `changes` has the initial voters."""
 
     async def check(self, entry: bytes) -> str:
-        """Why an entry may not wait for a block, or an empty text."""
+        """Return the reason why an entry may not enter the mempool, or "" if it may."""
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
-        """The entries to propose. `votes` are those for the last block."""
+        """Return the entries to propose. `votes` are the vote extensions of the previous block."""
 
     async def process(self, proposal: Proposal) -> bool: ...
 
@@ -146,28 +147,28 @@ class Application(Protocol):
     async def verify_vote(self, height: int, block: bytes, vote: Extension) -> bool: ...
 
     async def finalize(self, decided: Proposal) -> Agreed:
-        """An engine that was restarted before `commit` may repeat this."""
+        """Apply a decided block. An engine that was restarted before `commit` may repeat this call."""
 
     async def commit(self) -> int:
-        """Returns when the block is on disk, with the lowest height that the engine must keep; 0 keeps all."""
+        """Write the block to disk, and return the lowest height that the engine must keep, or 0 to keep all."""
 
     async def snapshots(self) -> list[SnapshotOffer]: ...
 
     async def load_chunk(self, height: int, number: int) -> bytes: ...
 
     async def offer_snapshot(self, offer: SnapshotOffer, agreed_hash: bytes) -> bool:
-        """`agreed_hash` is what the voters have signed for this height, checked by the engine."""
+        """Return whether to restore this snapshot. `agreed_hash` is the verified hash that the voters signed."""
 
     async def apply_chunk(self, number: int, chunk: bytes) -> bool:
-        """Chunks come in order. False: fetch this one again, from another peer."""
+        """Apply the next chunk of a snapshot. Return False if it must be fetched again from another peer."""
 
 
 class Consensus(Protocol):
-    """An engine that orders entries together with those of other validators. `key` is the public key of its votes.
+    """A consensus engine, which orders entries together with other validators. `key` is its public voting key.
 
-    `run` drives the application until it is cancelled. It makes a block at least every ten seconds, and at once after
-    a block that has changed the hash. `broadcast` does not wait, and may lose the entry; several validators broadcast
-    the same bytes. `caught_up` says whether the engine has all blocks, so that it could vote.
+    `run` drives the application until it is cancelled. It makes a block at least every ten seconds, and at once after a
+    block that changed the state hash. `broadcast` does not block, and may lose the entry; several validators broadcast
+    the same bytes. `caught_up` returns whether the engine has all blocks, so that it could vote.
     """
 
     key: bytes
@@ -180,16 +181,16 @@ class Consensus(Protocol):
 
 
 class Colleagues(Protocol):
-    """The other validators, as an engine reaches them over the mesh."""
+    """An engine's access to the other validators over the mesh network."""
 
     def known(self) -> frozenset[NodeId]:
-        """Those that are members now, also if they have no seat yet."""
+        """Return the validators that are members of the network now, including those that cannot vote yet."""
 
     def vouch(self, who: frozenset[NodeId]) -> bool:
-        """Whether these have so much power that one of them is honest."""
+        """Return whether these validators together have so much voting power that at least one must be honest."""
 
     async def ask(self, colleague: NodeId, question: bytes) -> bytes:
-        """The answer of the colleague's engine. Empty if none comes within seconds."""
+        """Send a request to another validator's engine. Return its response, or b"" after a few seconds' timeout."""
 
 
 class Row(NamedTuple):
@@ -201,13 +202,11 @@ class Row(NamedTuple):
 
 
 class Store(Protocol):
-    """Durable rows.
+    """Durable storage of rows.
 
-    `save` writes all of its rows or none, and returns only when they would survive a power cut. Simultaneous saves may
-    share one sync. Saves are applied in the order of their calls. A read sees every save before it. Raises DiskFull or
-    WorldError; a failed save leaves nothing behind.
-
-    Reads do not wait: this store is the node's own memory, on its own disk.
+    `save` writes all of its rows or none, and returns only when they would survive a power cut. It raises DiskFull or
+    WorldError. Concurrent saves may share one sync, and are applied in call order. A read sees every earlier save.
+    Reads are synchronous, because the store is on the node's local disk.
     """
 
     async def save(self, rows: Sequence[Row]) -> None: ...
@@ -222,12 +221,12 @@ class Store(Protocol):
 
 
 class Blobs(Protocol):
-    """Bytes under their digests. After `put` returns, the blob survives a power cut. `get` checks the digest on every
-    read, and removes a corrupt blob. After `remove` returns, the blobs and their unfinished downloads stay gone.
+    """Stores blobs by digest. After `put` returns, the blob survives a power cut. `get` checks the digest on every
+    read, and removes a corrupt blob. `remove` durably deletes blobs and their unfinished downloads.
 
     Blobs of at most `row_bytes_max` bytes are rows of the node's Store (-1: none are). If all blobs of a `put_many` are
-    that small, it queues them there before it first waits. So a later save never reaches the disk before them. `small`
-    reads such a row at once. Everything else may wait, because large blobs may be on another machine.
+    that small, they are queued in the Store before the first await, so a later save never reaches the disk before them.
+    `small` reads such a row synchronously. The other methods are async, since large blobs may be on another machine.
     """
 
     row_bytes_max: int
@@ -248,8 +247,8 @@ class Blobs(Protocol):
 
 
 class Copies(Protocol):
-    """Copies of the blobs in another place. `keep_up` makes and removes them until it is cancelled, and outlasts
-    failures of that place. Start it before any blob is read. `backlog` says what is not done yet, or is empty."""
+    """Remote copies of the blobs. `keep_up` creates and removes them until it is cancelled, and survives remote
+    failures. Start it before any blob is read. `backlog` describes the pending work, or is empty."""
 
     async def keep_up(self) -> None: ...
 
@@ -259,9 +258,9 @@ class Copies(Protocol):
 class Downloads(Protocol):
     """Blobs that arrive piece by piece, in order, over several connections and restarts.
 
-    `received` is the offset of the next piece. `append` adds a piece that starts at this offset and ignores others; it
-    returns the new offset. `finish` stores the blob if its digest is right. If not, it discards the blob and returns
-    False. It needs `name` if the pieces were appended under another name than the digest.
+    `received` returns the offset of the next piece. `append` adds a piece that starts at this offset, ignores any
+    other, and returns the new offset. `finish` stores the blob if its digest is right, and otherwise discards it and
+    returns False. Pass it `name` if the pieces were appended under a name other than the digest.
     """
 
     def received(self, digest: Digest) -> int: ...
@@ -274,12 +273,12 @@ class Downloads(Protocol):
 
 
 class Chunks(Protocol):
-    """The sealed chunks of data sets, by the digest of the set and their number. The caller checks their content.
+    """Stores the encrypted chunks of data sets, by data set digest and chunk number. The caller checks their content.
 
-    The methods block, so call those that change something in a thread, one at a time. After `put` returns, the chunk
-    survives a power cut; if it raises DiskFull or WorldError, nothing of the chunk stays. `read` returns None for a
-    chunk that is missing or unreadable. The caller keeps all chunks within `bytes_max`, and new ones within
-    `free_bytes`, which is negative if others need room.
+    The methods block, so call those that write in a thread, one at a time. After `put` returns, the chunk survives a
+    power cut; if it raises DiskFull or WorldError, nothing is stored. `read` returns None for a missing or unreadable
+    chunk. The caller must keep the total within `bytes_max`, and new chunks within `free_bytes`, which is negative if
+    other data needs the space.
     """
 
     bytes_max: int
@@ -301,19 +300,19 @@ class Chunks(Protocol):
 
 
 class Folder(Protocol):
-    """Files that only their owner can read. A name is a relative path with `/`. Faults of the disk are WorldError."""
+    """A directory of files that only their owner can read. Names are relative paths. Disk errors raise WorldError."""
 
     def read(self, name: str) -> bytes | None:
-        """The content, or None if there is no such file."""
+        """Return the content, or None if there is no such file."""
 
     def write(self, files: Mapping[str, bytes]) -> None:
-        """Returns when all files are durable. After a power cut, each has all of its old or all of its new content."""
+        """Write the files durably. After a power cut, each has either all of its old or all of its new content."""
 
     def remove(self, name: str) -> None:
-        """Removes the file if it exists. A power cut may bring it back, unless `sync` has followed."""
+        """Remove the file if it exists. A power cut may restore it, unless `sync` is called afterwards."""
 
     def sync(self, folder: str) -> None:
-        """Makes the removals from this folder durable."""
+        """Make the removals from this directory durable."""
 
     def names(self, folder: str) -> list[str]:
-        """The files directly in this folder, in order, without its name."""
+        """Return the sorted base names of the files directly in this directory."""

@@ -1,9 +1,9 @@
-"""The files under `blobs`. Only one thread changes this folder.
+"""The file layout of the `blobs` directory. Only one thread may modify it.
 
 ab/cdef...     a blob, under the first two hex characters of its digest
-staging/       blobs being written; emptied when the folder is opened
-partial/       downloads, named by the digest they should have when they are whole; uploads, by random names
-lock           held by the process that has the folder open
+staging/       blobs being written; emptied when the directory is opened
+partial/       unfinished downloads, named by their expected digest, and unfinished uploads, with random names
+lock           held by the process that has the directory open
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class Put(NamedTuple):
 
 
 class BlobFolder:
-    """Any thread may call the methods that only read. Only the writer's thread may call the others."""
+    """Blocking operations on blob files. Any thread may read, but only the writer thread may modify."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -62,8 +62,7 @@ class BlobFolder:
         self._lock.release()
 
     def attempt(self, work: Callable[..., T], *given: Any) -> T | WorldError:
-        """Runs `work` and returns its answer. An error of the operating system is returned too, so that it does not
-        stop other work."""
+        """Return the result of `work`. An OSError is returned as a WorldError, so that the rest of a batch runs."""
         try:
             return work(*given)
         except OSError as fault:
@@ -96,8 +95,7 @@ class BlobFolder:
             raise world_error(fault, self.path(digest), "reading") from None
 
     def put(self, puts: Sequence[Put], pool: ThreadPoolExecutor) -> list[WorldError | None]:
-        """Writes and syncs blobs together. A blob that exists already is written again, because it may be corrupt or
-        was never synced."""
+        """Write and sync a batch of blobs. An existing blob is rewritten, because it may be corrupt or unsynced."""
         unique = list({put.digest: put for put in puts}.values())
         each = pool.map if len(unique) > 1 else map  # for a single file, another thread is not worth its cost
         faults = dict(
@@ -110,7 +108,7 @@ class BlobFolder:
         return [faults[put.digest] or unsynced[self.path(put.digest).parent] for put in puts]
 
     def remove(self, digests: Sequence[Digest]) -> None:
-        """Syncs the folders too, because nobody would look again for a file that came back after a power cut."""
+        """Delete blobs and their downloads durably, since a file that reappeared after a crash would stay forever."""
         changed = set[Path]()
         for path in (*map(self.path, digests), *(self._partial / digest.hex() for digest in digests)):
             with contextlib.suppress(FileNotFoundError):

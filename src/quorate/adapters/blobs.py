@@ -1,8 +1,8 @@
-"""Stores blobs by their BLAKE3 digest, in files. A file is written under another name first and then renamed.
+"""Stores blobs in files, by their BLAKE3 digest. A file is written under a temporary name and then renamed.
 
-Files are synced in groups. A single file needs two syncs, one for its content and one for its folder; many files at
-once share journal commits of the file system. Small blobs can be rows of the node's Store instead, and share the commit
-of its rows. On ext4, one row of 4 KiB costs a third of one file, and 256 rows cost a tenth of 256 files.
+Files are synced in groups. A single file needs two syncs, one for its content and one for its directory, but a group
+shares the file system's journal commits. Small blobs can instead be rows of the node's Store, and share its commits. On
+ext4, one row of 4 KiB costs a third of one file, and 256 rows cost a tenth of 256 files.
 
 A whole blob is checked against its digest each time it is read. A range cannot be checked, because the digest covers
 only the whole blob. So check the whole blob after collecting its ranges, as `finish` does.
@@ -44,7 +44,7 @@ def check_digest(digest: bytes) -> None:
 
 
 def check_range(digest: bytes, offset: int, size: int) -> int:
-    """How many bytes to read: `size`, but at most the largest range."""
+    """Validate a byte range, and return its size capped at RANGE_BYTES_MAX."""
     check_digest(digest)
     if offset < 0 or size < 0:
         raise InvalidField(
@@ -75,8 +75,7 @@ _Work = Put | Callable[[], Any]
 
 
 class FileBlobs:
-    """Blobs in `folder`. If `rows` is given, blobs of at most `row_blob_bytes_max` bytes are stored there. The caller
-    has to close `rows`.
+    """Stores blobs in `folder`, and those of at most `row_blob_bytes_max` bytes in `rows`, which the caller must close.
 
     `append` adds the ranges of a download in order. Downloads survive a restart, but are synced only by `finish`, which
     checks the digest. If a power cut damaged a download, `finish` discards it, and it is fetched again.
@@ -103,8 +102,7 @@ class FileBlobs:
         return (await self.put_many([data]))[0]
 
     async def put_many(self, blobs: Sequence[bytes]) -> list[Digest]:
-        """Stores the blobs, and returns their digests in order once all are on disk. After an error, some of them may
-        be stored."""
+        """Store the blobs durably, and return their digests in order. After an error, some may be stored."""
         self._refuse_closed()
         for data in blobs:
             check_blob(data, self._bytes_max)
@@ -112,9 +110,7 @@ class FileBlobs:
         small = [put for put in puts if len(put.data) <= self.row_bytes_max]
         large = [put for put in puts if len(put.data) > self.row_bytes_max]
         if not large:
-            await self._put_rows(
-                small
-            )  # await this directly, so that the rows are queued now, see `Blobs.row_bytes_max`
+            await self._put_rows(small)  # no task: the rows must be queued now (see `Blobs`)
         else:
             waits = [self._writer.submit(put, len(put.data)) for put in large]
             await asyncio.gather(self._put_rows(small), *waits)
@@ -136,7 +132,7 @@ class FileBlobs:
         return None
 
     def small(self, digest: Digest) -> bytes | None:
-        """The blob, if it is a row. None if the row is corrupt; `get` then removes it."""
+        """Return the blob if it is stored as an intact row, and otherwise None. Only `get` removes a corrupt row."""
         check_digest(digest)
         self._refuse_closed()
         data = self._row(digest)
@@ -148,8 +144,7 @@ class FileBlobs:
         return self._row(digest) is not None or self._files.path(digest).exists()
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
-        """Up to `size` bytes from `offset`, and never more than RANGE_BYTES_MAX. They are not checked against the
-        digest."""
+        """Return up to `size` bytes from `offset`, capped at RANGE_BYTES_MAX. The digest is not checked."""
         size = check_range(digest, offset, size)
         self._refuse_closed()
         data = self._row(digest)
@@ -165,20 +160,19 @@ class FileBlobs:
             await self._rows.save([Row(BLOB_KIND, digest, None) for digest in digests])
 
     def received(self, digest: Digest) -> int:
-        """How many bytes of a download have arrived. This is the offset of the next range."""
+        """Return how many bytes of a download have arrived, which is the offset of the next range."""
         check_digest(digest)
         self._refuse_closed()
         return self._files.received(digest)
 
     async def append(self, digest: Digest, offset: int, data: bytes) -> int:
-        """Adds `data` to a download if `offset` is the next one. Always returns the offset of the next range."""
+        """Add `data` to a download if it starts at the download's end. Return the offset of the next range."""
         check_range(digest, offset, 0)
         check_size(offset + len(data), self._bytes_max)
         return int(await self._writer.submit(lambda: self._files.append(digest, offset, data), len(data)))
 
     async def finish(self, digest: Digest, name: Digest | None = None) -> bool:
-        """Turns a complete download into a stored blob and returns True. If its digest is wrong, discards it and
-        returns False."""
+        """Store a complete download as a blob and return True, or discard it and return False if its digest differs."""
         check_digest(digest)
         return bool(await self._writer.submit(lambda: self._files.finish(digest, name or digest), 0))
 
@@ -220,7 +214,7 @@ class FileBlobs:
             await self._rows.save([Row(BLOB_KIND, digest, None)])
 
     def _commit(self, works: list[_Work]) -> Sequence[Any]:
-        """Runs in the writer's thread. Consecutive puts share their syncs; everything else runs one by one."""
+        """Run a batch in the writer thread. Consecutive puts share their syncs; everything else runs one by one."""
         answers: list[Any] = []
         for are_puts, run in groupby(works, lambda work: isinstance(work, Put)):
             group: list[Any] = list(run)

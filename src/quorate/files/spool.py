@@ -1,4 +1,4 @@
-"""Holds what a pipe has sent so far, so that one without an end is refused before it fills the memory."""
+"""Buffers input from a pipe, so that an endless stream can be refused before it fills the memory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MEMORY_BYTES_MAX = 64 * MIB
 
 
 class Spool:
-    """A long input moves to a file without a name. It may be secret, so it is encrypted under a key in memory."""
+    """A buffer that spills to an anonymous file. Its content may be secret, so it is encrypted with a key in memory."""
 
     def __init__(self) -> None:
         self._cipher = Cipher(algorithms.AES(os.urandom(32)), modes.CTR(bytes(16)))
@@ -23,7 +23,7 @@ class Spool:
 
     def write(self, data: bytes) -> None:
         self._file.write(self._encryptor.update(data))
-        self._file.flush()  # so that a full disk shows here
+        self._file.flush()  # so that a full disk raises here
 
     def tell(self) -> int:
         return self._file.tell()

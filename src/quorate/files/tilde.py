@@ -1,4 +1,5 @@
-"""The rule for `~` in a path that no shell has seen. `home/paths.py` needs it, so it imports only `os`."""
+"""Expands `~` in a path that no shell has processed. The low-level `home/paths.py` needs it, so it imports only
+`os`."""
 
 from __future__ import annotations
 
@@ -6,6 +7,6 @@ import os
 
 
 def expanded(path: str | os.PathLike[str]) -> str:
-    """`~` is the home folder, unless the path exists as written: releases took it as a name, and keys may lie there."""
+    """Expand `~`, unless the path exists as written: older releases took `~` literally, and keys may be there."""
     text = os.fspath(path)
     return os.path.expanduser(text) if text.startswith("~") and not os.path.lexists(text) else text

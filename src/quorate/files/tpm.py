@@ -1,8 +1,7 @@
-"""Seals a key file to a TPM 2.0 with tpm2-tools (docs/adr/privacy.md). Tested with swtpm, and never run on real
-hardware.
+"""Seals a key file to a TPM 2.0 with tpm2-tools (docs/adr/privacy.md). Tested with swtpm, never on real hardware.
 
-This protects the key at rest only: whoever has the file and can use that TPM opens it. A TPM seals at most 128 bytes,
-so it seals a wrapping key. The parent is derived from the owner's seed at each use, so nothing stays in the TPM.
+This protects the key only at rest: anyone with the file and access to that TPM can unseal it. A TPM seals at most 128
+bytes, so it seals a wrapping key. The parent key is derived from the owner seed each time, so the TPM stores nothing.
 """
 
 from __future__ import annotations
@@ -20,12 +19,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from quorate.errors import InvalidField, MissingKey, WorldError
 
 ANSWER_S = 30
-# Other TCTIs run a command or load a library, which a key file must not be able to ask for.
+# A TCTI is a TPM's address. Other kinds run a command or load a library, which a key file must not be able to trigger.
 _TCTI = re.compile(r"device:/dev/tpmrm[0-9]+|swtpm:path=/[^,\0]+")
-# No password guards the objects, so `noda` loses nothing, and power cuts cannot lock them.
+# The objects have no password, so `noda` (no dictionary attack lockout) is safe, and power cuts cannot lock them.
 _ATTRIBUTES = "fixedtpm|fixedparent|userwithauth|noda"
 _NONCE = bytes(12)
-"""Each wrapping key encrypts once."""
+"""A fixed nonce is safe, because each wrapping key encrypts only once."""
 
 
 class _TpmFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -36,7 +35,8 @@ class _TpmFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def seal(secret: bytes, tcti: str) -> bytes:
-    """Raises InvalidField or WorldError."""
+    """Seal `secret` to the TPM at `tcti`, and return the content for the key file. Raises InvalidField or
+    WorldError."""
     key = os.urandom(32)
     with tempfile.TemporaryDirectory() as folder:
         _derive_parent(tcti, folder)
@@ -46,7 +46,7 @@ def seal(secret: bytes, tcti: str) -> bytes:
 
 
 def unseal(sealed: bytes, path: Path) -> bytes:
-    """The secret of the file at `path`. Raises MissingKey."""
+    """Return the secret in `sealed`. `path` is used only in error messages. Raises MissingKey."""
     fix = f"restore the copy that quorate node seal-key wrote: install -m 600 COPY {path}"
     try:
         file = msgspec.json.decode(sealed, type=_TpmFile)
@@ -65,7 +65,7 @@ def unseal(sealed: bytes, path: Path) -> bytes:
 
 
 def tcti_of(sealed: bytes) -> str:
-    """The TPM of a file that `unseal` has opened."""
+    """Return the TPM address in a key file that `unseal` has already accepted."""
     return msgspec.json.decode(sealed, type=_TpmFile).tcti
 
 
@@ -87,7 +87,7 @@ def _derive_parent(tcti: str, folder: str) -> None:
 def _run(tcti: str, folder: str, command: str, given: bytes = b"") -> bytes:
     verb, *arguments = command.split()
     if is_software(tcti) and verb != "flushcontext":
-        _run(tcti, folder, "flushcontext -t")  # the kernel frees the slots of a device, but nobody those of swtpm
+        _run(tcti, folder, "flushcontext -t")  # the kernel frees a device's object slots, but not swtpm's
     words = [f"tpm2_{verb}", "--tcti", tcti, *arguments]
     try:
         return subprocess.run(words, input=given, cwd=folder, capture_output=True, timeout=ANSWER_S, check=True).stdout

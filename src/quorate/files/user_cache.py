@@ -1,4 +1,4 @@
-"""The directory of the user's cache, and whether programs may run from a directory."""
+"""Locates the user's cache directory, and checks whether programs may run from a directory."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from pathlib import Path
 
 
 def cache_folder() -> Path:
-    """Where Quorate keeps what it has downloaded or compiled for this user."""
+    """Return the directory in which Quorate stores what it has downloaded or compiled for this user."""
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache"), "quorate").absolute()
 
 
 def forbids_execution(place: int | os.PathLike[str] | str) -> bool:
-    """Whether this file or folder lies on a mount with `noexec`."""
+    """Return whether this file or directory is on a `noexec` mount."""
     return bool(os.statvfs(place).f_flag & getattr(os, "ST_NOEXEC", 0))

@@ -1,25 +1,23 @@
-"""Defines the notes that need special handling. Any other is a plain `str`, which a command may delay or omit."""
+"""The kinds of notes (messages to the user) with special handling. A plain `str` note may be delayed or omitted."""
 
 from __future__ import annotations
 
 
 class ProgressNote(str):
-    """A note that says why the command is waiting. It is printed at once."""
+    """A note that explains why the command is waiting. It is printed at once."""
 
     __slots__ = ()
 
 
 class ImportantNote(str):
-    """A note about a changed version, a hash, or what leaves this machine. It is never left out."""
+    """A note about a changed version, a hash, or data that leaves this machine. It is never omitted."""
 
     __slots__ = ()
 
 
 class VersionNote(ImportantNote):
-    """A note that the job's packages are not those that its project asks for. A bundle tells its readers too.
-
-    They get the `public` text, which is the note itself by default, and the `details` that the note only counts.
-    """
+    """A note that the job's packages differ from those that its project specifies. A bundle records it too, as the
+    `public` text (by default the note itself) and the `details`, which list the items that the note only counts."""
 
     __slots__ = ("details", "public")
     public: str
@@ -38,7 +36,7 @@ class DateNote(str):
 
 
 class StatusNote(str):
-    """A line that replaces the previous one of its kind, on a terminal only. An empty one removes it."""
+    """A status line that replaces the previous one, on a terminal only. An empty note clears the line."""
 
     __slots__ = ()
 

@@ -1,6 +1,6 @@
-"""Writes reproducible zips, and reads a stranger's zip within limits. Nothing is ever unpacked to a disk.
+"""Writes reproducible zips, and reads untrusted zips within limits. Nothing is ever unpacked to disk.
 
-The reader refuses whatever another tool could unpack differently, because people look at the files with such tools.
+The reader refuses any zip that another tool could unpack differently, because people inspect the files with such tools.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _PACKED_BLOCK_BYTES = 256 * KIB
 _DAMAGED = (zipfile.BadZipFile, zlib.error, struct.error, EOFError, ValueError, OverflowError, RuntimeError, OSError)
 
 Refuse = Callable[[str, str, str], QuorateError]
-"""Makes the caller's error from the fault, the name of the entry (or an empty one) and the limit."""
+"""Builds the caller's exception from a message, the entry's name (which may be empty) and the limit."""
 
 
 class DamagedEntry(Exception):
@@ -38,7 +38,7 @@ class DamagedEntry(Exception):
 
 
 class ZipEntry(NamedTuple):
-    """A file to write. Its `blocks` have `size_bytes` together."""
+    """A file to write. `size_bytes` is the total length of its `blocks`."""
 
     name: str
     size_bytes: int
@@ -47,7 +47,7 @@ class ZipEntry(NamedTuple):
 
 
 def write_zip(file: IO[bytes], entries: Iterable[ZipEntry], mode: int) -> None:
-    """The same entries always give the same bytes, because their dates and their `mode` are fixed."""
+    """Write a zip. The same entries always give the same bytes, because their dates and `mode` are fixed."""
     with zipfile.ZipFile(file, "w") as archive:
         for entry in entries:
             info = zipfile.ZipInfo(entry.name)
@@ -65,7 +65,7 @@ class _TooManyEntries(Exception):
 
 
 class _BoundedFile(io.BufferedIOBase):
-    """zipfile reads the whole directory at once and makes an object for each entry, so that read is checked first."""
+    """A file wrapper that limits the size of the zip's directory, which zipfile reads and parses all at once."""
 
     def __init__(self, file: IO[bytes], entries_max: int) -> None:
         self._file = file
@@ -74,7 +74,7 @@ class _BoundedFile(io.BufferedIOBase):
     def read(self, size: int | None = -1, /) -> bytes:
         if size is not None and size > _DIRECTORY_BYTES_MAX:
             raise _TooManyEntries
-        data = self._file.read(-1 if size is None else size)  # without a size, it reads only the end record
+        data = self._file.read(-1 if size is None else size)  # zipfile omits the size only for the end record
         if data.count(_DIRECTORY_MAGIC) > self._entries_max:
             raise _TooManyEntries
         return data
@@ -90,10 +90,8 @@ class _BoundedFile(io.BufferedIOBase):
 
 
 class ZipReader:
-    """`sizes` has the size of each file by its name. Entries for folders are left out. Raises what `refuse` makes.
-
-    With `allows_links`, symbolic links are listed too, and `links` has their names.
-    """
+    """Validates and reads a zip, and raises the result of `refuse` if it is invalid. `sizes` maps each file name to its
+    size, without directories. With `allows_links`, it includes symbolic links, whose names are also in `links`."""
 
     def __init__(
         self, file: IO[bytes], entries_max: int, unpacked_bytes_max: int, refuse: Refuse, *, allows_links: bool = False
@@ -122,9 +120,10 @@ class ZipReader:
         self.sizes = {name: info.file_size for name, info in self._entries.items()}
 
     def blocks(self, name: str) -> Iterator[bytes]:
-        """Yield the content of a file. Raises DamagedEntry, at the latest after as many bytes as the zip states.
+        """Yield a file's content. Raises DamagedEntry if it is corrupt, or longer or shorter than the zip declares.
 
-        zipfile stops at the stated size and ignores the rest of the stream, which `unzip` would write into the file."""
+        zipfile is not used, because it ignores data beyond the declared size, which `unzip` would write to the file.
+        """
         info = self._entries[name]
         blocks = self._read_packed(info)
         left, checksum = info.file_size, 0
@@ -149,7 +148,7 @@ class ZipReader:
             yield self._file.read(min(_PACKED_BLOCK_BYTES, info.compress_size - done))
 
     def _check_entry(self, info: zipfile.ZipInfo) -> str:
-        """Return the name of the entry."""
+        """Validate an entry's name, type and compression, and return its name."""
         name = _decode_name(info)
         if not name or "\0" in name or any(other != name for other in _unicode_names(info.extra)):
             raise self._refuse(f"has a file named {name[:80]!a}", "", "one plain name for each file")
@@ -164,7 +163,7 @@ class ZipReader:
         return name
 
     def _require_adjacent_entries(self) -> None:
-        """Overlapping entries make a bomb, and a tool that reads from the start would find files between entries."""
+        """Refuse overlapping entries (a zip bomb), and gaps, in which a streaming tool could find hidden files."""
         end, before = 0, None
         for info in sorted(self._archive.infolist(), key=lambda info: info.header_offset):
             self._check_gap(end, info.header_offset, before)
@@ -172,7 +171,7 @@ class ZipReader:
         self._check_gap(end, self._archive.start_dir, before)
 
     def _check_local_header(self, info: zipfile.ZipInfo) -> int:
-        """Return where the data of the entry starts. Some tools believe this header instead of the directory."""
+        """Check that the local header, which some tools use, matches the directory. Return the data's offset."""
         self._file.seek(info.header_offset)
         header = self._file.read(_LOCAL_HEADER.size).ljust(_LOCAL_HEADER.size, b"\0")
         magic, flags, method, checksum, packed, size, name_bytes, extra_bytes = _LOCAL_HEADER.unpack(header)
@@ -195,7 +194,7 @@ class ZipReader:
         return start
 
     def _check_gap(self, start: int, end: int, before: zipfile.ZipInfo | None) -> None:
-        """Only the data descriptor of the entry `before` may be there."""
+        """Check that only the data descriptor of the entry `before` is between `start` and `end`."""
         if end < start:
             raise self._refuse("has files that overlap", "", "")
         allowed = [b""]
@@ -209,7 +208,7 @@ class ZipReader:
 
 
 def _decode_name(info: zipfile.ZipInfo) -> str:
-    """macOS writes UTF-8 without the flag that says so."""
+    """Return an entry's name, trying UTF-8 first, because macOS writes UTF-8 without setting the flag."""
     if not info.flag_bits & _IS_UTF8:
         with contextlib.suppress(UnicodeError):
             return info.orig_filename.encode("cp437").decode()
@@ -232,7 +231,7 @@ def _list_fields(extra: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def _inflate(packed: Iterable[bytes], block_bytes: int) -> Iterator[bytes]:
-    """Raises zlib.error unless the stream ends exactly where the packed bytes do."""
+    """Yield the decompressed blocks. Raises zlib.error unless the stream ends exactly at the end of `packed`."""
     inflater = zlib.decompressobj(-zlib.MAX_WBITS)
     for data in packed:
         if inflater.eof:
