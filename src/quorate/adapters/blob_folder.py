@@ -55,8 +55,8 @@ class BlobFolder:
             self._lock = ProcessLock(folder / "lock")
             for leftover in self._staging.iterdir():
                 leftover.unlink()
-        except OSError as fault:
-            raise world_error(fault, folder, "opening") from None
+        except OSError as error:
+            raise world_error(error, folder, "opening") from None
 
     def close(self) -> None:
         self._lock.release()
@@ -65,8 +65,8 @@ class BlobFolder:
         """Return the result of `work`. An OSError is returned as a WorldError, so that the rest of a batch runs."""
         try:
             return work(*given)
-        except OSError as fault:
-            return world_error(fault, self._folder, "writing under")
+        except OSError as error:
+            return world_error(error, self._folder, "writing under")
 
     def path(self, digest: Digest) -> Path:
         name = digest.hex()
@@ -82,8 +82,8 @@ class BlobFolder:
                 return file.read()
         except FileNotFoundError:
             return None
-        except OSError as fault:
-            raise world_error(fault, self.path(digest), "reading") from None
+        except OSError as error:
+            raise world_error(error, self.path(digest), "reading") from None
 
     def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
         try:
@@ -91,21 +91,21 @@ class BlobFolder:
                 return os.pread(file.fileno(), size, offset)
         except FileNotFoundError:
             return None
-        except OSError as fault:
-            raise world_error(fault, self.path(digest), "reading") from None
+        except OSError as error:
+            raise world_error(error, self.path(digest), "reading") from None
 
     def put(self, puts: Sequence[Put], pool: ThreadPoolExecutor) -> list[WorldError | None]:
         """Write and sync a batch of blobs. An existing blob is rewritten, because it may be corrupt or unsynced."""
         unique = list({put.digest: put for put in puts}.values())
         each = pool.map if len(unique) > 1 else map  # for a single file, another thread is not worth its cost
-        faults = dict(
+        errors = dict(
             zip((put.digest for put in unique), each(partial(self.attempt, self._stage), unique), strict=True)
         )
-        for digest in [digest for digest, fault in faults.items() if fault is None]:
-            faults[digest] = self.attempt(self._publish, digest)
-        shards = list({self.path(digest).parent for digest, fault in faults.items() if fault is None})
+        for digest in [digest for digest, error in errors.items() if error is None]:
+            errors[digest] = self.attempt(self._publish, digest)
+        shards = list({self.path(digest).parent for digest, error in errors.items() if error is None})
         unsynced = dict(zip(shards, each(partial(self.attempt, sync_folder), shards), strict=True))
-        return [faults[put.digest] or unsynced[self.path(put.digest).parent] for put in puts]
+        return [errors[put.digest] or unsynced[self.path(put.digest).parent] for put in puts]
 
     def remove(self, digests: Sequence[Digest]) -> None:
         """Delete blobs and their downloads durably, since a file that reappeared after a crash would stay forever."""
@@ -158,24 +158,24 @@ class BlobFolder:
         (self._partial / digest.hex()).unlink(missing_ok=True)
 
     def _stage(self, put: Put) -> None:
-        beside = self._staging / put.digest.hex()
-        descriptor = create_private_file(beside)
+        staged = self._staging / put.digest.hex()
+        descriptor = create_private_file(staged)
         try:
             write_all(descriptor, put.data)
             sync_descriptor(descriptor)
         except OSError:
-            beside.unlink()
+            staged.unlink()
             raise
         finally:
             os.close(descriptor)
 
     def _publish(self, digest: Digest) -> None:
-        beside = self._staging / digest.hex()
+        staged = self._staging / digest.hex()
         try:
             self._make_shard(digest)
-            beside.rename(self.path(digest))
+            staged.rename(self.path(digest))
         except OSError:
-            beside.unlink(missing_ok=True)
+            staged.unlink(missing_ok=True)
             raise
 
     def _make_shard(self, digest: Digest) -> None:

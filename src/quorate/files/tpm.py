@@ -56,9 +56,9 @@ def unseal(sealed: bytes, path: Path) -> bytes:
             _derive_parent(file.tcti, folder)
             _run(file.tcti, folder, "load -C parent -u public -r private -c sealed")
             return AESGCM(_run(file.tcti, folder, "unseal -c sealed")).decrypt(_NONCE, file.ciphertext, None)
-    except WorldError as fault:
+    except WorldError as error:
         raise MissingKey(
-            f"the key is sealed to a TPM, and {fault.message}", field="key", fix=f"{fault.fix}, or {fix}"
+            f"the key is sealed to a TPM, and {error.message}", field="key", fix=f"{error.fix}, or {fix}"
         ) from None
     except (msgspec.MsgspecError, ValueError, InvalidTag, InvalidField):
         raise MissingKey("the sealed key file is damaged", field="key", fix=fix) from None
@@ -92,14 +92,14 @@ def _run(tcti: str, folder: str, command: str, given: bytes = b"") -> bytes:
     try:
         return subprocess.run(words, input=given, cwd=folder, capture_output=True, timeout=ANSWER_S, check=True).stdout
     except FileNotFoundError:
-        said, fix = f"the program {words[0]} is missing", "install tpm2-tools"
+        reason, fix = f"the program {words[0]} is missing", "install tpm2-tools"
     except subprocess.TimeoutExpired:
-        said, fix = f"the TPM at {tcti} did not respond within {ANSWER_S} s", "try again"
-    except subprocess.CalledProcessError as fault:
-        if b"Could not load tcti" in fault.stderr:
-            said, fix = f"no TPM responds at {tcti}", "turn it on and let this user open it (group tss)"
+        reason, fix = f"the TPM at {tcti} did not respond within {ANSWER_S} s", "try again"
+    except subprocess.CalledProcessError as error:
+        if b"Could not load tcti" in error.stderr:
+            reason, fix = f"no TPM responds at {tcti}", "turn it on and let this user open it (group tss)"
         elif verb == "load":
-            said, fix = f"the TPM at {tcti} was cleared or is another one", "use the TPM that sealed it"
+            reason, fix = f"the TPM at {tcti} was cleared or is another one", "use the TPM that sealed it"
         else:
-            said, fix = f"the TPM at {tcti} rejected {words[0]}", "use a TPM 2.0 without an owner password"
-    raise WorldError(said, field="tcti", fix=fix)
+            reason, fix = f"the TPM at {tcti} rejected {words[0]}", "use a TPM 2.0 without an owner password"
+    raise WorldError(reason, field="tcti", fix=fix)

@@ -106,8 +106,8 @@ class ZipReader:
             self._archive = zipfile.ZipFile(bounded)
         except _TooManyEntries:
             raise refuse("has too many files", "", f"{entries_max:,} files") from None
-        except _DAMAGED as fault:
-            raise refuse(f"is not a complete zip: {str(fault)[:80]!a}", "", "") from None
+        except _DAMAGED as error:
+            raise refuse(f"is not a complete zip: {str(error)[:80]!a}", "", "") from None
         listed: dict[str, zipfile.ZipInfo] = {}
         for info in self._archive.infolist():
             name = self._check_entry(info)
@@ -136,8 +136,8 @@ class ZipReader:
                     raise DamagedEntry(name)
                 checksum = zlib.crc32(block, checksum)
                 yield block
-        except _DAMAGED as fault:
-            raise DamagedEntry(name) from fault
+        except _DAMAGED as error:
+            raise DamagedEntry(name) from error
         if left or checksum != info.CRC:
             raise DamagedEntry(name)
 
