@@ -1,1 +1,1 @@
-"""The draw of the providers that run a job."""
+"""The random, reproducible choice (the *draw*) of the providers that run a job."""

@@ -1,10 +1,10 @@
-"""The draw: a public seed puts the whole roster into a weighted random order. Anyone can repeat it (protocol message
-4).
+"""Draws a job's providers: a public seed puts its roster (the list of candidates) into a weighted random order that
+anyone can reproduce (message 4 of docs/spec/protocol.md).
 
-Sequential weighted sampling with integers only: pick i takes the member in whose weight interval the number
-XOF(seed, i) mod total falls, then leaves the interval out. With 256 bits per pick the bias of the modulus is below
-2^-200. Rounds take members in that order, one per operator, former members left out (R7); reserves are the next in the
-same order.
+This is sequential weighted sampling with integers only. Pick i takes the member in whose weight interval the number
+XOF(seed, i) mod total falls, and then removes that interval. With 256 bits per pick, the modulo bias is below 2^-200.
+Each round takes members in that order, one per operator, skipping those of earlier rounds (rule R7). The next members
+in the order are the reserves.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ def draw_seed(agreement: Digest, beacon: bytes) -> Digest:
 
 
 def draw_order(roster: Roster, seed: Digest) -> tuple[RosterEntry, ...]:
-    """The whole roster in the order of the draw. O(n log n) through a Fenwick tree of the remaining weights."""
+    """Return the whole roster in the order of the draw, in O(n log n) through a Fenwick tree of remaining weights."""
     entries = roster.entries
     tree = _Fenwick([entry.weight for entry in entries])
     stream = xof("draw-stream", PICK_BYTES * len(entries), seed)
@@ -36,7 +36,7 @@ def draw_order(roster: Roster, seed: Digest) -> tuple[RosterEntry, ...]:
 
 
 def agreed_order(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntry, ...]:
-    """The order of the draw under `terms`. By neighbourhoods, only the first member of each stays in it."""
+    """Return the draw order. If `terms` demand distinct neighbourhoods, keep only the first member of each."""
     order = draw_order(roster, seed)
     if not terms.by_neighbourhood:
         return order
@@ -47,20 +47,18 @@ def agreed_order(roster: Roster, terms: Agreement, seed: Digest) -> tuple[Roster
 
 
 def panel_order(candidates: Iterable[NodeId], beacon: bytes) -> tuple[NodeId, ...]:
-    """The order of a contract's panel. All candidates have equal chances. The place of each depends only on its own id
-    and the beacon, so that it does not change when others come or go."""
+    """Return the candidates for running a contract in random order, with equal chances. Each rank depends only on the
+    provider's id and the beacon, so the relative order is stable when others join or leave."""
     return tuple(sorted(candidates, key=lambda provider: digest("panel-place", beacon, provider)))
 
 
 def cohort(order: Sequence[RosterEntry], size: int, former: Collection[NodeId]) -> tuple[NodeId, ...]:
-    """The first `size` members of a round, in draw order: one for each operator, and none of `former`. Fewer if the
-    roster is used up."""
+    """Return up to `size` members for a round, in draw order: one for each operator, and none of `former`."""
     return tuple(entry.provider for entry in candidates(order, former)[:size])
 
 
 def candidates(order: Sequence[RosterEntry], former: Collection[NodeId]) -> tuple[RosterEntry, ...]:
-    """All members that may take a place in this round, in draw order, one for each operator: first the cohort, then its
-    reserves."""
+    """Return a round's cohort followed by its reserves: the first member of each operator that is not in `former`."""
     operators: set[str] = set()
     chosen: list[RosterEntry] = []
     for entry in order:
@@ -75,8 +73,7 @@ def operators(roster: Roster) -> int:
 
 
 def rounds_allowed(roster: Roster, replicas: int) -> int:
-    """How many rounds the roster allows: floor(roster / K), at most 3 (R7). Raises CohortTooLarge if there are too few
-    for one cohort."""
+    """Return how many separate cohorts the roster can fill, at most `ROUNDS_MAX`. Raise CohortTooLarge if none."""
     rounds = min(ROUNDS_MAX, operators(roster) // replicas)
     if rounds < 1:
         raise CohortTooLarge(
@@ -89,12 +86,12 @@ def rounds_allowed(roster: Roster, replicas: int) -> int:
 
 
 def reserves_for(roster: Roster, replicas: int, rounds: int) -> int:
-    """How many reserves there are: the operators beyond the places of all rounds, at most one cohort."""
+    """Return the number of reserves: the operators beyond the positions of all rounds, at most one cohort."""
     return min(replicas, operators(roster) - rounds * replicas)
 
 
 def wrapped_members(order: Sequence[RosterEntry], replicas: int, rounds: int, reserves: int) -> tuple[NodeId, ...]:
-    """The members for which the client wraps the input key: the first `rounds` x K + `reserves` of the draw."""
+    """Return the members for which the client encrypts the input key: those of all rounds, and the reserves."""
     return tuple(entry.provider for entry in candidates(order, ())[: rounds * replicas + reserves])
 
 
@@ -117,7 +114,7 @@ class _Fenwick:
             index += index & -index
 
     def take(self, number: int) -> int:
-        """Removes and returns the index in whose interval `number` falls."""
+        """Remove and return the index in whose weight interval `number` falls."""
         position, step = 0, self._top
         while step:
             after = position + step

@@ -1,1 +1,1 @@
-"""Signed statements between nodes, and proofs of what stands on the ledger. Clients and nodes both use it."""
+"""Signed messages between nodes, and the verification of ledger events. Both clients and nodes use this package."""

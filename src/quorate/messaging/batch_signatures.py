@@ -1,9 +1,9 @@
-"""Keeps the stamps that a node needs, so that others can verify the statements that it quotes.
+"""Caches *stamps*, the signatures that each cover a batch of statements. A node needs a statement's stamp to verify it,
+and to forward it to others as evidence.
 
-Strangers cannot push out a stamp that is needed. The node's own stamps are kept apart. A stamp that arrives with a
-message is forgotten at the end of the turn unless it has verified a statement. Then it counts towards the share of the
-node that sent it, since a node can make many keys but has only one certificate. Stamps that a saved state quotes are in
-the store.
+A hostile peer cannot evict a needed stamp. The node's own stamps have a separate cache. A received stamp is dropped at
+the end of the event loop's turn unless it has verified a statement. It then counts towards the quota of the node that
+sent it, since a node can create many signing keys but has only one certificate. Stamps of saved states are on disk.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from quorate.model.units import Digest, NodeId
 
 OWN_MAX = 512
 VERIFIED_MAX = 2_048
-"""About 4 KB each."""
+"""The maximum number of cached stamps from other signers. Each takes about 4 KB."""
 
 _key_of = lru_cache(maxsize=16)(value_digest)
-"""All jobs of a batch bring the same few stamps."""
+"""Computes a stamp's digest, with a cache because all jobs of a batch carry the same few stamps."""
 
 
 class BatchSignatures:
-    """Stamps by digest. `fetch` finds saved ones."""
+    """A cache of stamps by digest. `fetch` loads a stamp from disk."""
 
     def __init__(self, fetch: Callable[[Digest], Stamp | None]) -> None:
         self._fetch = fetch
@@ -38,30 +38,30 @@ class BatchSignatures:
         self._unverified: dict[Digest, tuple[NodeId, Stamp]] = {}
 
     def add_own(self, stamp: Stamp) -> Digest:
-        """Adds a stamp that this node has just made."""
+        """Add a stamp that this node has just created, and return its digest."""
         key = value_digest(stamp)
         self._own[key] = stamp
         return key
 
     def add(self, stamp: Stamp, sender: NodeId | None = None) -> Digest:
-        """Adds a stamp that has verified something, or that comes from a trusted sender."""
+        """Add a stamp that is verified or comes from a trusted sender, and return its digest."""
         key = value_digest(stamp)
         self._verified.put(sender or stamp.signer, key, stamp)
         return key
 
     def add_unverified(self, stamps: Iterable[Stamp], sender: NodeId) -> None:
-        """Adds stamps that arrived with messages. They are not verified yet."""
+        """Hold stamps that arrived with messages until they verify a statement or the turn ends."""
         for stamp in stamps:
             self._unverified[_key_of(stamp)] = sender, stamp
 
     def proved(self, key: Digest) -> None:
-        """Keeps a stamp, because it has verified a statement."""
+        """Keep the stamp with the digest `key`, because it has verified a statement."""
         unverified = self._unverified.pop(key, None)
         if unverified is not None:
             self._verified.put(unverified[0], key, unverified[1])
 
     def drop_unverified(self) -> None:
-        """Call this at the end of a turn. It forgets the stamps that arrived and verified nothing."""
+        """Drop the received stamps that verified nothing. Call this at the end of each turn of the event loop."""
         if self._unverified:
             self._unverified = {}
 
@@ -70,7 +70,7 @@ class BatchSignatures:
         return self._verified.get(key) or self._own.get(key) or (unverified[1] if unverified else self._fetch(key))
 
     def get(self, key: Digest) -> Stamp:
-        """The stamp with this digest. Raises BadSignature if it is not here."""
+        """Return the stamp with this digest. Raise BadSignature if it is unknown."""
         stamp = self.find(key)
         if stamp is None:
             raise BadSignature(
@@ -81,11 +81,10 @@ class BatchSignatures:
         return stamp
 
     def of(self, signed: Iterable[Signed]) -> tuple[Stamp, ...]:
-        """The stamps of these statements. Raises BadSignature if one is missing."""
+        """Return the stamps of these statements. Raise BadSignature if one is missing."""
         return tuple(self.get(key) for key in dict.fromkeys(item.stamp for item in signed))
 
     def known_of(self, signed: Iterable[Signed]) -> tuple[Stamp, ...]:
-        """The stamps of these statements, as far as they are here. A reader refuses only the statements whose stamps
-        are missing."""
+        """Return the known stamps of these statements. A receiver rejects only the statements that lack their stamp."""
         found = (self.find(key) for key in dict.fromkeys(item.stamp for item in signed))
         return tuple(stamp for stamp in found if stamp is not None)

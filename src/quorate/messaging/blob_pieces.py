@@ -1,7 +1,7 @@
-"""Lets an envelope carry a blob that is larger than one of its `parcels`.
+"""Splits a blob into pieces that fit the size limit of a message's `Envelope.parcels`, and joins them again.
 
-A parcel of exactly `PIECE_BYTES` continues in the next one. A receiver knows a blob only by its digest, and fetches
-what it lacks. So it does no harm that older nodes do not join pieces, or that a whole blob may have that size.
+A parcel of exactly `PIECE_BYTES` continues in the next one. A wrong join is harmless, whether an older node does not
+join pieces or a whole blob has exactly that size: a receiver looks blobs up by digest, and fetches any that it lacks.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.model.units import KIB
 
 PIECE_BYTES = INLINE_BLOB_BYTES_MAX - 1
 PIECED_BLOB_BYTES_MAX = 160 * KIB
-"""This is enough for the starter, a script and a few small files."""
+"""The largest blob to send in pieces. It is enough for a script, a few small files and the code that launches them."""
 
 
 def split_blobs(blobs: Iterable[bytes]) -> Iterator[bytes]:

@@ -1,10 +1,12 @@
-"""Packs outgoing statements into envelopes, and opens and checks incoming ones (protocol R8).
+"""Packs outgoing statements into envelopes, and opens and verifies incoming ones (rule R8 of docs/spec/protocol.md).
 
-Outgoing: one signature covers all evidence of one turn of the node's loop. A statement for three members is one leaf.
-Statements that only their receiver has to believe are not signed (`PLAIN`): the connection shows who sent them.
-Incoming: the size is limited and decoding is strict. Each stamp is verified once, and each leaf by its path. A key
-bundle proves itself, because its digest is the NodeId of the signer. The reader of a statement decides what its signer
-may do. Anybody may bring a transaction, since it is signed. An event of the ledger needs a proof.
+Outgoing: one batch signature (a *stamp*) covers a Merkle tree with all statements from one turn of the node's event
+loop. A statement for several receivers is a single leaf. Statements that no third party must verify are not signed
+(`PLAIN`), because the connection authenticates their sender.
+
+Incoming: the size is limited and decoding is strict. Each stamp is verified once, and each leaf by its Merkle path.
+Public keys need no proof, because their digest is the signer's NodeId. The caller checks what a signer is authorised to
+do. Anybody may relay a transaction, since it is signed. A ledger event needs a separate proof.
 """
 
 from __future__ import annotations
@@ -40,8 +42,7 @@ EncodedValue: TypeAlias = tuple[str, Digest, bytes]
 
 
 class Message(NamedTuple):
-    """An incoming statement: its sender, its type tag and its bytes, and the signed form if it was signed. Only a
-    transaction may have a signer other than its sender."""
+    """An incoming statement, with its signed form if any. Only a transaction's signer may differ from `sender`."""
 
     sender: NodeId
     type_tag: str
@@ -57,8 +58,8 @@ class Message(NamedTuple):
 
 
 class Outgoing(NamedTuple):
-    """An outgoing message. `body` is set if the value is encoded already. `signed` is set if anybody has signed it
-    already; its stamp is then in `BatchSignatures`."""
+    """An outgoing message. `body` is set if the value is already encoded. `signed` is set if it is already signed, by
+    anybody; its stamp is then in `BatchSignatures`."""
 
     to: NodeId
     value: Value
@@ -79,12 +80,12 @@ def body_of(value: Value) -> EncodedValue:
 
 
 def evidence_among(values: Iterable[Value]) -> dict[int, Value]:
-    """The values that need a signature, by their `id()`."""
+    """Return the values that need a signature, keyed by their `id()`."""
     return {id(value): value for value in values if type_tag(value) not in PLAIN}
 
 
 class EnvelopeCodec(EvidenceVerifier):
-    """Signs for one identity, and verifies on one network."""
+    """Builds envelopes that are signed by one identity, and opens the envelopes of one network."""
 
     def __init__(
         self,
@@ -99,11 +100,11 @@ class EnvelopeCodec(EvidenceVerifier):
         self._draw = draw
 
     def sign(self, values: Sequence[Value]) -> list[Signed]:
-        """Signs `values`, as many as possible with one stamp. Each is evidence on its own."""
+        """Sign `values` with as few stamps as possible. Each signed value can be verified on its own."""
         return self.keep_stamps(self.signing([body_of(value) for value in values])())
 
     def signing(self, bodies: Sequence[EncodedValue]) -> Callable[[], list[tuple[list[Signed], Stamp]]]:
-        """The work of signing. It changes nothing, so any thread may do it. Pass its answer to `keep_stamps`."""
+        """Return a function that signs `bodies` and is safe to run in any thread. Pass its result to `keep_stamps`."""
         parts = [bodies[start : start + BATCH_MAX] for start in range(0, len(bodies), BATCH_MAX)]
         salted = [(part, draw_salts(self._draw, len(part))) for part in parts]
         return lambda: [sign_bodies(self.identity, self.network, part, salts) for part, salts in salted]
@@ -114,8 +115,8 @@ class EnvelopeCodec(EvidenceVerifier):
         return [signed for batch, _ in batches for signed in batch]
 
     def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
-        """Signs those of `values` that are evidence, with one signature. The keys of the answer are the `id()` of the
-        values."""
+        """Sign those of `values` that need a signature in one batch, and return them keyed by the `id()` of each
+        value."""
         distinct = evidence_among(values)
         return dict(zip(distinct, self.sign(tuple(distinct.values())), strict=True))
 
@@ -125,9 +126,11 @@ class EnvelopeCodec(EvidenceVerifier):
         signed: Mapping[int, Signed],
         inline_blobs: Mapping[NodeId, Sequence[bytes]] | None = None,
     ) -> list[tuple[NodeId, bytes]]:
-        """The envelopes for all receivers. `signed` is the answer of `sign_evidence` for these messages. Messages that
-        were signed earlier need one more envelope for each of their stamps. Inline blobs go with the first messages
-        for their receiver, or before them if they are many."""
+        """Return (receiver, encoded envelope) pairs for `messages`. `signed` is their result from `sign_evidence`.
+
+        Messages that were signed earlier need a separate envelope for each stamp. Inline blobs go with their receiver's
+        first messages, or in envelopes before those if they do not fit into one.
+        """
         spoken: dict[int, Plain] = {}
         covers: dict[tuple[NodeId, bytes], list[_Said]] = {}
         for peer, value, body, before in messages:
@@ -164,14 +167,17 @@ class EnvelopeCodec(EvidenceVerifier):
         )
 
     def _requesters_keys(self, said: Sequence[_Said]) -> Iterator[Plain]:
-        """A provider knows the keys of members and their users. Those of other requesters travel with their briefs."""
+        """Yield the public keys of each job's requester that a provider may not know, to accompany the job's
+        `Brief`."""
         for signer in dict.fromkeys(one.value.job.signer for one in said if isinstance(one.value, Brief)):
             if not self.directory.is_known_to_all(signer) and signer in self.directory:
                 yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
 
     def open(self, sender: NodeId, message: bytes) -> OpenedEnvelope:
-        """Opens an envelope. The connection has proved who `sender` is. If this raises MalformedBytes or BadSignature,
-        use nothing of the envelope."""
+        """Decode and verify an envelope from `sender`, whom the connection has authenticated.
+
+        If this raises MalformedBytes or BadSignature, discard the whole envelope.
+        """
         envelope = decode(message, Envelope)
         self.stamps.add_unverified(envelope.stamps, sender)
         messages = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
@@ -192,7 +198,7 @@ class EnvelopeCodec(EvidenceVerifier):
                 f"a message from another node contains a {plain.noun} that is not signed", field="signature"
             )
         if plain.noun == "hello" and sender not in self.directory:
-            # The first envelope of a sender brings its keys. They prove themselves, because the NodeId is their digest.
+            # A sender's first envelope carries its public keys, which are authentic if their digest is its NodeId.
             bundle = decode(plain.body, Hello).bundle
             if node_id(bundle) != sender:
                 raise BadSignature(
@@ -226,7 +232,7 @@ class EnvelopeCodec(EvidenceVerifier):
             yield Message(sender, leaf.noun, leaf.body, signed)
 
     def _introduce(self, signer: NodeId, leaves: Iterable[Leaf]) -> None:
-        """Takes the keys of an unknown signer from its registration."""
+        """Add the public keys of an unknown signer to the directory, if `leaves` contain its registration."""
         for leaf in leaves:
             if leaf.noun == "register":
                 bundle = decode(leaf.body, Register).bundle
@@ -252,7 +258,7 @@ Item = TypeVar("Item")
 
 
 def _in_parts(items: Sequence[Item], size: Callable[[Item], int]) -> Iterator[list[Item]]:
-    """Splits `items`, in order, so that no envelope becomes too large."""
+    """Split `items`, in order, into groups that each fit one envelope."""
     part: list[Item] = []
     total = 0
     for item in items:

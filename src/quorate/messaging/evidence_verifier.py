@@ -24,8 +24,11 @@ CHECKPOINTS_MAX = 64
 
 
 class Directory(Mapping[NodeId, KeyBundle]):
-    """The present keys of each account, by its id. Every signature is checked with them. The number of keys is limited:
-    new strangers replace the oldest strangers, but never accounts that the ledger named. `fetch` finds saved keys."""
+    """The current public keys of each account, by its id, with which every signature is verified.
+
+    Keys from the genesis or the ledger are *pinned*: they are never evicted. Keys that peers merely present are kept in
+    a bounded cache, which evicts the oldest. `fetch` loads saved keys.
+    """
 
     def __init__(
         self, pinned: Iterable[KeyBundle], fetch: Callable[[NodeId], KeyBundle | None] = lambda signer: None
@@ -33,25 +36,25 @@ class Directory(Mapping[NodeId, KeyBundle]):
         self._pinned = {node_id(bundle): bundle for bundle in pinned}
         self._known_to_all = set(self._pinned)
         self.admitted: Mapping[NodeId, KeyBundle] = {}
-        """The first keys of those who joined after the genesis. Keys from `hold` come before them."""
+        """The initial keys of the accounts that joined after the genesis. Keys set by `hold` take precedence."""
         self._fetch = fetch
         self._met = FIFOCache[NodeId, KeyBundle](BUNDLES_MAX)
         self._accounts: dict[NodeId, NodeId] = {}
         """The account of each bundle that has replaced another or was replaced, by the digest of the bundle."""
 
     def hold(self, account: NodeId, bundle: KeyBundle) -> None:
-        """Sets the keys of `account`, as the ledger reported them. They replace older ones."""
+        """Set the keys of `account` as the ledger reported them, replacing older ones."""
         check_bundle(bundle)
         self._pinned[account] = bundle
 
     def replace(self, account: NodeId, former: KeyBundle, bundle: KeyBundle) -> None:
-        """Every node hears of a replacement, so these keys need not travel with briefs."""
+        """Record a key replacement. All nodes are notified of it, so the new keys need not be sent along with jobs."""
         self.hold(account, bundle)
         self._known_to_all.add(account)
         self._accounts |= {node_id(former): account, node_id(bundle): account}
 
     def account_of(self, bundle: KeyBundle) -> NodeId:
-        """The account for which these keys sign. Raises WrongKey if they were replaced."""
+        """Return the account for which these keys sign. Raise WrongKey if they were replaced."""
         account = self._accounts.get(node_id(bundle))
         if account is not None and self[account] != bundle:
             fix = "use the device on which you ran quorate key recover"
@@ -59,13 +62,14 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return account or node_id(bundle)
 
     def add_from_client(self, bundle: KeyBundle) -> None:
-        """Like `add`, for the keys that a client shows at the API. Raises WrongKey if they were replaced."""
+        """Add the keys that a client presents to the API, unless they are pinned. Raise WrongKey if they were
+        replaced."""
         if not self.is_pinned(self.account_of(bundle)):
             self.add(bundle)
 
     def add(self, bundle: KeyBundle) -> NodeId:
-        """Adds the first keys of an account. They prove themselves, because the id is their digest. An account that the
-        ledger named keeps the keys it has."""
+        """Cache an account's initial keys, whose digest is its id, and return that id. Pinned keys are left
+        unchanged."""
         check_bundle(bundle)
         key = node_id(bundle)
         if not self.is_pinned(key):
@@ -76,7 +80,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return key in self._pinned or key in self.admitted
 
     def is_known_to_all(self, key: NodeId) -> bool:
-        """Members and their users are. A node that orders the ledger also holds the keys of other accounts."""
+        """Return whether every node has these keys, as for members and their users. Ledger nodes also pin others."""
         return key in self._known_to_all or key in self.admitted
 
     def __getitem__(self, key: NodeId) -> KeyBundle:
@@ -93,7 +97,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
 
 
 class EvidenceVerifier:
-    """Verifies on one network."""
+    """Verifies signed statements and ledger events of one network."""
 
     def __init__(self, network: Digest, directory: Directory, stamps: BatchSignatures) -> None:
         self.network = network
@@ -103,14 +107,13 @@ class EvidenceVerifier:
         self._checkpoints = FIFOCache[tuple[Signed, ...], Checkpoint](CHECKPOINTS_MAX)
 
     def verify(self, signed: Signed) -> None:
-        """Checks the signature of a quoted statement. Raises BadSignature."""
+        """Verify the signature of a statement that another message contains. Raise BadSignature if it is invalid."""
         self._verifier.check_signed(signed, self.stamps.get(signed.stamp))
         self.stamps.proved(signed.stamp)
 
     def check_proven(self, proven: Proven, validator_history: ValidatorHistory) -> Checkpoint:
-        """Returns the checkpoint that proves the event. Raises BadSignature unless the event is in a log that the
-        ledger of `validator_history` has signed. Events of one block share a checkpoint, so valid ones are
-        remembered."""
+        """Return the checkpoint that proves the event. Raise BadSignature unless the event is in a log signed according
+        to `validator_history`. The events of one block share a checkpoint, so valid checkpoints are cached."""
         checkpoint = self._checkpoints.get(proven.checkpoints)
         if checkpoint is None:
             checkpoint = agreed_checkpoint(proven.checkpoints, validator_history, self.verify)
@@ -122,5 +125,5 @@ class EvidenceVerifier:
 
 @lru_cache(maxsize=16)
 def _known(root: Digest, size: int) -> KnownNodes:
-    """The known part of the log under one checkpoint. Its events share most of their paths."""
+    """Return the cache of verified Merkle nodes for one checkpoint, whose events share most of their paths."""
     return {top(size): root}

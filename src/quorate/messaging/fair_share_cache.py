@@ -1,4 +1,4 @@
-"""A bounded table with an owner for each row. An owner who fills much of it cannot push out the rows of others."""
+"""A bounded cache in which each row has an owner, so that one heavy user cannot evict the rows of the others."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ def _one(value: object) -> int:
 
 
 class FairShareCache(Generic[Owner, K, V]):
-    """Holds rows up to a total size of `size_max`. When there is more, the owner who has most of it loses its oldest
-    rows. `size_of` gives the size of a row; without it each row counts as 1."""
+    """A cache with a total size of at most `size_max`. On overflow it evicts the oldest rows of the owner that uses the
+    most space. `size_of` gives the size of a row, which is 1 by default."""
 
     def __init__(self, size_max: int, size_of: Callable[[V], int] = _one) -> None:
         self._size_max = size_max
@@ -37,7 +37,7 @@ class FairShareCache(Generic[Owner, K, V]):
         return ((key, row[1]) for key, row in self._rows.items())
 
     def put(self, owner: Owner, key: K, value: V) -> None:
-        """Adds a row. If another owner has a row with the same key, nothing changes."""
+        """Add or update a row. If another owner has a row with the same key, do nothing."""
         known = self._rows.get(key)
         if known is not None and known[0] != owner:
             return

@@ -1,8 +1,9 @@
-"""Maps type tags to types, for messages and for ledger events, and says which messages are signed.
+"""Maps type tags to types, for messages and for ledger events, and defines which messages are signed.
 
-A statement is signed if somebody other than its receiver may have to believe it: evidence for receipts and settlements,
-and every transaction. Other statements are not signed. Their sender is known from the certificate of the connection,
-and they carry their own proof where they need one (docs/adr/networks.md, docs/adr/ledger.md)."""
+A statement is signed if a third party may have to verify it: evidence for receipts and settlements, and every
+transaction. Other statements are not signed. The connection's certificate authenticates their sender, and they carry
+their own proof where they need one (docs/adr/networks.md, docs/adr/ledger.md).
+"""
 
 from __future__ import annotations
 
@@ -80,7 +81,7 @@ _ANSWERS: tuple[type[Value], ...] = (
     TicketNews,
 )
 LEDGER_ANSWERS: frozenset[str] = frozenset(type_tag(kind) for kind in _ANSWERS)
-"""The type tags of what the ledger says without a proof. Enough validators must send the same bytes."""
+"""The type tags of ledger responses that carry no proof. They count once enough validators send the same bytes."""
 _PLAIN: tuple[type[Value], ...] = (
     *_ANSWERS,
     AskAccount,
@@ -188,7 +189,7 @@ _EVENTS: tuple[type[Value], ...] = (
 _EVENT_TYPES = {type_tag(kind): kind for kind in _EVENTS}
 
 
-@lru_cache(maxsize=1)  # several handlers ask about one event in a row
+@lru_cache(maxsize=1)  # several handlers look up the same event in succession
 def event_type(event: bytes) -> type[Value] | None:
-    """The type of a ledger event, found by the type tag that it names."""
+    """Return the type of an encoded ledger event, or None if its type tag is unknown."""
     return _EVENT_TYPES.get(type_tag_in(event))

@@ -1,4 +1,4 @@
-"""Signs the transactions of an account that has no node of its own. Any node can bring them to the ledger."""
+"""Signs the transactions of an account that has no node of its own. Any node can relay them to the ledger."""
 
 from __future__ import annotations
 
@@ -22,5 +22,5 @@ def own_registration(keys: Identity, network: Digest, draw: RandomBytes) -> Mone
 
 
 def nameless_account(keys: Identity, network: Digest) -> Register:
-    """Opens an account that can hold money and pay for jobs. It has no name, and is no member."""
+    """Return the transaction that opens an unnamed account, which can pay for jobs but is not a network member."""
     return Register(network, keys.bundle, role="requester", name="", operator="", neighbourhood="", user=None)

@@ -1,1 +1,1 @@
-"""Offline checks of receipts; begin at `verify`. They need no node, and can be a model for other languages."""
+"""Verifies receipts offline, without a node. Start at `verify`, which can also guide a port to another language."""

@@ -1,4 +1,4 @@
-"""Reads a receipt as a node's HTTP API gives it: in canonical CBOR, or in JSON with hexadecimal bytes."""
+"""Decodes a receipt in the formats of a node's HTTP API: canonical CBOR, or JSON with hexadecimal bytes."""
 
 from __future__ import annotations
 

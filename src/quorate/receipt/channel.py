@@ -1,6 +1,6 @@
-"""Steps 7 and 12 of checking a receipt, if a channel paid for the job (docs/adr/market.md).
+"""Steps 7 and 12 of checking a receipt, for a job that a payment channel paid for (docs/adr/market.md).
 
-The ledger has seen only the opening of the channel. The payer's node and the payee have signed all the rest.
+The ledger has recorded only the opening of the channel. The payer's node and the payee have signed all the rest.
 """
 
 from __future__ import annotations
@@ -66,6 +66,6 @@ def _compute_amount_due(parsed: ParsedReceipt) -> int:
     (offer,) = parsed.offers.values()
     result = parsed.receipt.rounds[-1].openings[0].body if parsed.receipt.deliveries else None
     due = due_micro(parsed.job, parsed.agreement, offer, result)
-    if result is None and rules_among([offer.protocol]).pays_unfinished_runs:  # the receipt does not show their use
+    if result is None and rules_among([offer.protocol]).pays_unfinished_runs:  # the receipt does not show the run's use
         return max(due, parsed.agreement.price_max_micro)
     return due

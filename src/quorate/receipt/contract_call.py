@@ -57,7 +57,7 @@ def check_panel(parsed: ParsedReceipt, panel: PanelMembers) -> str:
 
 
 class CallEffect(NamedTuple):
-    """What a settlement says about its contract call, and the resulting payments.
+    """The outcome of a contract call according to its settlement, and the resulting payments.
 
     `refund_micro` is the part of the deposit that was returned, in micro-credits.
     """

@@ -1,4 +1,5 @@
-"""Verifies the evidence of enclaves in a receipt again, as a part of step 9, and says what it rests on."""
+"""Verifies the enclave attestations in a receipt (part of step 9), and describes what its reader must trust for
+them."""
 
 from __future__ import annotations
 

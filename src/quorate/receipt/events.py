@@ -61,7 +61,8 @@ def verify_recorded_event(genesis: Genesis, proof: RecordProof, kind: type[V]) -
     """Verify that the ledger of `genesis` recorded the event in `proof`, and return it as `kind`. Raises PeerError."""
     event = verify_event(proof.proven, kind, ValidatorHistory(genesis, proof.handovers), proof.stamps)
     needed = last_era([proof.proven])
-    # Earlier releases accept surplus handovers only in a network that began with validators, and those verdicts stay.
+    # Reject surplus handovers (changes of the validator set), except in a network that began with validators. Earlier
+    # releases accept them there, and a proof that was once valid must stay valid.
     if not genesis.validators and len(proof.handovers) != needed:
         raise BadSignature(
             f"the proof has surplus handovers: its checkpoint needs {needed} handover(s)", field="handovers"

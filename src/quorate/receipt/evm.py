@@ -1,4 +1,4 @@
-"""The bytes that QuorateReceipts.sol reads, and the check of its signatures without an EVM (docs/adr/evidence.md)."""
+"""Encodes receipts for the Ethereum contract QuorateReceipts.sol, and verifies them offline (docs/adr/evidence.md)."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""The buyer's side of an `Ask`, as a pure machine (docs/adr/market.md).
+"""The buyer's state machine for one request for offers (`Ask`), without I/O (docs/adr/market.md).
 
-    asking ──closing──▶ opening ──all opened, or the time is over──▶ answered ──the offers end──▶ done
-       └── no auction: the replies are the offers ──────────────────────▲
+    asking ──bidding closes──▶ opening ──all bids revealed, or timeout──▶ answered ──the offers expire──▶ done
 
-The machine only collects offers. `award.py` makes rosters of them. Every message is sent after the save, so a
-restarted node repeats the same ask and the same closing.
+In an auction, providers first send a hash of their offer, and reveal the offer in `opening`. Otherwise they send offers
+directly, and `opening` is skipped. This module only collects offers; `award.py` selects among them. The state is saved
+before any message is sent, so a restarted node repeats the same messages.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, JobId, Millis, NodeId
 
 AGAIN_MS = 1_000
-"""How often a message without an answer is sent again."""
+"""The interval at which an unanswered message is resent."""
 PATIENCE_MS = 1_500
-"""Outside an auction, the last providers get so long once the others have made enough offers."""
+"""Outside an auction, how long the buyer waits for the remaining providers once it has enough offers."""
 OPENING_MS = 10_000
-"""How long bidders have to open their bids. A provider that has just died is back by then."""
+"""How long bidders have to reveal their bids. This is long enough for a crashed provider to restart."""
 DECLINED = "declined: "
 
 Loss = Literal["", "declined", "silent", "late bid", "unlisted bid", "unopened bid", "changed bid", "offer", "ledger"]
-"""Why a provider that was asked has no offer that counts. `explain` prints it as the rule."""
+"""Why an invited provider has no valid offer. `quorate explain` prints this as the rule that removed it."""
 
 
 class Bidder(msgspec.Struct, frozen=True):
-    """A provider that was asked, as the ledger described it then. `why` continues "the provider ..."."""
+    """An invited provider, with its ledger data at that time. `why` explains `loss`, completing "the provider ..."."""
 
     provider: NodeId
     operator: str
@@ -48,8 +48,11 @@ class Bidder(msgspec.Struct, frozen=True):
 
 
 class AskState(msgspec.Struct, frozen=True, kw_only=True):
-    """`jobs` have a seat in this ask, and all have the same `shape`. An auction that `is_public` stays open until its
-    closing, because further providers may turn up. `secret` decides ties. `due_ms` ends the present stage."""
+    """The state of one request for offers, shared by `jobs` with equal requirements (`shape`).
+
+    An auction that `is_public` stays open for its full time, because further providers may join. `secret` breaks ties.
+    `due_ms` is the deadline of the current stage.
+    """
 
     ask: Ask
     shape: bytes
@@ -68,7 +71,7 @@ class AskState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def awaited(self) -> list[NodeId]:
-        """Who still has to answer in this stage."""
+        """The providers whose response is still outstanding in this stage."""
         is_bidding = self.stage == "asking"
         return [one.provider for one in self.bidders if not (one.offer or one.loss or (is_bidding and one.commitment))]
 
@@ -78,18 +81,20 @@ class Invited(msgspec.Struct, frozen=True):
 
 
 class Seated(msgspec.Struct, frozen=True):
+    """Another job has joined this request for offers."""
+
     job: JobId
 
 
 class Spoken(msgspec.Struct, frozen=True):
-    """A message of a provider. The signature of an offer in it is verified."""
+    """A provider's message has arrived. If it contains an offer, the offer's signature is already verified."""
 
     sender: NodeId
     value: Bid | AskReply
 
 
 class Struck(msgspec.Struct, frozen=True):
-    """The ledger does not take the offer of this provider."""
+    """The ledger has rejected this provider's offer."""
 
     provider: NodeId
     why: str
@@ -106,7 +111,7 @@ def wanted_of(core: JobCore) -> AskedWork:
 
 
 def commitment_to(offer: Digest, salt: bytes) -> Digest:
-    """Prices are easy to guess, so the commitment needs a salt."""
+    """Return the hash that seals a bid. It needs a salt, because prices are easy to guess."""
     return digest("bid-commitment", offer, salt)
 
 
@@ -126,7 +131,7 @@ def step(state: AskState, event: AskEvent, now: Millis) -> AskStep:
     if event == "abandoned" or (event == "restarted" and _has_missed_its_bids(state, now)):
         return _with(state, stage="done"), ()
     if event == "restarted" and state.stage == "opening":
-        state = _with(state, due_ms=now + OPENING_MS)  # no bidder loses because the buyer was away
+        state = _with(state, due_ms=now + OPENING_MS)  # the buyer's downtime must not count against the bidders
     state, messages = _on_time(state, now)
     if state.stage in ("asking", "opening") and not messages and now >= state.sent_ms + AGAIN_MS:
         return _with(state, sent_ms=now), _messages(state)
@@ -158,7 +163,7 @@ def _messages(state: AskState) -> tuple[Send, ...]:
 
 
 def _has_missed_its_bids(state: AskState, now: Millis) -> bool:
-    """The node was away while the providers answered. Its jobs ask anew."""
+    """Return whether bidding ended while this node was down. Its jobs must then send a new request."""
     return state.stage == "asking" and now >= state.due_ms and bool(state.awaited)
 
 
@@ -171,7 +176,7 @@ def _invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
 
 
 def _said(state: AskState, said: Spoken, now: Millis) -> AskState:
-    """The first word of each bidder counts."""
+    """Record a provider's bid, offer or refusal. Only its first message of each kind counts."""
     bidder, value = next((one for one in state.bidders if one.provider == said.sender), None), said.value
     if bidder is None or bidder.offer or state.stage == "answered":
         return state
@@ -217,7 +222,7 @@ def _offered(state: AskState, bidder: Bidder, offer: Signed, now: Millis) -> Ask
 
 
 def _on_time(state: AskState, now: Millis) -> AskStep:
-    """Ends the stage if its time is over, or if nobody is awaited any more."""
+    """End the current stage if it has timed out, or if no response is outstanding and the stage may end early."""
     is_timed = state.stage == "answered" or (state.stage == "asking" and state.is_public)
     if state.stage == "done" or (now < state.due_ms and (is_timed or state.awaited)):
         return state, ()
