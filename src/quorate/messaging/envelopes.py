@@ -131,31 +131,31 @@ class EnvelopeCodec(EvidenceVerifier):
         Messages that were signed earlier need a separate envelope for each stamp. Inline blobs go with their receiver's
         first messages, or in envelopes before those if they do not fit into one.
         """
-        spoken: dict[int, Plain] = {}
-        covers: dict[tuple[NodeId, bytes], list[_Said]] = {}
+        unsigned: dict[int, Plain] = {}
+        groups: dict[tuple[NodeId, bytes], list[_OutgoingItem]] = {}
         for peer, value, body, before in messages:
             key = id(value)
-            if before is None and key not in signed and key not in spoken:
-                spoken[key] = Plain(noun=type_tag(value), body=body or encode(value))
-            said = _Said(value, spoken.get(key), before or signed.get(key))
-            covers.setdefault((peer, before.stamp if before else b""), []).append(said)
+            if before is None and key not in signed and key not in unsigned:
+                unsigned[key] = Plain(noun=type_tag(value), body=body or encode(value))
+            item = _OutgoingItem(value, unsigned.get(key), before or signed.get(key))
+            groups.setdefault((peer, before.stamp if before else b""), []).append(item)
         envelopes, last_blobs = [], dict[NodeId, list[bytes]]()
-        for peer in dict.fromkeys(peer for peer, _ in covers):
+        for peer in dict.fromkeys(peer for peer, _ in groups):
             if inline_blobs and inline_blobs.get(peer):
                 *earlier, last_blobs[peer] = _in_parts(inline_blobs[peer], len)
                 envelopes += [(peer, self._envelope((), blobs)) for blobs in earlier]
-        for (peer, _), messages_of_one_stamp in covers.items():
-            for part in _in_parts(messages_of_one_stamp, _Said.size):
+        for (peer, _), messages_of_one_stamp in groups.items():
+            for part in _in_parts(messages_of_one_stamp, _OutgoingItem.size):
                 envelopes.append((peer, self._envelope(part, last_blobs.pop(peer, ()))))
         return envelopes
 
-    def _envelope(self, said: Sequence[_Said], blobs: Sequence[bytes]) -> bytes:
-        signed = [item.signed for item in said if item.signed is not None]
+    def _envelope(self, items: Sequence[_OutgoingItem], blobs: Sequence[bytes]) -> bytes:
+        signed = [item.signed for item in items if item.signed is not None]
         leaves = tuple(
             Leaf(noun=item.noun, body=item.body, index=item.index, salt=item.salt, path=item.path) for item in signed
         )
-        evidence = [item for one in said for item in quoted(one.value)]
-        plain = (*self._requesters_keys(said), *(item.plain for item in said if item.plain is not None))
+        evidence = [item for one in items for item in quoted(one.value)]
+        plain = (*self._requesters_keys(items), *(item.plain for item in items if item.plain is not None))
         return encode(
             Envelope(
                 stamp=self.stamps.get(signed[0].stamp) if signed else None,
@@ -166,10 +166,10 @@ class EnvelopeCodec(EvidenceVerifier):
             )
         )
 
-    def _requesters_keys(self, said: Sequence[_Said]) -> Iterator[Plain]:
+    def _requesters_keys(self, items: Sequence[_OutgoingItem]) -> Iterator[Plain]:
         """Yield the public keys of each job's requester that a provider may not know, to accompany the job's
         `Brief`."""
-        for signer in dict.fromkeys(one.value.job.signer for one in said if isinstance(one.value, Brief)):
+        for signer in dict.fromkeys(one.value.job.signer for one in items if isinstance(one.value, Brief)):
             if not self.directory.is_known_to_all(signer) and signer in self.directory:
                 yield Plain(noun=_KEYS, body=encode(self.directory[signer]))
 
@@ -214,7 +214,7 @@ class EnvelopeCodec(EvidenceVerifier):
                 "a message from another node was signed by someone other than its sender", field="signer"
             )
         if stamp.signer not in self.directory:
-            self._introduce(stamp.signer, leaves)
+            self._learn_signer(stamp.signer, leaves)
         self._verifier.check_stamp(stamp)
         key = self.stamps.add(stamp, sender)
         for leaf in leaves:
@@ -231,7 +231,7 @@ class EnvelopeCodec(EvidenceVerifier):
             )
             yield Message(sender, leaf.noun, leaf.body, signed)
 
-    def _introduce(self, signer: NodeId, leaves: Iterable[Leaf]) -> None:
+    def _learn_signer(self, signer: NodeId, leaves: Iterable[Leaf]) -> None:
         """Add the public keys of an unknown signer to the directory, if `leaves` contain its registration."""
         for leaf in leaves:
             if leaf.noun == "register":
@@ -240,7 +240,7 @@ class EnvelopeCodec(EvidenceVerifier):
                     self.directory.add(bundle)
 
 
-class _Said(NamedTuple):
+class _OutgoingItem(NamedTuple):
     """One outgoing message, plain or signed."""
 
     value: Value

@@ -38,7 +38,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
         self.admitted: Mapping[NodeId, KeyBundle] = {}
         """The initial keys of the accounts that joined after the genesis. Keys set by `hold` take precedence."""
         self._fetch = fetch
-        self._met = FIFOCache[NodeId, KeyBundle](BUNDLES_MAX)
+        self._unpinned = FIFOCache[NodeId, KeyBundle](BUNDLES_MAX)
         self._accounts: dict[NodeId, NodeId] = {}
         """The account of each bundle that has replaced another or was replaced, by the digest of the bundle."""
 
@@ -73,7 +73,7 @@ class Directory(Mapping[NodeId, KeyBundle]):
         check_bundle(bundle)
         key = node_id(bundle)
         if not self.is_pinned(key):
-            self._met.setdefault(key, bundle)
+            self._unpinned.setdefault(key, bundle)
         return key
 
     def is_pinned(self, key: NodeId) -> bool:
@@ -84,13 +84,13 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return key in self._known_to_all or key in self.admitted
 
     def __getitem__(self, key: NodeId) -> KeyBundle:
-        bundle = self._pinned.get(key) or self._met.get(key) or self.admitted.get(key) or self._fetch(key)
+        bundle = self._pinned.get(key) or self._unpinned.get(key) or self.admitted.get(key) or self._fetch(key)
         if bundle is None:
             raise KeyError(key)
         return bundle
 
     def __iter__(self) -> Iterator[NodeId]:
-        return iter(dict.fromkeys((*self._pinned, *self.admitted, *self._met)))
+        return iter(dict.fromkeys((*self._pinned, *self.admitted, *self._unpinned)))
 
     def __len__(self) -> int:
         return sum(1 for _ in self)

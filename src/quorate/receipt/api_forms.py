@@ -51,11 +51,11 @@ def from_api_json(data: bytes) -> Receipt:
     try:
         receipt = decode(encode(json_form.from_plain(plain, Receipt)), Receipt)
         require_same_values(data, json_form.to_json(receipt))
-    except (QuorateError, RecursionError, ValueError) as fault:
+    except (QuorateError, RecursionError, ValueError) as error:
         genesis = plain.get("genesis")
         if isinstance(genesis, dict) and json_form.DECIMAL.fullmatch(str(genesis.get("version"))):
             genesis["version"] = int(genesis["version"])
         refuse_newer(plain, bytes.fromhex)
-        why = f"{fault.field}: {fault.message}" if isinstance(fault, QuorateError) else fault
+        why = f"{error.field}: {error.message}" if isinstance(error, QuorateError) else error
         raise MalformedBytes(f"the file is damaged: {why}", field="receipt", fix="download the receipt again") from None
     return receipt

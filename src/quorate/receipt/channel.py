@@ -65,7 +65,7 @@ def _compute_amount_due(parsed: ParsedReceipt) -> int:
     """Return the maximum that a payment channel may pay the provider for the receipt's job, in micro-credits."""
     (offer,) = parsed.offers.values()
     result = parsed.receipt.rounds[-1].openings[0].body if parsed.receipt.deliveries else None
-    due = due_micro(parsed.job, parsed.agreement, offer, result)
+    amount = due_micro(parsed.job, parsed.agreement, offer, result)
     if result is None and rules_among([offer.protocol]).pays_unfinished_runs:  # the receipt does not show the run's use
-        return max(due, parsed.agreement.price_max_micro)
-    return due
+        return max(amount, parsed.agreement.price_max_micro)
+    return amount

@@ -20,7 +20,7 @@ def check_evidence(parsed: ParsedReceipt) -> str:
     if not parsed.agreement.attested:
         require(not evidence, "the receipt has enclave evidence, but the job uses no enclave")
         return ""
-    wrapped = [item.member for asked in parsed.assignments for item in asked if item.wrap]
+    wrapped = [item.member for assignments in parsed.assignments for item in assignments if item.wrap]
     openings = [opening for record in parsed.receipt.rounds for opening in record.openings]
     members = [*wrapped, *(opening.member for opening in openings)]
     require(
@@ -39,8 +39,8 @@ def check_evidence(parsed: ParsedReceipt) -> str:
         require(vouched_body(report) == opening.body, "a member's final evidence vouches for another claim")
     try:
         return f", {len(parsed.measured)} reports of enclaves"
-    except EvidenceRefused as fault:
-        raise StepFailed(f"the enclave evidence is rejected: {fault.message}") from None
+    except EvidenceRefused as error:
+        raise StepFailed(f"the enclave evidence is rejected: {error.message}") from None
 
 
 def describe_enclave_roots(parsed: ParsedReceipt, wording: Wording) -> tuple[str, ...]:

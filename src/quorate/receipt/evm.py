@@ -39,8 +39,8 @@ def encode_constructor_arguments(network: bytes, signers: ValidatorSet) -> bytes
 
     `network` is the network id, and `signers` are the validators whose signatures the contract will accept.
     """
-    seats = b"".join(seat.evm + _encode_words(seat.power) for seat in signers.seats)
-    return network + _encode_words(2 * _WORD, len(signers.seats)) + seats
+    validators = b"".join(validator.evm + _encode_words(validator.power) for validator in signers.seats)
+    return network + _encode_words(2 * _WORD, len(signers.seats)) + validators
 
 
 def encode_calldata(job: bytes, statement: EvmStatement | None, signatures: bytes) -> bytes:
@@ -57,7 +57,7 @@ def encode_calldata(job: bytes, statement: EvmStatement | None, signatures: byte
 
 def is_signed_by_validator(signers: ValidatorSet, digest: bytes, signed: EvmSignature) -> bool:
     """Return whether `signed` is a valid signature of `digest` by the EVM key of one of the `signers`."""
-    keys = (seat.evm for seat in signers.seats if seat.account == signed.account)
+    keys = (validator.evm for validator in signers.seats if validator.account == signed.account)
     return any(is_evm_signature(key, digest, signed.signature) for key in keys)
 
 

@@ -119,22 +119,22 @@ def step(state: AskState, event: AskEvent, now: Millis) -> AskStep:
     if state.stage == "done":
         return state, ()
     if isinstance(event, Invited):
-        return _invited(state, event.bidders)
+        return _on_invited(state, event.bidders)
     if isinstance(event, Seated):
         return _with(state, jobs=(*state.jobs, event.job)), ()
     if isinstance(event, Struck):
-        return _changed(state, event.provider, loss="ledger", why=event.why), ()
+        return _update_bidder(state, event.provider, loss="ledger", why=event.why), ()
     if isinstance(event, Spoken):
-        state, closing = _on_time(state, now)
-        state, messages = _on_time(_said(state, event, now), now)
+        state, closing = _advance_stage(state, now)
+        state, messages = _advance_stage(_on_response(state, event, now), now)
         return state, (*closing, *messages)
     if event == "abandoned" or (event == "restarted" and _has_missed_its_bids(state, now)):
         return _with(state, stage="done"), ()
     if event == "restarted" and state.stage == "opening":
         state = _with(state, due_ms=now + OPENING_MS)  # the buyer's downtime must not count against the bidders
-    state, messages = _on_time(state, now)
+    state, messages = _advance_stage(state, now)
     if state.stage in ("asking", "opening") and not messages and now >= state.sent_ms + AGAIN_MS:
-        return _with(state, sent_ms=now), _messages(state)
+        return _with(state, sent_ms=now), _build_messages(state)
     return state, messages
 
 
@@ -152,12 +152,12 @@ def _with(state: AskState, **changes: Any) -> AskState:
     return msgspec.structs.replace(state, **changes)
 
 
-def _changed(state: AskState, provider: NodeId, **changes: Any) -> AskState:
+def _update_bidder(state: AskState, provider: NodeId, **changes: Any) -> AskState:
     each = (msgspec.structs.replace(one, **changes) if one.provider == provider else one for one in state.bidders)
     return _with(state, bidders=tuple(each))
 
 
-def _messages(state: AskState) -> tuple[Send, ...]:
+def _build_messages(state: AskState) -> tuple[Send, ...]:
     value = state.ask if state.stage == "asking" else state.closing
     return tuple(Send(provider, value) for provider in state.awaited)
 
@@ -167,7 +167,7 @@ def _has_missed_its_bids(state: AskState, now: Millis) -> bool:
     return state.stage == "asking" and now >= state.due_ms and bool(state.awaited)
 
 
-def _invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
+def _on_invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
     known = {one.provider for one in state.bidders}
     new = [one for one in bidders if one.provider not in known][: BIDS_MAX - len(known)]
     if state.stage != "asking" or not new:
@@ -175,19 +175,19 @@ def _invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
     return _with(state, bidders=(*state.bidders, *new)), tuple(Send(one.provider, state.ask) for one in new)
 
 
-def _said(state: AskState, said: Spoken, now: Millis) -> AskState:
+def _on_response(state: AskState, event: Spoken, now: Millis) -> AskState:
     """Record a provider's bid, offer or refusal. Only its first message of each kind counts."""
-    bidder, value = next((one for one in state.bidders if one.provider == said.sender), None), said.value
+    bidder, value = next((one for one in state.bidders if one.provider == event.sender), None), event.value
     if bidder is None or bidder.offer or state.stage == "answered":
         return state
     if isinstance(value, Bid):
         counts = state.stage == "asking" and state.ask.is_sealed and not (bidder.commitment or bidder.loss)
-        return _changed(state, said.sender, commitment=value.commitment) if counts else state
+        return _update_bidder(state, event.sender, commitment=value.commitment) if counts else state
     is_listed = state.stage == "opening" and bidder.commitment
     if value.offer and state.ask.is_sealed and not is_listed and bidder.loss in ("", "late bid"):
-        return _changed(
+        return _update_bidder(
             state,
-            said.sender,
+            event.sender,
             loss="unlisted bid",
             why="revealed an offer that was not among the bids when bidding closed",
         )
@@ -195,49 +195,53 @@ def _said(state: AskState, said: Spoken, now: Millis) -> AskState:
         return state
     if value.offer is None:
         words = "".join(letter for letter in value.refusal if letter.isprintable())
-        return _changed(state, said.sender, loss="declined", why=DECLINED + words)
-    loss, why = _fault(state.ask, bidder, value.offer, value.salt)
-    return _changed(state, said.sender, loss=loss, why=why) if loss else _offered(state, bidder, value.offer, now)
+        return _update_bidder(state, event.sender, loss="declined", why=DECLINED + words)
+    loss, why = _check_offer(state.ask, bidder, value.offer, value.salt)
+    return (
+        _update_bidder(state, event.sender, loss=loss, why=why)
+        if loss
+        else _record_offer(state, bidder, value.offer, now)
+    )
 
 
-def _fault(ask: Ask, bidder: Bidder, signed: Signed, salt: bytes) -> tuple[Loss, str]:
+def _check_offer(ask: Ask, bidder: Bidder, signed: Signed, salt: bytes) -> tuple[Loss, str]:
     if ask.is_sealed and commitment_to(body_digest("offer", signed.body), salt) != bidder.commitment:
         return "changed bid", "revealed a different offer from the one that it had sealed"
     offer = decode(signed.body, Offer)
     named = (signed.noun, signed.signer, offer.provider, offer.network, offer.answers, offer.hold, offer.expires_ms)
-    due = ("offer", bidder.provider, bidder.provider, ask.network, value_digest(ask), ask.hold, ask.holds_until_ms)
+    expected = ("offer", bidder.provider, bidder.provider, ask.network, value_digest(ask), ask.hold, ask.holds_until_ms)
     return (
         ("", "")
-        if named == due and offer.slots
+        if named == expected and offer.slots
         else ("offer", "made an offer that does not match this request for offers")
     )
 
 
-def _offered(state: AskState, bidder: Bidder, offer: Signed, now: Millis) -> AskState:
-    state = _changed(state, bidder.provider, offer=offer)
+def _record_offer(state: AskState, bidder: Bidder, offer: Signed, now: Millis) -> AskState:
+    state = _update_bidder(state, bidder.provider, offer=offer)
     operators = {one.operator for one in state.bidders if one.offer}
     if state.ask.is_sealed or len(operators) < max(state.ask.places, state.ask.hold.machines):
         return state
     return _with(state, due_ms=min(state.due_ms, now + PATIENCE_MS))
 
 
-def _on_time(state: AskState, now: Millis) -> AskStep:
+def _advance_stage(state: AskState, now: Millis) -> AskStep:
     """End the current stage if it has timed out, or if no response is outstanding and the stage may end early."""
     is_timed = state.stage == "answered" or (state.stage == "asking" and state.is_public)
     if state.stage == "done" or (now < state.due_ms and (is_timed or state.awaited)):
         return state, ()
     if state.stage == "answered":
         return _with(state, stage="done"), ()
-    loss, why = _missed(state)
+    loss, why = _describe_timeout(state)
     for provider in state.awaited:
-        state = _changed(state, provider, loss=loss, why=why)
+        state = _update_bidder(state, provider, loss=loss, why=why)
     if state.stage == "asking" and any(one.commitment and not one.loss for one in state.bidders):
         state = _with(state, stage="opening", due_ms=now + OPENING_MS, sent_ms=now)
-        return state, _messages(state)
+        return state, _build_messages(state)
     return _with(state, stage="answered", due_ms=state.ask.holds_until_ms), ()
 
 
-def _missed(state: AskState) -> tuple[Loss, str]:
+def _describe_timeout(state: AskState) -> tuple[Loss, str]:
     if state.stage == "opening":
         return "unopened bid", f"did not reveal its bid within {OPENING_MS // 1000} s after bidding closed"
     return (
