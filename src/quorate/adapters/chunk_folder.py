@@ -1,7 +1,7 @@
-"""Keeps the sealed chunks of data sets in files: `<digest of the set>/<number of the chunk>`.
+"""Stores the encrypted chunks of data sets as files named `<data set digest>/<chunk number>`.
 
-Chunks are apart from blobs, and each set has its own folder. So removing a set can never take anything from another
-set or from a job, whatever digests its sender has named.
+Chunks are kept apart from blobs, and each data set has its own directory. Removing a data set therefore never affects
+another data set or a job, whichever digests its sender listed.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _UNFINISHED = "unfinished"
 
 
 class ChunkFolder:
-    """Implements `Chunks`. `free_bytes_min` of the disk are left to others."""
+    """Implements `Chunks`, and leaves `free_bytes_min` of the disk free for other data."""
 
     def __init__(self, folder: Path, bytes_max: int, free_bytes_min: int) -> None:
         self.bytes_max = bytes_max

@@ -1,4 +1,4 @@
-"""The clock of the machine. Simulations have their own virtual clock elsewhere, which production never imports."""
+"""The system clock. Simulations use a separate virtual clock, which production code never imports."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _TIME_ERROR = 5
 
 
 class SystemClock:
-    """Civil time jumps when the machine's clock is set; monotonic time never does."""
+    """Implements `Clock`. `now_ms` jumps when the system clock is set, but `monotonic_ms` never does."""
 
     def now_ms(self) -> Millis:
         return Millis(time.time_ns() // _NANOS_PER_MILLI)
@@ -22,7 +22,7 @@ class SystemClock:
 
 
 def kernel_time() -> KernelTime:
-    """Only Linux says all of it."""
+    """Return the boot id, uptime and synchronized time. On systems other than Linux, they are empty or 0."""
     try:
         with open("/proc/sys/kernel/random/boot_id", "rb") as file:
             boot = file.read().strip()
@@ -32,7 +32,7 @@ def kernel_time() -> KernelTime:
 
 
 def _served_ms() -> int:
-    """See ntp_gettime(3). The kernel takes back its word that the clock is synchronised when anybody sets it."""
+    """Return UTC from ntp_gettime(3), or 0 if the clock is not synchronized, as after it was set by hand."""
     import ctypes
 
     ask, answer = getattr(ctypes.CDLL(None), "ntp_gettime", None), (ctypes.c_long * 16)()

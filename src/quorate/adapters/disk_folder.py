@@ -1,4 +1,4 @@
-"""The port `Folder` on a disk: files of mode 0600 in folders of mode 0700."""
+"""Implements the `Folder` port on disk, with files of mode 0600 in directories of mode 0700."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class DiskFolder:
         self._path = path
 
     def read(self, name: str) -> bytes | None:
-        """A key gets the checks of every key file, and so may raise UnreadableFile."""
+        """Return the content or None. A `.key` file is read with `read_secret`, which may raise UnreadableFile."""
         if name.endswith(".key") and os.path.lexists(self._path / name):
             return read_secret(self._path / name)
         try:
@@ -58,7 +58,7 @@ class DiskFolder:
         except OSError as fault:
             raise world_error(fault, path, "removing") from None
         if path.parent.suffix == ".p":
-            with contextlib.suppress(OSError):  # a log leaves one such folder behind for each of its tiles
+            with contextlib.suppress(OSError):  # otherwise a log leaves an empty `.p` directory for each tile
                 path.parent.rmdir()
 
     def sync(self, folder: str) -> None:
@@ -84,7 +84,7 @@ def _unfinished(path: Path) -> Path:
 
 
 def _place(files: Sequence[tuple[Path, bytes]]) -> None:
-    """Writes all files before it syncs the first, so that the file system can do most of its work for all together."""
+    """Write all files before syncing any, so that the file system can batch most of the work."""
     with contextlib.ExitStack() as opened:
         descriptors = []
         for path, content in files:

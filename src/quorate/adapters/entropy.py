@@ -1,4 +1,4 @@
-"""Randomness of the operating system (getrandom on Linux). It blocks only before the kernel's pool is first filled."""
+"""Randomness from the operating system (getrandom on Linux). It blocks only until the kernel's pool is initialized."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ DRAW_BYTES_MAX = 1 << 20
 
 
 class SystemEntropy:
-    """Random bytes that are fit for keys. Nothing is buffered, so a forked process never repeats the bytes of its
-    parent."""
+    """Implements `Entropy`. Nothing is buffered, so a forked process never repeats its parent's random bytes."""
 
     def draw(self, size: int) -> bytes:
         if not 0 < size <= DRAW_BYTES_MAX:

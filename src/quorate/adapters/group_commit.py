@@ -31,10 +31,10 @@ class _Entry(NamedTuple):
 
 
 class GroupWriter(Generic[Item, Result]):
-    """Passes items to `commit` in groups, in the order of `submit`. `commit` returns a result or an error for each.
+    """Passes submitted items to `commit` in groups, in order. `commit` returns a result or an error for each item.
 
-    `rest` does housekeeping. It runs in the same thread, after the callers of the group have their answers. If a caller
-    is cancelled, its item is still written. `close` returns once every item has its answer, and may be called twice.
+    `rest` is a housekeeping callback, which runs in the same thread after each group's results are delivered. A
+    cancelled caller's item is still written. `close` waits for all items, and may be called twice.
     """
 
     def __init__(
@@ -48,9 +48,8 @@ class GroupWriter(Generic[Item, Result]):
         self._rest = rest
         self._queue: SimpleQueue[_Entry | None] = SimpleQueue()
         self._closed = False
-        self._order = threading.Lock()  # an item that is queued after the end would never get an answer
-        # A daemon thread, so that an interpreter that exits without `close` does not hang. Unacknowledged items may be
-        # lost then.
+        self._order = threading.Lock()  # keeps items from being queued after `close`, where they would hang
+        # A daemon thread, so that exiting without `close` does not hang. Unacknowledged items may then be lost.
         self._thread = threading.Thread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
@@ -81,7 +80,7 @@ class GroupWriter(Generic[Item, Result]):
                 group.clear()  # otherwise the bytes of this group stay in memory until the next group
 
     def _next_group(self) -> tuple[list[_Entry], bool]:
-        """The entries that are waiting now (at least one), and whether more may follow."""
+        """Wait for an entry, and return a group of the queued entries and whether the writer is still open."""
         entry = self._queue.get()
         group: list[_Entry] = []
         size = 0

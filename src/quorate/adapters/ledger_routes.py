@@ -1,4 +1,4 @@
-"""The way to the ledger: to the one node that orders an embedded ledger, or to validators."""
+"""Routes messages to the ledger: either to its single sequencer, or to all of its validators."""
 
 from __future__ import annotations
 
@@ -14,11 +14,10 @@ from quorate.ports import Transport
 
 
 class LedgerRoute:
-    """A sequencer is reached like any other node, and only it speaks for its ledger.
+    """Implements `Chain`. With a sequencer, `address` is that node, and only its responses count as the ledger's.
 
-    Once the ledger has validators, everything goes to all of them, so nobody waits for one that is dead or drops it.
-    `node/peers/quorum_reads.py` counts their answers. No node has the `address` then, so none speaks for the ledger
-    alone.
+    With validators, every message goes to all of them, so that a dead or censoring one causes no delay. `address` is
+    then a virtual id that no node has, and `node/peers/quorum_reads.py` counts the validators' responses.
     """
 
     def __init__(self, genesis: Genesis, transport: Transport) -> None:
@@ -39,5 +38,5 @@ class LedgerRoute:
             await self._transport.send(self.address, envelope)
             return
         for validator in self._validators:
-            with contextlib.suppress(WorldError):  # like a lost message
+            with contextlib.suppress(WorldError):  # treated like a lost message
                 await self._transport.send(validator, envelope)

@@ -1,6 +1,6 @@
-"""A ZIP file without compression, whose comment has the digest of all names and contents. Files pass through in pieces.
+"""The backup format: an uncompressed, streamed ZIP file whose comment holds a digest of all names and contents.
 
-The digest shows damage. It is no signature: whoever can write the archive can change both.
+The digest detects damage. It is not a signature: anyone who can modify the archive can also update the digest.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _DAMAGE = (zipfile.BadZipFile, EOFError, ValueError, RuntimeError, OverflowError
 
 
 def write_archive(out: IO[bytes], files: Iterable[tuple[str, Path]]) -> int:
-    """Writes the files under their names, and returns their number. A file that was removed meanwhile is left out."""
+    """Write the files under the given names, and return their count. A file that was removed meanwhile is skipped."""
     whole = blake3()
     with zipfile.ZipFile(out, "w") as archive:
         for name, path in files:
@@ -43,8 +43,8 @@ def write_archive(out: IO[bytes], files: Iterable[tuple[str, Path]]) -> int:
 
 
 def read_archive(source: IO[bytes], folder: Path, names: re.Pattern[str]) -> int:
-    """Writes all files into the empty `folder`, as plain private files, and returns their number. Raises BadBackup if
-    anything is wrong, or if `names` does not match a name."""
+    """Unpack an archive into the empty `folder` as private files, and return their count. Raises BadBackup if the
+    archive is invalid, or has a name that does not match `names`."""
     try:
         with zipfile.ZipFile(source) as archive:
             entries, whole = archive.infolist(), blake3()
@@ -92,7 +92,7 @@ def _unpacked(archive: zipfile.ZipFile, entry: zipfile.ZipInfo, path: Path) -> b
 
 
 def _copied(name: str, source: IO[bytes], target: IO[bytes]) -> bytes:
-    """Copies a file, and returns the digest of its name and content."""
+    """Copy a file, and return the digest of its name and content."""
     hasher = blake3(name.encode() + b"\0")
     while piece := source.read(PIECE_BYTES):
         hasher.update(piece)

@@ -1,1 +1,1 @@
-"""Engines by which validators agree on blocks."""
+"""Consensus engines, with which validators agree on blocks."""

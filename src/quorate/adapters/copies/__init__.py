@@ -1,1 +1,2 @@
-"""Copies of blobs in S3-compatible storage: `s3` talks to the bucket, and `copied` keeps it up to date."""
+"""Copies of blobs in S3-compatible storage: `s3` is the bucket client, and `mirrored_blobs` keeps the bucket
+current."""

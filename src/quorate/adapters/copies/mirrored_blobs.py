@@ -1,7 +1,7 @@
-"""Blobs on the node's disk, each with a copy in a bucket (docs/adr/dependencies.md).
+"""Stores blobs on the node's disk, and mirrors each to a bucket in the background (docs/adr/dependencies.md).
 
-The disk acknowledges, and the bucket follows. So no job waits for the bucket, unless the disk has lost its blob. At
-each start the two are compared. A removal is a row until the bucket has followed, or it would look like a loss.
+A job waits for the bucket only if the disk has lost its blob. Disk and bucket are compared at each start. A removal is
+recorded as a row until the bucket has applied it, because the blob would otherwise look lost and be restored.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ REMOVAL_KIND = "copy_to_remove"
 AT_ONCE = 4
 RETRY_S = 3.0
 FIRST_LIST_S = 5.0
-"""For how long after the start a read of a missing blob waits for the bucket's list."""
+"""How long after the start a read of a missing blob waits for the bucket's listing."""
 
 
 class CopiedBlobs(FileBlobs):
@@ -116,7 +116,7 @@ class CopiedBlobs(FileBlobs):
         self._is_compared = True
 
     async def _follow_some(self) -> None:
-        """A blob that changes meanwhile is due again. One that fails goes to the end, so that it holds up no other."""
+        """Sync a batch. A blob that changes meanwhile is queued again, and one that fails moves to the queue's end."""
         while not self._due:
             self._changed.clear()
             await self._changed.wait()
@@ -142,8 +142,8 @@ class CopiedBlobs(FileBlobs):
         return digest in self._sizes and digest not in self._removed
 
     async def _fetch_copy(self, digest: Digest) -> bool:
-        """Puts the copy of a lost blob on the disk. An error of the bucket must not look like one of the disk, which
-        ends the node: the blob is just missing for now."""
+        """Restore a lost blob from the bucket, and return whether it is on disk now. Bucket errors are suppressed,
+        because they would be taken for disk errors, which stop the node."""
         await self._may_miss.wait()
         if self._has_copy(digest):
             async with self._fetching:

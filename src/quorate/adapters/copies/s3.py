@@ -1,4 +1,4 @@
-"""One folder of an S3-compatible bucket, through obstore (the extra `s3`)."""
+"""A client for one prefix of an S3-compatible bucket, using obstore (the `s3` extra)."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ _ADDRESS = re.compile(r"(?:s3:/|(https?://[\w.:\[\]-]+))/(\w[\w.-]*)((?:/\w[\w.-
 _CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
 _REASON = re.compile(r"<Code>(\w{1,40})</Code>|status code: (\d{3})")
 _FOREIGN_SETTING = re.compile(r"AWS_.*|(?i:(http|all)_proxy)")
-"""HTTPS_PROXY stays: some machines have no other way out, and it only carries TLS to the host of the bucket."""
+"""HTTPS_PROXY is kept: some machines cannot connect without it, and it only tunnels TLS to the bucket's host."""
 ANSWER_S = 30
 BYTES_PER_S_MIN = MIB // 8
 
 
 class Bucket:
-    """Objects that are named by digests. `credentials` has the id of a key and its secret, on two lines. Each method
-    raises WorldError if the storage fails or is too slow."""
+    """Stores objects under their digests. `credentials` holds an access key's id and its secret, on two lines. Each
+    method raises WorldError if the storage fails or times out."""
 
     def __init__(self, address: str, region: str, credentials: bytes, folder: str) -> None:
         place, key = _ADDRESS.fullmatch(address), _CREDENTIALS.fullmatch(credentials)
-        if place is None:  # the error does not repeat the address, which may have a password
+        if place is None:  # the error omits the address, which may contain a password
             limit = "s3://BUCKET[/FOLDER] or https://HOST[:PORT]/BUCKET[/FOLDER]"
             raise InvalidField(
                 "the value is not a valid bucket address",
@@ -62,7 +62,7 @@ class Bucket:
                 region=region,
                 access_key_id=key[1].decode(),
                 secret_access_key=key[2].decode(),
-                disable_bulk_delete=True,  # not every storage has DeleteObjects
+                disable_bulk_delete=True,  # not every service supports DeleteObjects
                 client_options={"allow_http": address.startswith("http:"), "timeout": "1h"},
                 retry_config={"max_retries": 2},
             )
@@ -77,13 +77,13 @@ class Bucket:
         return found
 
     async def put(self, digest: Digest, data: bytes) -> None:
-        """In one request, because the parts of an interrupted upload would stay and cost money."""
+        """Upload in one request, because the parts of an interrupted multipart upload would stay and cost money."""
         with self._errors():
             async with _in_time(len(data)):
                 await self._store.put_async(digest.hex(), data, use_multipart=False)
 
     async def get(self, digest: Digest, bytes_max: int) -> bytes | None:
-        """None if the object is missing or too large. The caller checks the digest."""
+        """Return the object, or None if it is missing or too large. The caller must check the digest."""
         data = bytearray()
         with self._errors(), contextlib.suppress(FileNotFoundError):
             async with _in_time(bytes_max):
@@ -95,7 +95,7 @@ class Bucket:
         return None
 
     async def remove(self, digest: Digest) -> None:
-        with self._errors(), contextlib.suppress(FileNotFoundError):  # some storages answer 404 if it is gone already
+        with self._errors(), contextlib.suppress(FileNotFoundError):  # some services return 404 for a missing object
             async with _in_time(0):
                 await self._store.delete_async(digest.hex())
 
@@ -104,7 +104,7 @@ class Bucket:
         try:
             yield
         except Exception as fault:
-            # Only the code: the text is the server's, and may repeat the signed request.
+            # Report only the error code, because the server's text may repeat the signed request.
             reason = " ".join(dict.fromkeys(map("".join, _REASON.findall(str(fault))[:2])))
             said = f"responded with {reason}" if reason else f"gave no usable response ({type(fault).__name__})"
             fix = "check the address, region and key, and that the bucket exists"
@@ -113,8 +113,8 @@ class Bucket:
 
 @contextlib.contextmanager
 def _without_foreign_settings() -> Iterator[None]:
-    """While it makes a store, obstore reads hosts, tokens, encryption and proxies from the environment. It has no
-    switch against that, and an argument can replace a setting but not remove it."""
+    """Temporarily hide the AWS and proxy environment variables, which obstore reads when it creates a store. It has no
+    option to ignore them, and an argument can override a setting but not unset it."""
     hidden = {name: os.environ.pop(name) for name in list(os.environ) if _FOREIGN_SETTING.fullmatch(name)}
     try:
         yield

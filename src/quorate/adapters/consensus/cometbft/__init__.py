@@ -1,1 +1,1 @@
-"""CometBFT as a child process of its node (docs/adr/dependencies.md). Begin with `engine.py`."""
+"""Runs CometBFT as a child process of the node (docs/adr/dependencies.md). Start reading at `engine.py`."""

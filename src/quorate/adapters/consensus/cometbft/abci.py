@@ -1,4 +1,4 @@
-"""Answers the calls of CometBFT with an `Application`."""
+"""An ABCI server that forwards CometBFT's calls to an `Application`."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ REJECT_SNAPSHOT, RETRY_CHUNK = 3, 3
 SNAPSHOT_FORMAT = 1
 PRUNED_AT_ONCE = 100
 STALE_S = 2.0
-"""A block has the time of the votes for the block before. After a longer pause, an empty block comes first."""
+"""After a longer pause than this, an empty block is proposed first: a block is dated by the previous block's votes."""
 
 AbciMessage: TypeAlias = Any
 MESSAGE_BYTES_MAX = 128 << 20
 
-# A field is "number name type". A star marks a list.
+# Each field is written as "number name type". A star marks a repeated field.
 _PARTS = {
     "Time": "1 seconds int64, 2 nanos int32",
     "Key": "1 ed25519 bytes, 4 ml_dsa_65 bytes",
@@ -40,7 +40,7 @@ _PARTS = {
     "Snapshot": "1 height uint64, 2 format uint32, 3 chunks uint32, 4 hash bytes, 5 metadata bytes",
 }
 _BLOCK = "1 txs *bytes, 3 misbehavior *Misbehavior, 4 hash bytes, 5 height int64, 6 time Time"
-_CALLS = {  # the number of the request, its fields, the fields of the response
+_CALLS = {  # (field number of the call, request fields, response fields)
     "echo": (1, "1 message string", "1 message string"),
     "flush": (2, "", ""),
     "info": (3, "", "4 last_block_height int64, 5 last_block_app_hash bytes"),
@@ -73,9 +73,8 @@ _CALLS = {  # the number of the request, its fields, the fields of the response
 
 
 class AbciServer:
-    """Serves the four connections of one run of the engine. `admits` says whether an engine may connect, by its id.
-
-    `height` and `time_ms` are those of the last block of this run. `chunks` counts accepted parts of snapshots."""
+    """Serves the four ABCI connections of one run of the engine. `admits` decides by id whether a peer may connect.
+    `height` and `time_ms` describe this run's last block, and `chunks` counts the accepted snapshot chunks."""
 
     def __init__(self, application: Application, files: EngineFiles, admits: Callable[[str], bool]) -> None:
         self._application = application
@@ -103,7 +102,7 @@ class AbciServer:
         }
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Returns when the engine has gone. Raises what the application raises."""
+        """Serve one connection until the engine disconnects. Exceptions from the application propagate."""
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
             while True:
                 call, request = await read_request(reader)
@@ -123,17 +122,15 @@ class AbciServer:
         return {"app_hash": (await self._application.info()).hash}
 
     async def _filter_peer(self, request: AbciMessage) -> AbciAnswer:
-        """The engine asks about an address first, and about the id after the peer has proved it."""
+        """Decide on a peer. The engine queries its address first, and its id once the peer has authenticated."""
         what, _, peer = request.path.rpartition("/")
         admitted = what == "/p2p/filter/addr" or (what == "/p2p/filter/id" and self._admits(peer))
         return {"code": int(not admitted)}
 
-    # Blocks
-
     async def _check(self, request: AbciMessage) -> AbciAnswer:
         if await self._application.check(request.tx):
             return {"code": 1}
-        if not self._has_entries:  # only the first entry counts, or slow blocks would stay empty for ever
+        if not self._has_entries:  # only the first entry sets `_is_stale`, or slow blocks would stay empty forever
             self._has_entries, self._is_stale = True, time.monotonic() > self._committed_s + STALE_S
         return {}
 
@@ -166,8 +163,6 @@ class AbciServer:
         self._committed_s, self._is_stale = time.monotonic(), False
         return {"retain_height": lowest}
 
-    # Snapshots
-
     async def _snapshots(self, request: AbciMessage) -> AbciAnswer:
         offers = await self._application.snapshots()
         return {"snapshots": [{**offer._asdict(), "format": SNAPSHOT_FORMAT} for offer in offers]}
@@ -197,8 +192,8 @@ def _ms(at: AbciMessage) -> int:
     return int(at.seconds * 1000 + at.nanos // 1_000_000)
 
 
-# The messages of ABCI 2.0, the protocol between CometBFT and its application. The table names only the fields that
-# we read or write; the library skips all others. So no generated code is needed.
+# Build the protobuf classes of ABCI 2.0 at run time, so that no generated code is needed. The tables list only the
+# fields that are read or written here; the library skips all others.
 
 
 def _classes() -> tuple[Any, Any]:
@@ -224,7 +219,7 @@ _REQUEST, _RESPONSE = _classes()
 
 
 async def read_request(reader: asyncio.StreamReader) -> tuple[str, AbciMessage]:
-    """The name of the next call, and its arguments. Raises IncompleteReadError if the engine has gone."""
+    """Read the next call, and return its name and arguments. Raises IncompleteReadError if the engine disconnected."""
     size = 0
     for shift in range(0, 35, 7):
         (byte,) = await reader.readexactly(1)

@@ -1,7 +1,7 @@
-"""The `Consensus` port by CometBFT. It starts the engine, connects it to the others, and decides when it may vote.
+"""Implements `Consensus` with CometBFT: starts the engine, connects it to its peers, and decides when it may vote.
 
-An engine without blocks first only listens: it takes a snapshot and catches up. So does an engine that has lost the
-record of its last vote. That one votes again only at heights that began after its start, so it never signs twice.
+An engine without blocks first runs without its voting key, restores a snapshot and catches up. An engine that lost the
+record of its last vote also starts without the key, and votes only at new heights, so that it never signs twice.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ from quorate.ports import Application, Colleagues
 log = logging.getLogger("quorate.cometbft")
 LOOK_S, CALM_LOOK_S = 0.5, 2.0
 SNAPSHOT_S = 60.0
-"""The engine gives up on a snapshot without ending. After so long without progress it begins again."""
+"""The engine can abandon a snapshot without exiting, so it is restarted after this long without progress."""
 FRESH_BLOCKS = 2
 PARTING_BLOCKS = 3
-"""The engine counts the votes of a removed validator for two blocks after its handover."""
+"""The engine still counts a removed validator's votes for two blocks after the removal."""
 WAITING_BYTES_MAX = 64 * MIB
 
 
 class CometEngine:
-    """Raises MissingEngine if the program is not installed."""
+    """Runs and supervises CometBFT. The constructor raises MissingEngine if the program is not installed."""
 
     def __init__(self, settings: EngineSettings, colleagues: Colleagues) -> None:
         self._settings = settings
@@ -71,7 +71,7 @@ class CometEngine:
         return self._votes and await self._follows()
 
     async def answer(self, colleague: NodeId, question: bytes) -> bytes:
-        """Answers an introduction with ours, and a question for a header with the header. Empty for anything else."""
+        """Respond to another validator's introduction or header request. Return b"" for any other request."""
         if self._others.hear(colleague, question):
             return await self._introduction()
         try:
@@ -84,7 +84,7 @@ class CometEngine:
             return b""
 
     async def run(self, application: Application) -> None:
-        """Raises WorldError if the engine ends by itself. The node then ends too, and both are started again."""
+        """Run the engine until cancelled. If it exits, raise WorldError, so that the whole node is restarted."""
         self._application = application
         try:
             while True:
@@ -93,10 +93,10 @@ class CometEngine:
             raise faults.exceptions[0] from None
 
     async def _start_of_snapshot(self, application: Application) -> TrustedBlock | None:
-        """None if the blocks that the ledger needs next can be had."""
+        """Return a trusted block for restoring a snapshot, or None if the next blocks needed are still available."""
         height, _, first_voters = await application.info()
         needed = height + 1
-        # After a sequencer, block 1 does not follow from the genesis, so a ledger that lost its store cannot replay it.
+        # If the network began with a sequencer, block 1 does not follow from the genesis and cannot be replayed.
         can_replay = bool(height or first_voters)
         if can_replay and 0 < self._files.first_block <= needed and not self._others.lack_block(needed):
             return None
@@ -135,10 +135,8 @@ class CometEngine:
                 self.broadcast(entry)
                 await asyncio.sleep(LOOK_S)
 
-    # Catching up
-
     async def _fetch_header(self, question: bytes) -> bytes:
-        """Keeps the answer. The engine forgets the header of its own snapshot, and the next newcomer needs it."""
+        """Fetch a header and store it, since the engine drops its snapshot's header, which new validators need."""
         answer = await self._others.header(question)
         if has_result(answer):
             replace_file(self._files.header(msgspec.json.decode(question, type=HeaderQuestion).subject), answer)
@@ -151,7 +149,7 @@ class CometEngine:
             return False
 
     async def _catch_up(self, abci: AbciServer) -> None:
-        """Returns when the engine may start with its key, or if it has to try another snapshot."""
+        """Wait until the engine may be restarted with its voting key, or until it has to try another snapshot."""
         chunks, since = 0, time.monotonic()
         while not (self._files.first_block and await self._follows()):
             if abci.chunks != chunks or self._files.first_block:
@@ -166,7 +164,7 @@ class CometEngine:
             await self._outlive_old_votes(abci)
 
     async def _outlive_old_votes(self, abci: AbciServer) -> None:
-        """A peer can pretend that old blocks are the newest, but it cannot change their time."""
+        """Wait for blocks newer than this run, then allow voting. Peers can replay old blocks but not redate them."""
         while abci.time_ms <= self._started_ms:
             await asyncio.sleep(LOOK_S)
         fresh = abci.height + FRESH_BLOCKS
@@ -175,11 +173,9 @@ class CometEngine:
         self._files.sign_from(abci.height + 1)
         log.info("this validator votes again from block %d", abci.height + 1)
 
-    # Peers
-
     async def _keep_peers(self, application: Application) -> None:
-        """Dials colleagues. Returns if the engine has to start again: only that ends its connection to a removed
-        validator, or lets it take a snapshot."""
+        """Keep dialing the other validators. Return when the engine needs a restart, which is the only way to
+        disconnect a removed validator or to restore a snapshot."""
         parted: int | None = None
         while True:
             try:
@@ -218,7 +214,7 @@ async def _listen(
     serve: Callable[[asyncio.StreamReader, asyncio.StreamWriter], Coroutine[None, None, None]],
     tasks: asyncio.TaskGroup,
 ) -> asyncio.Server:
-    """Serves each connection in `tasks`, so that an error ends the run."""
+    """Listen on a Unix socket, and serve each connection in `tasks`, so that an error ends the run."""
 
     def connected(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         tasks.create_task(serve(reader, writer))
@@ -229,7 +225,7 @@ async def _listen(
 
 
 class Introduction(msgspec.Struct, frozen=True):
-    """The id and address of an engine, its oldest block, and the height of its newest snapshot. 0 means none."""
+    """An engine's id and address, and the heights of its oldest block and newest snapshot (0 means none)."""
 
     peer: Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{40}\Z")]
     address: Annotated[str, msgspec.Meta(pattern=r"^[\w.:\[\]-]{3,260}\Z")]
@@ -238,7 +234,7 @@ class Introduction(msgspec.Struct, frozen=True):
 
 
 class Introductions:
-    """What an engine learns from other engines over the mesh, where certificates prove who speaks."""
+    """Information about the other validators' engines, received over the mesh, which authenticates each sender."""
 
     def __init__(self, colleagues: Colleagues) -> None:
         self._colleagues = colleagues
@@ -252,7 +248,7 @@ class Introductions:
         return any(said.peer == peer for said in self.current().values())
 
     def hear(self, colleague: NodeId, data: bytes) -> Introduction | None:
-        """None if `data` is no introduction. A colleague keeps its id, so it cannot bring in many engines."""
+        """Store and return an introduction, or None if invalid. A validator may not change ids to add more engines."""
         try:
             said = msgspec.json.decode(data, type=Introduction)
         except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -263,12 +259,12 @@ class Introductions:
         return said
 
     def lack_block(self, height: int) -> bool:
-        """Whether all others have removed this block, and one of them is honest."""
+        """Return whether all other engines have pruned this block, and at least one of them must be honest."""
         firsts = {colleague: said.first_block for colleague, said in self.current().items() if said.first_block}
         return min(firsts.values(), default=0) > height and self._colleagues.vouch(frozenset(firsts))
 
     async def trusted_block(self) -> TrustedBlock | None:
-        """The block after the newest snapshot, if an honest validator is among those that name the same hash."""
+        """Return the block after the newest snapshot, once enough validators report its hash that one is honest."""
         asked = self.current()
         for height in sorted({said.snapshot + 1 for said in asked.values() if said.snapshot}, reverse=True):
             question = msgspec.json.encode(HeaderQuestion("commit", {"height": str(height)}))
@@ -282,7 +278,7 @@ class Introductions:
         return None
 
     async def header(self, question: bytes) -> bytes:
-        """The result that most colleagues give, or else an error. The engine checks the signatures in it."""
+        """Return the most common response to a header request, preferring successes. The engine verifies it."""
         answers = await asyncio.gather(*(self._colleagues.ask(colleague, question) for colleague in self.current()))
         return max(filter(None, answers), key=lambda one: (has_result(one), answers.count(one)), default=b"")
 

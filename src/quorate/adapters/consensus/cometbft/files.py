@@ -1,9 +1,9 @@
-"""The files of the engine, in the private folder of its node.
+"""The engine's files in the node's private directory.
 
-consensus.key      signs votes
-consensus.signed   the last vote that this key has signed. It must never be put back from a copy
-cometbft/          blocks and configuration. The others can replace all of it
-cometbft.log       what the engine has complained about
+consensus.key      the key that signs votes
+consensus.signed   the last vote that this key signed; never restore it from a backup
+cometbft/          blocks and configuration, which can all be rebuilt with help from the other validators
+cometbft.log       the engine's log
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ def ed25519_key_file(seed: bytes) -> bytes:
 
 
 def public_part(key_file: bytes) -> bytes:
-    """The public key in a key file of CometBFT. Raises InvalidField."""
+    """Return the public key in a CometBFT key file. Raises InvalidField."""
     try:
         key = msgspec.json.decode(key_file, type=_KeyFile).pub_key
         if _TYPES[key_kind(key.value)] == key.type:
@@ -67,12 +67,13 @@ def public_part(key_file: bytes) -> bytes:
 
 
 class EngineFiles:
-    """`first_block` is the height from which the engine has all blocks, or 0 if it has none."""
+    """The paths of the engine's files. `first_block` is the height from which it has all blocks, or 0 if it has
+    none."""
 
     def __init__(self, folder: Path) -> None:
         self.key, self.signed = folder / "consensus.key", folder / "consensus.signed"
         self.home, self.log = folder / "cometbft", folder / "cometbft.log"
-        # No name is longer than door.sock, whose path was checked.
+        # These names are no longer than the API socket's (`door.sock`), whose path length was already checked.
         self.abci = folder / "abci.sock"
         self.rpc = folder / "rpc.sock"
         self.relay = folder / "ask.sock"
@@ -80,7 +81,7 @@ class EngineFiles:
         self.first_block = int(self._first.read_text()) if self._first.exists() else 0
 
     def create(self, key_file: bytes = b"") -> None:
-        """Saves a key that has never voted in this network."""
+        """Save the voting key, which must never have voted in this network. Without `key_file`, generate one."""
         write_secret(self.key, key_file or ed25519_key_file(os.urandom(32)))
         self.sign_from(0)
 
@@ -88,11 +89,11 @@ class EngineFiles:
         return public_part(read_secret(self.key))
 
     def peer_key_file(self) -> bytes:
-        """The key of the engine's connections. It follows from the other one, so it stays when the blocks are lost."""
+        """Return the key for peer connections. It is derived from the voting key, so it survives a loss of data."""
         return ed25519_key_file(hashlib.sha256(b"quorate cometbft peer" + read_secret(self.key)).digest())
 
     def sign_from(self, height: int) -> None:
-        """The engine refuses to sign anything below this height."""
+        """Make the engine refuse to sign anything below this height."""
         replace_file(self.signed, msgspec.json.encode({"height": str(height), "round": 0, "step": 0}))
 
     def note_first_block(self, height: int) -> None:
@@ -109,7 +110,7 @@ class EngineFiles:
         shutil.rmtree(self.home, ignore_errors=True)
 
     def trim_journal(self) -> None:
-        """The engine keeps 1 GB of its messages in files of 10 MB, and reads only those of the last block again."""
+        """Delete old write-ahead log files. The engine keeps 1 GB in 10 MB files, but replays only the last block."""
         old = sorted(self.home.glob("data/cs.wal/wal.[0-9]*"), key=lambda path: int(path.suffix[1:]))
         for path in old[:-JOURNAL_FILES_KEPT]:
             path.unlink(missing_ok=True)

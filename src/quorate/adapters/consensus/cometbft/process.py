@@ -1,4 +1,4 @@
-"""Finds the program `cometbft`, and runs it as a child that cannot outlive its node."""
+"""Finds the `cometbft` program, and runs it as a child process that cannot outlive the node."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX
 VERSIONS = {"ed25519": "0.38.25", "ml_dsa_65": "0.40.0"}
 """The version to install, by the kind of the validators' keys."""
 _ACCEPTED = {"ed25519": ((0, 38, 25), (0, 39, 0)), "ml_dsa_65": ((0, 39, 0), (0, 41, 0))}
-"""The first version that is accepted, and the first that is too new. Earlier ones have published faults that a peer can
-exploit. 0.40.0 calls itself 0.39.0."""
+"""The oldest accepted version, and the first that is too new. Older versions have published vulnerabilities that a peer
+can exploit. Release 0.40.0 reports its version as 0.39.0."""
 _RELEASE = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:\+.*)?")
 _CLOCK_PANIC = re.compile(rb"\n(?:panic: |E\[[\d|:.-]+\] CONSENSUS FAILURE).{0,300} is too far in the future")
 _PANIC_BYTES_MAX = 512
@@ -26,9 +26,9 @@ PACKAGE = "github.com/cometbft/cometbft/cmd/cometbft"
 LOG_BYTES_MAX = 1 << 20
 STOP_S = 3.0
 _ENVIRONMENT = {"GOMAXPROCS": "1"}
-"""The ledger has one thread, so the engine gains nothing from more. They would only wake each other."""
-# A fork of the node must run no Python, because the node has threads. So a new Python asks the kernel for SIGKILL at
-# the end of its parent (PR_SET_PDEATHSIG), and then becomes the engine.
+"""The ledger is single-threaded, so more engine threads would only add wake-ups."""
+# The node has threads, so it must not run Python code between fork and exec. A fresh Python process therefore requests
+# SIGKILL on its parent's death (PR_SET_PDEATHSIG), and then execs the engine.
 _LAUNCHER = """import ctypes, os, sys
 os.umask(0o077)
 if ctypes.CDLL(None).prctl(1, 9, 0, 0, 0) == 0 and os.getppid() == int(sys.argv[1]):
@@ -37,15 +37,15 @@ if ctypes.CDLL(None).prctl(1, 9, 0, 0, 0) == 0 and os.getppid() == int(sys.argv[
 
 
 def locate_built_engine(key_kind: str = "ed25519") -> Path:
-    """Return where Quorate keeps the engine that it has built. That is no cache, because a validator needs it at each
-    start, and it is outside QUORATE_HOME, because it outlives a purge."""
+    """Return the path for an engine that Quorate builds. It is outside the cache directory, because a validator needs
+    it at each start, and outside QUORATE_HOME, so that it survives a purge."""
     data = os.environ.get("XDG_DATA_HOME") or os.path.expanduser("~/.local/share")
     return Path(data, "quorate-programs", f"cometbft-{VERSIONS[key_kind]}").absolute()
 
 
 def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
-    """The program that QUORATE_COMETBFT names. Without that, the first of the right version at `path`, beside Python,
-    in PATH, where Go installs, or where Quorate builds it. Raises MissingEngine."""
+    """Return the program in QUORATE_COMETBFT, or else the first of an accepted version at `path`, beside Python, in
+    PATH, in Go's install directory, or at `locate_built_engine`. Raises MissingEngine."""
     named = os.environ.get("QUORATE_COMETBFT")
     go = os.environ.get("GOBIN") or f"{os.environ.get('GOPATH') or os.path.expanduser('~/go')}/bin"
     installed = [path, f"{Path(sys.executable).parent}/cometbft", "cometbft", f"{go}/cometbft"]
@@ -70,7 +70,7 @@ def _version(program: str) -> str:
 
 
 class EngineProcess:
-    """One run of the engine. `ended` gives its exit status."""
+    """One run of the engine. `ended` resolves to its exit status."""
 
     def __init__(self, child: asyncio.subprocess.Process, log: Path) -> None:
         self._child = child
@@ -93,13 +93,13 @@ class EngineProcess:
         return cls(child, log)
 
     async def _keep_log(self, log: Path) -> int:
-        """Strangers can make the engine write lines, so only the newest two files are kept."""
+        """Log the engine's output until it exits. Only two files are kept, since anyone can trigger log lines."""
         assert self._child.stdout is not None
         recent = b"\n"
         while text := await self._child.stdout.read(1 << 16):
             recent = recent[-_PANIC_BYTES_MAX:] + text
             if _CLOCK_PANIC.search(recent):
-                # The engine catches this panic and lives on, but it never votes again, even with the right time.
+                # The engine survives this panic, but never votes again, even after the clock is corrected.
                 self._is_clock_behind = True
                 with contextlib.suppress(ProcessLookupError):
                     self._child.kill()
@@ -110,7 +110,7 @@ class EngineProcess:
         return await self._child.wait()
 
     def failure(self) -> WorldError:
-        """Why the engine has ended."""
+        """Return the error that explains why the engine exited."""
         if self._is_clock_behind:
             said = "the clock of this machine is behind those of the other validators"
             limit = f"{CLOCK_SKEW_MS_MAX // 1000} s"

@@ -1,7 +1,7 @@
-"""The JSON-RPC of CometBFT. It listens only on a Unix socket in the private folder of its node.
+"""A client for CometBFT's JSON-RPC, which listens only on a Unix socket in the node's private directory.
 
-An engine that starts from a snapshot has to ask other engines for block headers. It asks a relay on another such
-socket, and the question travels over the mesh. So no machine has an open RPC port.
+An engine that starts from a snapshot must request block headers from other engines. It sends these requests to a relay
+on another Unix socket, which forwards them over the mesh. So no machine has an open RPC port.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ QUESTION_BYTES_MAX = 1_024
 
 
 class HeaderQuestion(msgspec.Struct, frozen=True):
-    """All that another validator may ask. None of these calls changes anything."""
+    """An RPC request from another validator. Only these read-only methods are allowed."""
 
     method: Literal["commit", "validators", "consensus_params"]
     params: dict[str, str | None] = {}
@@ -38,14 +38,14 @@ def has_result(answer: bytes) -> bool:
 
 
 async def call_engine(socket: Path, method: str, params: object = None, number: int = 0) -> bytes:
-    """The engine's answer as JSON. Raises WorldError if there is none."""
+    """Call an RPC method, and return the JSON response. Raises WorldError if the engine does not respond."""
     body = msgspec.json.encode({"jsonrpc": "2.0", "id": number, "method": method, "params": params or {}})
     return await _post(socket, method, b"POST / HTTP/1.0", body)
 
 
 async def give_entry(socket: Path, entry: bytes) -> None:
-    """Raises WorldError if the engine does not answer. The entry goes as a form, because the engine reads JSON several
-    times over, which took a quarter of its processor time."""
+    """Submit an entry to the engine. Raises WorldError if it does not respond. The entry is form-encoded, because the
+    engine parses JSON several times over, which took a quarter of its processor time."""
     head = b"POST /broadcast_tx_async HTTP/1.0\r\nContent-Type: application/x-www-form-urlencoded"
     await _post(socket, "broadcast_tx_async", head, b"tx=0x" + entry.hex().encode())
 
@@ -55,7 +55,7 @@ async def _post(socket: Path, method: str, head: bytes, body: bytes) -> bytes:
         async with asyncio.timeout(CALL_S):
             reader, writer = await asyncio.open_unix_connection(socket)
             with contextlib.closing(writer):
-                # In HTTP/1.0 the answer ends with the connection.
+                # In HTTP/1.0, the response ends when the connection closes.
                 writer.write(b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
                 return (await reader.read()).partition(b"\r\n\r\n")[2]
     except OSError as fault:
@@ -65,7 +65,7 @@ async def _post(socket: Path, method: str, head: bytes, body: bytes) -> bytes:
 
 
 async def result_of(socket: Path, method: str, params: object = None) -> Any:
-    """The result of a call. Raises WorldError if the engine refuses it."""
+    """Call an RPC method, and return its decoded result. Raises WorldError if the call fails."""
     answer = await call_engine(socket, method, params)
     try:
         return msgspec.json.decode(answer)["result"]
@@ -78,7 +78,7 @@ async def result_of(socket: Path, method: str, params: object = None) -> Any:
 async def relay(
     ask: Callable[[bytes], Awaitable[bytes]], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Answers one HTTP request of our own engine with what `ask` brings."""
+    """Serve one HTTP request from the local engine, by passing its body to `fetch` and sending back the result."""
     http, question = h11.Connection(h11.SERVER), b""
     with contextlib.closing(writer), contextlib.suppress(OSError, h11.ProtocolError):
         while not isinstance(event := http.next_event(), h11.EndOfMessage):

@@ -1,4 +1,4 @@
-"""Writes the genesis and the configuration of the engine, at each start. Both follow from those of the node."""
+"""Writes the engine's genesis and configuration at each start. Both are derived from the node's own."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
 
 IDLE_S = 5
 EVIDENCE_MS = DAY_MS // 2
-"""Stake that leaves can be slashed for longer than this."""
+"""How long evidence of misbehaviour stays valid. Stake that is being withdrawn can be slashed for longer than this."""
 
 
 class EngineSettings(NamedTuple):
-    """The engine binds `listen`, and other engines dial `address`. `program` may be empty. So may `founders`, for an
-    engine that begins with a snapshot."""
+    """The node's settings for the engine. It binds to `listen`, and other engines dial `address`. `program` is
+    optional, and `founders` (the initial validators) may be empty for an engine that starts from a snapshot."""
 
     folder: Path
     network: bytes
@@ -31,14 +31,14 @@ class EngineSettings(NamedTuple):
 
 
 class TrustedBlock(NamedTuple):
-    """From this block the engine checks the signatures under a snapshot."""
+    """The trusted block from which the engine verifies the signatures of a snapshot."""
 
     height: int
     hash: str
 
 
 def write_settings(settings: EngineSettings, files: EngineFiles, trusted: TrustedBlock | None, *, votes: bool) -> None:
-    """An engine that must not vote does not get the key. It makes one that nobody knows."""
+    """Write the engine's files. Unless it `votes`, it does not get the voting key, and generates a throwaway key."""
     values = _USUAL | {
         "proxy_app": f"unix://{files.abci}",
         "rpc.laddr": f"unix://{files.rpc}",
@@ -49,10 +49,10 @@ def write_settings(settings: EngineSettings, files: EngineFiles, trusted: Truste
     if trusted is not None:
         values |= {
             "statesync.enable": True,
-            "statesync.rpc_servers": [f"unix://../{files.relay.name}"] * 2,  # it insists on two
+            "statesync.rpc_servers": [f"unix://../{files.relay.name}"] * 2,  # two entries are required
             "statesync.trust_height": trusted.height,
             "statesync.trust_hash": trusted.hash,
-            "statesync.discovery_time": "5s",  # the least that it allows
+            "statesync.discovery_time": "5s",  # the minimum allowed
             "statesync.temp_dir": str(files.home / "data"),
         }
     toml = "".join(f"{name} = {json.dumps(value, ensure_ascii=False)}\n" for name, value in values.items())
@@ -80,7 +80,7 @@ _USUAL: dict[str, object] = {
     "mempool.max_tx_bytes": 4 * MIB,
     "mempool.max_txs_bytes": 128 * MIB,
     "consensus.block_time_tolerance": f"{CLOCK_SKEW_MS_MAX}ms",  # how far a block may be ahead of this clock
-    "consensus.timeout_propose": "1s",  # what each turn of a dead proposer costs
+    "consensus.timeout_propose": "1s",  # the delay each time that a dead validator should propose
     "consensus.timeout_prevote": "200ms",
     "consensus.timeout_precommit": "200ms",
     "consensus.timeout_commit": "50ms",
