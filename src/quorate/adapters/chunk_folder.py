@@ -28,11 +28,11 @@ class ChunkFolder:
         self._free_bytes_min = free_bytes_min
 
     def free_bytes(self) -> int:
-        with self._typed("measuring"):
+        with self._map_errors("measuring"):
             return measure_free_bytes(self._folder) - self._free_bytes_min
 
     def numbers(self, data: Digest) -> set[int]:
-        with self._typed("reading"), contextlib.suppress(FileNotFoundError):
+        with self._map_errors("reading"), contextlib.suppress(FileNotFoundError):
             return {int(name) for name in os.listdir(self._folder / data.hex()) if name.isdecimal()}
         return set()
 
@@ -45,7 +45,7 @@ class ChunkFolder:
 
     def put(self, data: Digest, number: int, chunk: bytes) -> None:
         folder = self._folder / data.hex()
-        with self._typed("writing"):
+        with self._map_errors("writing"):
             make_private_folder(folder)
             with open_private_replacement(folder / str(number), draft=folder / _UNFINISHED) as file:
                 file.write(chunk)
@@ -56,17 +56,17 @@ class ChunkFolder:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
     def discard(self, data: Digest, number: int) -> None:
-        with self._typed("removing"):
+        with self._map_errors("removing"):
             (self._folder / data.hex() / str(number)).unlink(missing_ok=True)
 
     def remove(self, data: Digest) -> None:
-        with self._typed("removing"), contextlib.suppress(FileNotFoundError):
+        with self._map_errors("removing"), contextlib.suppress(FileNotFoundError):
             shutil.rmtree(self._folder / data.hex())
             sync_folder(self._folder)
 
     @contextlib.contextmanager
-    def _typed(self, doing: str) -> Iterator[None]:
+    def _map_errors(self, doing: str) -> Iterator[None]:
         try:
             yield
-        except OSError as fault:
-            raise world_error(fault, self._folder, f"{doing} under") from None
+        except OSError as error:
+            raise world_error(error, self._folder, f"{doing} under") from None

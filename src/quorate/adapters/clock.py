@@ -35,5 +35,5 @@ def _served_ms() -> int:
     """Return UTC from ntp_gettime(3), or 0 if the clock is not synchronized, as after it was set by hand."""
     import ctypes
 
-    ask, answer = getattr(ctypes.CDLL(None), "ntp_gettime", None), (ctypes.c_long * 16)()
-    return 1000 * int(answer[0]) if ask and 0 <= ask(answer) < _TIME_ERROR else 0
+    gettime, result = getattr(ctypes.CDLL(None), "ntp_gettime", None), (ctypes.c_long * 16)()
+    return 1000 * int(result[0]) if gettime and 0 <= gettime(result) < _TIME_ERROR else 0

@@ -33,8 +33,8 @@ class DiskFolder:
             return (self._path / name).read_bytes()
         except FileNotFoundError:
             return None
-        except OSError as fault:
-            raise world_error(fault, self._path / name, "reading") from None
+        except OSError as error:
+            raise world_error(error, self._path / name, "reading") from None
 
     def write(self, files: Mapping[str, bytes]) -> None:
         paths = [(self._path / name, content) for name, content in files.items()]
@@ -44,19 +44,19 @@ class DiskFolder:
                 if not folder.exists():
                     make_private_folder(folder)
             for at in range(0, len(paths), _OPEN_AT_ONCE):
-                _place(paths[at : at + _OPEN_AT_ONCE])
+                _write_batch(paths[at : at + _OPEN_AT_ONCE])
             for folder in folders:
                 sync_folder(folder)
-        except OSError as fault:
-            raise world_error(fault, self._path, "writing") from None
+        except OSError as error:
+            raise world_error(error, self._path, "writing") from None
 
     def remove(self, name: str) -> None:
         path = self._path / name
         try:
             path.unlink(missing_ok=True)
             _unfinished(path).unlink(missing_ok=True)
-        except OSError as fault:
-            raise world_error(fault, path, "removing") from None
+        except OSError as error:
+            raise world_error(error, path, "removing") from None
         if path.parent.suffix == ".p":
             with contextlib.suppress(OSError):  # otherwise a log leaves an empty `.p` directory for each tile
                 path.parent.rmdir()
@@ -66,8 +66,8 @@ class DiskFolder:
             sync_folder(self._path / folder)
         except FileNotFoundError:
             return
-        except OSError as fault:
-            raise world_error(fault, self._path / folder, "writing") from None
+        except OSError as error:
+            raise world_error(error, self._path / folder, "writing") from None
 
     def names(self, folder: str) -> list[str]:
         try:
@@ -75,15 +75,15 @@ class DiskFolder:
                 return sorted(file.name for file in found if file.is_file() and not file.name.endswith(_UNFINISHED))
         except FileNotFoundError:
             return []
-        except OSError as fault:
-            raise world_error(fault, self._path / folder, "reading") from None
+        except OSError as error:
+            raise world_error(error, self._path / folder, "reading") from None
 
 
 def _unfinished(path: Path) -> Path:
     return path.with_name(path.name + _UNFINISHED)
 
 
-def _place(files: Sequence[tuple[Path, bytes]]) -> None:
+def _write_batch(files: Sequence[tuple[Path, bytes]]) -> None:
     """Write all files before syncing any, so that the file system can batch most of the work."""
     with contextlib.ExitStack() as opened:
         descriptors = []

@@ -74,7 +74,7 @@ class GroupWriter(Generic[Item, Result]):
         while more:
             group, more = self._next_group()
             if group:
-                _answer(group, self._results(group))
+                _deliver(group, self._results(group))
                 with contextlib.suppress(Exception):  # housekeeping is tried again after the next group
                     self._rest()
                 group.clear()  # otherwise the bytes of this group stay in memory until the next group
@@ -98,11 +98,11 @@ class GroupWriter(Generic[Item, Result]):
     def _results(self, group: list[_Entry]) -> Sequence[Result | QuorateError]:
         try:
             return self._commit([entry.item for entry in group])
-        except Exception as fault:  # every error must reach the callers, or they would wait for ever
-            return [WorldError(f"the {self._name} failed: {fault}", field="store") for _ in group]
+        except Exception as error:  # every error must reach the callers, or they would wait for ever
+            return [WorldError(f"the {self._name} failed: {error}", field="store") for _ in group]
 
 
-def _answer(group: Sequence[_Entry], results: Sequence[Any]) -> None:
+def _deliver(group: Sequence[_Entry], results: Sequence[Any]) -> None:
     by_loop: dict[asyncio.AbstractEventLoop, list[tuple[asyncio.Future[Any], Any]]] = {}
     for entry, result in zip(group, results, strict=True):
         by_loop.setdefault(entry.loop, []).append((entry.done, result))

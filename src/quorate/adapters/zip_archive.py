@@ -37,7 +37,7 @@ def write_archive(out: IO[bytes], files: Iterable[tuple[str, Path]]) -> int:
             except FileNotFoundError:
                 continue
             with source, archive.open(entry, "w", force_zip64=True) as target:
-                whole.update(_copied(name, source, target))
+                whole.update(_copy(name, source, target))
         archive.comment = FORM + whole.hexdigest().encode()
         return len(archive.infolist())
 
@@ -50,7 +50,7 @@ def read_archive(source: IO[bytes], folder: Path, names: re.Pattern[str]) -> int
             entries, whole = archive.infolist(), blake3()
             _check(archive, os.fstat(source.fileno()).st_size, folder, names)
             for entry in entries:
-                whole.update(_unpacked(archive, entry, folder / entry.filename))
+                whole.update(_unpack(archive, entry, folder / entry.filename))
             if archive.comment != FORM + whole.hexdigest().encode():
                 raise bad_backup("the backup's content does not match its digest")
     except _DAMAGE:
@@ -78,20 +78,20 @@ def _check(archive: zipfile.ZipFile, size: int, folder: Path, names: re.Pattern[
         )
 
 
-def _unpacked(archive: zipfile.ZipFile, entry: zipfile.ZipInfo, path: Path) -> bytes:
+def _unpack(archive: zipfile.ZipFile, entry: zipfile.ZipInfo, path: Path) -> bytes:
     try:
         make_private_folder(path.parent)
         descriptor = create_private_file(path)
     except (FileExistsError, NotADirectoryError):
         raise bad_backup(f"the backup contains {entry.filename} twice") from None
     with os.fdopen(descriptor, "wb") as target, archive.open(entry) as source:
-        found = _copied(entry.filename, source, target)
+        found = _copy(entry.filename, source, target)
         target.flush()
         os.fsync(descriptor)
     return found
 
 
-def _copied(name: str, source: IO[bytes], target: IO[bytes]) -> bytes:
+def _copy(name: str, source: IO[bytes], target: IO[bytes]) -> bytes:
     """Copy a file, and return the digest of its name and content."""
     hasher = blake3(name.encode() + b"\0")
     while piece := source.read(PIECE_BYTES):

@@ -35,29 +35,29 @@ class CopiedBlobs(FileBlobs):
         super().__init__(folder, rows=rows, blob_bytes_max=blob_bytes_max)
         self._store, self._bucket = rows, bucket
         self._removed = {Digest(key) for key, _ in rows.scan(REMOVAL_KIND)}
-        self._due = dict.fromkeys(self._removed)
+        self._pending = dict.fromkeys(self._removed)
         self._under_way: list[Digest] = []
         self._sizes: dict[Digest, int] = {}
         self._is_compared = False
-        self._fault = ""
+        self._error = ""
         self._changed, self._may_miss = asyncio.Event(), asyncio.Event()
         self._fetching, self._removing = asyncio.Lock(), asyncio.Lock()
 
     def backlog(self) -> str:
-        waiting = len(self._due) + len(self._under_way)
+        waiting = len(self._pending) + len(self._under_way)
         behind = f"{waiting} to copy or remove" if waiting else "" if self._is_compared else "not compared yet"
-        return f"{behind}; {self._fault}" if behind and self._fault else behind
+        return f"{behind}; {self._error}" if behind and self._error else behind
 
     async def keep_up(self) -> None:
         asyncio.get_running_loop().call_later(FIRST_LIST_S, self._may_miss.set)
         while True:
             try:
-                await (self._follow_some() if self._is_compared else self._compare())
-                self._fault = ""
-            except WorldError as fault:
-                if not self._fault:
-                    log.warning("copying to the bucket is paused: %s", fault)
-                self._fault = str(fault)
+                await (self._sync_batch() if self._is_compared else self._compare())
+                self._error = ""
+            except WorldError as error:
+                if not self._error:
+                    log.warning("copying to the bucket is paused: %s", error)
+                self._error = str(error)
                 self._may_miss.set()
                 await asyncio.sleep(RETRY_S)
 
@@ -88,15 +88,15 @@ class CopiedBlobs(FileBlobs):
         async with self._removing:
             await super().remove(*digests)
             self._removed.update(digests)
-            self._note(digests)
+            self._enqueue(digests)
             await self._store.save([Row(REMOVAL_KIND, digest, b"1") for digest in digests])
 
-    def _note(self, digests: Iterable[Digest]) -> None:
-        self._due |= dict.fromkeys(digests)
+    def _enqueue(self, digests: Iterable[Digest]) -> None:
+        self._pending |= dict.fromkeys(digests)
         self._changed.set()
 
     async def _arrived(self, digests: Sequence[Digest]) -> None:
-        self._note(digest for digest in digests if digest not in self._sizes)
+        self._enqueue(digest for digest in digests if digest not in self._sizes)
         await self._forget_removals(digests)
 
     async def _forget_removals(self, digests: Sequence[Digest]) -> None:
@@ -112,22 +112,22 @@ class CopiedBlobs(FileBlobs):
             here += page
             after = page[-1]
             await asyncio.sleep(0)
-        self._note(digest for digest in here if digest not in self._sizes)
+        self._enqueue(digest for digest in here if digest not in self._sizes)
         self._is_compared = True
 
-    async def _follow_some(self) -> None:
+    async def _sync_batch(self) -> None:
         """Sync a batch. A blob that changes meanwhile is queued again, and one that fails moves to the queue's end."""
-        while not self._due:
+        while not self._pending:
             self._changed.clear()
             await self._changed.wait()
-        self._under_way = list(islice(self._due, AT_ONCE))
+        self._under_way = list(islice(self._pending, AT_ONCE))
         for digest in self._under_way:
-            del self._due[digest]
+            del self._pending[digest]
         ends = await asyncio.gather(*map(self._follow, self._under_way), return_exceptions=True)
-        self._note(digest for digest, fault in zip(self._under_way, ends, strict=True) if fault)
+        self._enqueue(digest for digest, error in zip(self._under_way, ends, strict=True) if error)
         self._under_way = []
-        if fault := next(filter(None, ends), None):
-            raise fault
+        if error := next(filter(None, ends), None):
+            raise error
 
     async def _follow(self, digest: Digest) -> None:
         if digest in self._removed:

@@ -103,12 +103,12 @@ class Bucket:
     def _errors(self) -> Iterator[None]:
         try:
             yield
-        except Exception as fault:
+        except Exception as error:
             # Report only the error code, because the server's text may repeat the signed request.
-            reason = " ".join(dict.fromkeys(map("".join, _REASON.findall(str(fault))[:2])))
-            said = f"responded with {reason}" if reason else f"gave no usable response ({type(fault).__name__})"
+            reason = " ".join(dict.fromkeys(map("".join, _REASON.findall(str(error))[:2])))
+            problem = f"responded with {reason}" if reason else f"gave no usable response ({type(error).__name__})"
             fix = "check the address, region and key, and that the bucket exists"
-            raise WorldError(f"{self._address} {said}", field="bucket", fix=fix) from None
+            raise WorldError(f"{self._address} {problem}", field="bucket", fix=fix) from None
 
 
 @contextlib.contextmanager

@@ -171,9 +171,9 @@ class AbciServer:
         return {"chunk": await self._application.load_chunk(request.height, request.chunk)}
 
     async def _offer_snapshot(self, request: AbciMessage) -> AbciAnswer:
-        said = request.snapshot
-        offer = SnapshotOffer(said.height, said.chunks, said.hash, said.metadata)
-        taken = said.format == SNAPSHOT_FORMAT and await self._application.offer_snapshot(offer, request.app_hash)
+        snapshot = request.snapshot
+        offer = SnapshotOffer(snapshot.height, snapshot.chunks, snapshot.hash, snapshot.metadata)
+        taken = snapshot.format == SNAPSHOT_FORMAT and await self._application.offer_snapshot(offer, request.app_hash)
         return {"result": ACCEPT if taken else REJECT_SNAPSHOT}
 
     async def _apply_chunk(self, request: AbciMessage) -> AbciAnswer:

@@ -68,17 +68,17 @@ class CometEngine:
             self._waiting.put_nowait(entry)
 
     async def caught_up(self) -> bool:
-        return self._votes and await self._follows()
+        return self._votes and await self._is_synced()
 
     async def answer(self, colleague: NodeId, question: bytes) -> bytes:
         """Respond to another validator's introduction or header request. Return b"" for any other request."""
         if self._others.hear(colleague, question):
             return await self._introduction()
         try:
-            asked = msgspec.json.decode(question, type=HeaderQuestion)
-            answer = await call_engine(self._files.rpc, asked.method, asked.params, asked.id)
-            if not has_result(answer) and (kept := self._files.header(asked.subject)).exists():
-                return msgspec.json.encode(msgspec.json.decode(kept.read_bytes()) | {"id": asked.id})
+            request = msgspec.json.decode(question, type=HeaderQuestion)
+            answer = await call_engine(self._files.rpc, request.method, request.params, request.id)
+            if not has_result(answer) and (kept := self._files.header(request.subject)).exists():
+                return msgspec.json.encode(msgspec.json.decode(kept.read_bytes()) | {"id": request.id})
             return answer
         except (msgspec.MsgspecError, WorldError):
             return b""
@@ -89,8 +89,8 @@ class CometEngine:
         try:
             while True:
                 await self._run_once(application, await self._start_of_snapshot(application))
-        except ExceptionGroup as faults:
-            raise faults.exceptions[0] from None
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
 
     async def _start_of_snapshot(self, application: Application) -> TrustedBlock | None:
         """Return a trusted block for restoring a snapshot, or None if the next blocks needed are still available."""
@@ -142,7 +142,7 @@ class CometEngine:
             replace_file(self._files.header(msgspec.json.decode(question, type=HeaderQuestion).subject), answer)
         return answer
 
-    async def _follows(self) -> bool:
+    async def _is_synced(self) -> bool:
         try:
             return not (await result_of(self._files.rpc, "status"))["sync_info"]["catching_up"]
         except WorldError:
@@ -151,7 +151,7 @@ class CometEngine:
     async def _catch_up(self, abci: AbciServer) -> None:
         """Wait until the engine may be restarted with its voting key, or until it has to try another snapshot."""
         chunks, since = 0, time.monotonic()
-        while not (self._files.first_block and await self._follows()):
+        while not (self._files.first_block and await self._is_synced()):
             if abci.chunks != chunks or self._files.first_block:
                 chunks, since = abci.chunks, time.monotonic()
             if time.monotonic() > since + SNAPSHOT_S:
@@ -190,15 +190,15 @@ class CometEngine:
                 parted = height + PARTING_BLOCKS
             if (parted and height >= parted) or (self._files.first_block and self._others.lack_block(height + 1)):
                 return
-            connected = {colleague for colleague, said in self._others.current().items() if said.peer in peers}
+            connected = {colleague for colleague, intro in self._others.current().items() if intro.peer in peers}
             await asyncio.gather(*map(self._dial, self._colleagues.known() - connected))
             self._files.trim_journal()
             await asyncio.sleep(CALM_LOOK_S if peers else LOOK_S)
 
     async def _dial(self, colleague: NodeId) -> None:
-        if said := await self._meet(colleague):
+        if intro := await self._meet(colleague):
             with contextlib.suppress(WorldError):
-                await call_engine(self._files.rpc, "dial_peers", {"peers": [f"{said.peer}@{said.address}"]})
+                await call_engine(self._files.rpc, "dial_peers", {"peers": [f"{intro.peer}@{intro.address}"]})
 
     async def _meet(self, colleague: NodeId) -> Introduction | None:
         return self._others.hear(colleague, await self._colleagues.ask(colleague, await self._introduction()))
@@ -242,35 +242,35 @@ class Introductions:
 
     def current(self) -> dict[NodeId, Introduction]:
         known = self._colleagues.known()
-        return {colleague: said for colleague, said in self._said.items() if colleague in known}
+        return {colleague: intro for colleague, intro in self._said.items() if colleague in known}
 
     def admits(self, peer: str) -> bool:
-        return any(said.peer == peer for said in self.current().values())
+        return any(intro.peer == peer for intro in self.current().values())
 
     def hear(self, colleague: NodeId, data: bytes) -> Introduction | None:
         """Store and return an introduction, or None if invalid. A validator may not change ids to add more engines."""
         try:
-            said = msgspec.json.decode(data, type=Introduction)
+            intro = msgspec.json.decode(data, type=Introduction)
         except (msgspec.MsgspecError, ValueError, RecursionError):
             return None
-        if self._said.get(colleague, said).peer != said.peer:
+        if self._said.get(colleague, intro).peer != intro.peer:
             return None
-        self._said[colleague] = said
-        return said
+        self._said[colleague] = intro
+        return intro
 
     def lack_block(self, height: int) -> bool:
         """Return whether all other engines have pruned this block, and at least one of them must be honest."""
-        firsts = {colleague: said.first_block for colleague, said in self.current().items() if said.first_block}
+        firsts = {colleague: intro.first_block for colleague, intro in self.current().items() if intro.first_block}
         return min(firsts.values(), default=0) > height and self._colleagues.vouch(frozenset(firsts))
 
     async def trusted_block(self) -> TrustedBlock | None:
         """Return the block after the newest snapshot, once enough validators report its hash that one is honest."""
-        asked = self.current()
-        for height in sorted({said.snapshot + 1 for said in asked.values() if said.snapshot}, reverse=True):
+        intros = self.current()
+        for height in sorted({intro.snapshot + 1 for intro in intros.values() if intro.snapshot}, reverse=True):
             question = msgspec.json.encode(HeaderQuestion("commit", {"height": str(height)}))
-            answers = await asyncio.gather(*(self._colleagues.ask(colleague, question) for colleague in asked))
+            answers = await asyncio.gather(*(self._colleagues.ask(colleague, question) for colleague in intros))
             naming: defaultdict[str, set[NodeId]] = defaultdict(set)
-            for colleague, answer in zip(asked, answers, strict=True):
+            for colleague, answer in zip(intros, answers, strict=True):
                 naming[_block_hash(answer)].add(colleague)
             for named, who in naming.items():
                 if named and self._colleagues.vouch(frozenset(who)):

@@ -63,10 +63,10 @@ def find_engine(key_kind: str = "ed25519", path: str = "") -> Path:
 
 def _version(program: str) -> str:
     try:
-        said = subprocess.run([program, "version"], capture_output=True, timeout=60, stdin=subprocess.DEVNULL)
+        result = subprocess.run([program, "version"], capture_output=True, timeout=60, stdin=subprocess.DEVNULL)
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return said.stdout[:40].decode(errors="replace").strip()
+    return result.stdout[:40].decode(errors="replace").strip()
 
 
 class EngineProcess:
@@ -112,9 +112,9 @@ class EngineProcess:
     def failure(self) -> WorldError:
         """Return the error that explains why the engine exited."""
         if self._is_clock_behind:
-            said = "the clock of this machine is behind those of the other validators"
+            message = "the clock of this machine is behind those of the other validators"
             limit = f"{CLOCK_SKEW_MS_MAX // 1000} s"
-            return WorldError(said, field="cometbft", limit=limit, fix="set the clock, for example with NTP")
+            return WorldError(message, field="cometbft", limit=limit, fix="set the clock, for example with NTP")
         return WorldError(
             f"CometBFT exited with status {self.ended.result()}", field="cometbft", fix=f"read {self._log}"
         )

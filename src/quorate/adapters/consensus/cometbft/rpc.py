@@ -58,9 +58,9 @@ async def _post(socket: Path, method: str, head: bytes, body: bytes) -> bytes:
                 # In HTTP/1.0, the response ends when the connection closes.
                 writer.write(b"%b\r\nContent-Length: %d\r\n\r\n%b" % (head, len(body), body))
                 return (await reader.read()).partition(b"\r\n\r\n")[2]
-    except OSError as fault:
+    except OSError as error:
         raise WorldError(
-            f"CometBFT did not respond to {method}: {fault.strerror or 'timed out'}", field="cometbft"
+            f"CometBFT did not respond to {method}: {error.strerror or 'timed out'}", field="cometbft"
         ) from None
 
 
@@ -76,7 +76,7 @@ async def result_of(socket: Path, method: str, params: object = None) -> Any:
 
 
 async def relay(
-    ask: Callable[[bytes], Awaitable[bytes]], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    fetch: Callable[[bytes], Awaitable[bytes]], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Serve one HTTP request from the local engine, by passing its body to `fetch` and sending back the result."""
     http, question = h11.Connection(h11.SERVER), b""
@@ -88,5 +88,5 @@ async def relay(
                 question += event.data
             if isinstance(event, h11.ConnectionClosed) or len(question) > QUESTION_BYTES_MAX:
                 return
-        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + await ask(question))
+        writer.write(b"HTTP/1.0 200 OK\r\n\r\n" + await fetch(question))
         await writer.drain()
