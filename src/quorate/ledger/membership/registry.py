@@ -1,7 +1,8 @@
 """The rules that register accounts, and admit and remove members (docs/adr/networks.md).
 
-Anybody may register a key for itself. Such an account can hold money, but no node talks to it. Only governors make
-members. One transaction makes the account, that of its user, and the payment of the treasury, so nobody is half joined.
+Anybody may register a key for itself. Such an account can hold money, but no node connects to it. Only governors can
+admit members. A single transaction creates the member's account and its user's account, and funds them from the
+treasury, so a join is atomic. Each rule returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -35,10 +36,9 @@ ROLES = ("provider", "requester", "node", "validator")
 
 
 def register_account(state: State, call: Incoming[Register]) -> Done:
-    """Add an account: a member if a governor signs, and otherwise one that registers itself. Each component key belongs
-    to one account only (R9).
+    """Add an account: a member if a governor signs, and otherwise one that registers itself.
 
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    Each public key in its bundle may belong to only one account (R9).
     """
     value = call.value
     account = node_id(value.bundle)
@@ -102,8 +102,6 @@ def _admit_member(state: State, call: Incoming[Register]) -> Done:
     """Add a member and its user, pay their first stake and credits from the treasury, and use up one invitation.
 
     The first stake is only lent. A member that joins by solving a puzzle gets no money.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     value = call.value
     rule = state.genesis.joining
@@ -190,24 +188,23 @@ def _check_member_names(state: State, value: Register) -> None:
     refuse_if(bool(others), Status.NEIGHBOURHOOD_MISMATCH, min(others, default=""))
     is_open = state.genesis.joining.puzzle_bits and value.role != "validator"
     refuse_if(value.operator == UNINVITED and not is_open, Status.NOT_ADMITTED, "this needs an invitation")
-    if value.operator == UNINVITED and state.governors.threshold > 1:  # or one governor could fill the network
+    if value.operator == UNINVITED and state.governors.threshold > 1:  # or a single governor could fill the network
         most = (MEMBERS_MAX if state.genesis.hubs else DIRECT_MEMBERS_MAX) // 2
         is_full = sum(account.operator == UNINVITED for account in members) >= most
         refuse_if(is_full, Status.NOT_ADMITTED, f"{most} have joined for a puzzle, so this needs an invitation")
 
 
 def remove_member(state: State, call: Incoming[Remove]) -> Done:
-    """End a membership permanently, at the request of the member or of a governor that decides alone. The account keeps
-    its money, and is still paid or slashed for its open jobs.
+    """End a membership permanently, at the request of the member or of a governor that decides alone.
 
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    The account keeps its money, and is still paid or slashed for its open jobs.
     """
     key = call.value.account
     governors = state.governors
     account = require_removable(state, key)
     refuse_if(call.signer not in (key, *governors.accounts), Status.NOT_AUTHORISED)
     refuse_if(call.signer != key and governors.threshold > 1, Status.TOO_FEW_APPROVALS, f"1 of {governors.threshold}")
-    # A recovery could not undo what a thief does here.
+    # An account with a recovery key cannot remove itself, because a recovery could not undo a thief's removal.
     refuse_if(call.signer == key and account.key_record.plan is not None, Status.NOT_AUTHORISED, "ask the authority")
     if account.removed:
         return Done(state)
@@ -232,11 +229,9 @@ def require_removable(state: State, key: NodeId) -> Account:
 
 
 def end_membership(state: State, key: NodeId, by: NodeId) -> Done:
-    """Mark the member as removed, withdraw its offers, and start unbonding its stake.
+    """Mark the member as removed, withdraw its offers, and start unbonding its stake. `by` requested the removal.
 
-    A governor also stops being one. The governors' threshold stays.
-
-    `by` is the account that requested the removal. Return the new ledger state and the events to log.
+    A governor also stops being one, but the governors' threshold stays the same.
     """
     account = state.accounts[key]
     governors = state.governors

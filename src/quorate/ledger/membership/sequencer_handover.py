@@ -51,10 +51,7 @@ def build_first_validators(state: State, keys: SeatKeys, time_ms: int) -> Valida
 
 
 def retire_sequencer(state: State, call: Incoming[RetireSequencer]) -> Done:
-    """Begin era 1 with the sequencer as its only validator, if the governors have approved that.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Begin era 1 (the first validator set), with the sequencer as its only validator, if the governors approved."""
     keys = call.value.keys
     signature = call.value.signature
     refuse_if(state.has_validators, Status.TOO_LATE, "validators order this ledger")
@@ -82,7 +79,7 @@ def retire_sequencer(state: State, call: Incoming[RetireSequencer]) -> Done:
 def _admit_sequencer(state: State) -> Done:
     """Make the sequencer a member with the role of a validator, and lend it the stake that each validator gets.
 
-    Return the new ledger state and the events to log. Raise Refusal if the treasury has too little.
+    Raise Refusal if the treasury has too little.
     """
     bundle = state.genesis.ledger[0]
     stake = state.genesis.joining.stake_micro

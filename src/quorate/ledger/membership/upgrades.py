@@ -1,7 +1,7 @@
-"""Puts a newer protocol in force (docs/adr/networks.md).
+"""The rule that puts a newer protocol version in force (docs/adr/networks.md).
 
-It takes effect at once. A release that cannot read the transaction cannot replay its block either, so an announced
-later height would not keep the way back open any longer.
+An upgrade takes effect at once. A release that cannot decode the transaction cannot replay its block either, so
+scheduling the upgrade for a later height would not leave more time to roll back.
 """
 
 from __future__ import annotations
@@ -20,12 +20,10 @@ from quorate.model.units import Millis
 
 
 def upgrade_protocol(state: State, call: Incoming[Upgrade]) -> Done:
-    """Put a newer protocol in force, if the governors have approved it and those who order the ledger are ready.
+    """Put a newer protocol in force, if the governors have approved it and the sequencer or validators are ready.
 
-    Raise OtherVersion at a validator that is too old for what the others have decided. It must stop before this block:
-    a refusal would give it another state than theirs.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
+    Raise Refusal otherwise. Raise OtherVersion on a validator that is too old for the version that the others have
+    accepted. It must stop before this block, because a refusal would make its state diverge from theirs.
     """
     protocol = call.value.protocol
     block = call.block

@@ -2,8 +2,11 @@
 
     admitted ──▶ TakeSeat ──▶ chosen at the end of a block ──▶ Endorse, by more than a third ──▶ the next era
 
-A validator takes its seat itself, when it has all blocks: a seat that cannot vote yet might halt the ledger. It loses
-the seat if it is removed, if it equivocates, or if its stake falls below the bond. The last ones always stay.
+An *era* is the period of one validator set, and a *seat* is a position in that set. A validator requests its seat
+itself, once it has all blocks, because a validator that cannot vote yet might halt the ledger. It loses the seat if it
+is removed, if it signs conflicting votes, or if its stake falls below the bond. The set never becomes empty.
+
+Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal.
 """
 
 from __future__ import annotations
@@ -35,22 +38,19 @@ from quorate.model.validators import (
 )
 
 REWEIGH_MS = DAY_MS
-"""Each era makes all later receipts larger. So other stakes alone, or a return, begin at most one in this time. Stake
-that is taken back can be slashed for longer."""
+"""The minimum time between eras if only stakes have changed or a former validator returns, because each era makes all
+later receipts larger. The delay is safe: withdrawn stake can be slashed for longer than this."""
 
 
 def take_seat(state: State, call: Incoming[TakeSeat]) -> Done:
-    """Register the keys of an admitted validator, so that it can be chosen for the next validator set.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Register the keys of an admitted validator, so that it can be chosen for the next validator set."""
     council = state.council
     account = state.accounts[call.signer]
     keys = call.value.keys
     refuse_if(not council.keys, Status.MALFORMED, "a sequencer orders this ledger")
     if council.keys_of(call.signer) == keys:
         return Done(state)
-    # An engine ends if it is given a key of another kind, or one key twice.
+    # The consensus engine exits if it is given a key of another type, or the same key twice.
     refuse_if(len(keys.vote) != len(council.keys[0][1].vote), Status.WEAK_KEY, "vote")
     refuse_if(council.keys_of(call.signer) is not None, Status.ALREADY_REGISTERED, "with other keys")
     refuse_if(any(keys.vote == other.vote or keys.draw == other.draw for _, other in council.keys), Status.KEY_SHARED)
@@ -82,9 +82,7 @@ def review_validators(state: State) -> State:
 
 
 def _select_seats(state: State) -> tuple[ValidatorSeat, ...]:
-    """Return the validator set that the current stakes justify: one validator for each operator, with capped voting
-    power.
-    """
+    """Return the validator set that the current stakes justify: one per operator, with capped voting power."""
     seats: dict[str, ValidatorSeat] = {}
     for key, keys in state.council.keys:
         account = state.accounts[key]
@@ -113,9 +111,7 @@ def _cap_voting_power(seats: list[ValidatorSeat]) -> tuple[ValidatorSeat, ...]:
 
 
 def _may_sit(state: State, key: NodeId) -> bool:
-    """Return whether account `key` may be a validator: it is still a member, is not banned, and has at least one bond
-    at stake.
-    """
+    """Return whether `key` may be a validator: it is a member, is not banned, and has at least one bond at stake."""
     account = state.accounts[key]
     return not account.removed and key not in state.council.banned and account.stake_micro >= state.genesis.bond_micro
 
@@ -140,8 +136,6 @@ def endorse_validators(state: State, call: Incoming[Endorse]) -> Done:
     """Record a validator's endorsement of the next set, and begin its era once over a third of the power has signed.
 
     From then on the new set can be proved to everybody. A late signature changes nothing.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
     """
     council = state.council
     signature = call.value.signature
@@ -168,10 +162,9 @@ def endorse_validators(state: State, call: Incoming[Endorse]) -> Done:
 
 
 def slash_offenders(state: State, block: BlockContext) -> Done:
-    """Destroy the stakes of the validators that `block` reports for double signing, and ban them. If the treasury got
-    the money, the founder could cheat for nothing.
+    """Destroy the stakes of the validators that `block` reports for double signing, and ban them.
 
-    Return the new ledger state and the events to log.
+    If the treasury got the money instead, the founder could cheat at no cost.
     """
     events = []
     for offender in block.offenders:

@@ -1,14 +1,13 @@
-"""Who judges a disputed job, and on which terms (docs/adr/evidence.md). `ledger.penalties.refutations` has the
-penalties.
+"""Selects the jury that reruns a disputed job, and its terms (docs/adr/evidence.md). See `refutations` for penalties.
 
     settled job ──within a day──▶ a copy with `disputes` ──▶ the ledger draws 2K+1 members ──▶ one round
 
-Anybody may open the escrow of such a copy, and pays for it; for a sealed job only its owner. The jury has at most
-one member of each operator, and excludes the operators that took part in the first job.
+Anybody may open and pay for the escrow of such a copy; for a sealed job, only its owner may. The jury has at most one
+member of each operator, and excludes the operators that took part in the first job.
 
-The ledger draws the order of the jurors once for each job. A later dispute gets the
-same jurors, so nobody can try again until friends are drawn. Nor does it pay to try with one job after another: each
-draw costs a pledge, which only a refutation brings back (docs/adr/evidence.md).
+The ledger draws the order of the jurors once for each job. A later dispute gets the same jurors, so nobody can retry
+until accomplices are drawn. Disputing one job after another is unprofitable too: each draw costs a deposit (the
+*pledge*), which is returned only if the jury overturns the result.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ PROVED = "proved"
 
 
 class JuryCase(NamedTuple):
-    """A case, its job, and one offer of each operator that may be drawn for it."""
+    """The terms of a dispute, the disputed job, and one offer of each operator that may be drawn for the jury."""
 
     case: Case
     job: Job
@@ -59,18 +58,16 @@ class JuryCase(NamedTuple):
 
 
 def find_jury_obstacle(core: JobCore, body: bytes, rules: Rules = RULES[NEWEST]) -> str:
-    """Return a word, such as "private", for why this job's result could never be disputed before a jury that runs it
-    again, or an empty string. `body` is the encoded job.
+    """Return the reason, such as "private", why no jury could ever rerun this job, or "". `body` is the encoded job.
 
-    The jury of a sealed job is final: only the owner could appeal, and a court that hears one side alone must not have
-    a second try.
+    The jury of a sealed job is final. Only the owner could appeal, and one side alone must not get a second attempt.
     """
     is_disclosable = rules.judges_sealed_jobs and not core.privacy and not core.disputes
     if tier_of(core).wraps_keys and not is_disclosable:
         return PRIVATE
     if method_named(core.proof.method).is_proved:
         return PROVED
-    if core.buy and core.buy.hold.kind != FIRM.kind:  # a reserved guest also saves, and sees its notice
+    if core.buy and core.buy.hold.kind != FIRM.kind:  # a reserved job can also save state and see a stop notice
         return STOPPABLE
     try:
         is_exact = kind_of(core.program).is_judged
@@ -82,19 +79,14 @@ def find_jury_obstacle(core: JobCore, body: bytes, rules: Rules = RULES[NEWEST])
 
 
 def disputable_until_ms(genesis: Genesis, agreement: Agreement) -> int:
-    """Return until when a job's result could be disputed, in Unix milliseconds: one day after its latest possible
-    settlement.
-    """
+    """Return the Unix time until which a result could be disputed: a day after its latest possible settlement."""
     windows = genesis.windows
     return agreement.settle_by_ms + windows.cancel_ms + windows.commit_ms + windows.reveal_ms + RETAIN_MS
 
 
 def preview_dispute(state: State, now: int, job: JobId, asker: NodeId | None = None) -> CaseNews:
-    """Return how the ledger would respond to a dispute of the result of `job` at `now`: the jury's terms, or the reason
-    for refusing. `asker` is the requesting node; only its own node may see an encrypted job.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return how the ledger would respond to a dispute of `job` at the Unix time `now`: the jury's terms, or the reason
+    for refusing. `asker` is the requesting node; an encrypted job is shown only to the job's own node."""
     try:
         escrow = _require_disputable(state, max(now, state.time_ms), job)
         refuse_if(asker != escrow.agreement.node and decode(escrow.job, Job).private, Status.NOT_DISPUTABLE, PRIVATE)
@@ -110,11 +102,7 @@ def preview_dispute(state: State, now: int, job: JobId, asker: NodeId | None = N
 
 
 def build_case(state: State, now: int, key: JobId) -> JuryCase:
-    """Return the terms and the possible jurors for a dispute of job `key`. Raise Refusal unless a jury can judge it
-    now.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the terms and the possible jurors for a dispute of job `key` at the Unix time `now`. Raises Refusal."""
     escrow = _require_disputable(state, now, key)
     job = decode(escrow.job, Job)
     dispute = _build_dispute(escrow, job)
@@ -141,11 +129,7 @@ def build_case(state: State, now: int, key: JobId) -> JuryCase:
 
 
 def _require_disputable(state: State, now: int, key: JobId) -> Escrow:
-    """Return the escrow of job `key`. Raise Refusal unless the job was paid for recently and its result can still be
-    disputed.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the escrow of job `key`. Raise Refusal unless its result was paid for and can still be disputed."""
     taken = state.jobs.get(key)
     escrow = state.escrows.get(taken.agreement) if taken else None
     if taken and escrow is None and taken.agreement not in state.undrawn:
@@ -188,22 +172,16 @@ def _build_dispute(escrow: Escrow, job: Job) -> Dispute:
 def _list_possible_jurors(
     state: State, now: int, escrow: Escrow, core: JobCore, worked: tuple[NodeId, ...]
 ) -> list[Offer]:
-    """Return the offers of the providers that may run the disputed job `core` again as its jury. The operators of the
-    providers that `worked` on it are excluded.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the offers that may serve on the jury of `core`, without the operators of those who `worked` on it."""
     barred = {state.accounts[member].operator for member in worked}
     return _list_affordable_offers(state, now, core, escrow.agreement, barred=barred)
 
 
 def _list_affordable_offers(state: State, now: int, core: JobCore, terms: Agreement, barred: set[str]) -> list[Offer]:
-    """Return the offers that could serve on a jury for the job `core`: the newest fitting one of each operator whose
-    name is not in `barred`, without price outliers.
+    """Return the offers that could serve on a jury for the job `core`: the newest fitting one of each operator that is
+    not `barred`, without price outliers.
 
     After a job's first jury draw, only the providers in the order of that draw are considered.
-
-    `now` is in Unix milliseconds.
     """
     record = state.cases.get(terms.job)
     providers = record.order if record else [key for key, account in state.accounts.items() if account.offers]
@@ -222,10 +200,7 @@ def _list_affordable_offers(state: State, now: int, core: JobCore, terms: Agreem
 
 
 def _find_fitting_offer(state: State, now: int, provider: NodeId, core: JobCore, engine: str) -> Offer | None:
-    """Return the provider's newest valid offer for `engine` if it covers the job, and otherwise None.
-
-    `now` is in Unix milliseconds.
-    """
+    """Return the provider's newest valid offer for `engine` if it covers the job, and otherwise None."""
     account = state.accounts[provider]
     for offer in () if is_absent(account, now) else (state.offers[key] for key in reversed(account.offers)):
         if offer.expires_ms > now and agreed_engine(core.program.kind, offer.engine) == engine:
@@ -234,9 +209,7 @@ def _find_fitting_offer(state: State, now: int, provider: NodeId, core: JobCore,
 
 
 def require_jurors(state: State, core: JobCore, terms: Agreement) -> None:
-    """Raise Refusal unless enough operators offer to run this job once, and enough others to run it again as a jury if
-    it is disputed.
-    """
+    """Raise Refusal unless enough operators offer to run this job, and enough others to form a jury for it."""
     replicas = terms.proof.replicas
     plain = without_wishes(core)
     proof = jury_proof(state.genesis, replicas=replicas, agreed=replicas)
@@ -270,24 +243,22 @@ def check_dispute(state: State, now: int, job: Job, agreement: Agreement, roster
 
 
 def pledge_due_micro(state: State, core: JobCore) -> int:
-    """Return the deposit, in micro-credits, for requesting this job as a dispute of another one. It is 0 for an
-    ordinary job, and if the other job already had a jury drawn.
-    """
+    """Return the deposit for disputing a job with `core`. It is 0 for an ordinary job, or if a jury was drawn
+    before."""
     return pledge_micro(state.genesis, core.disputes) if core.disputes and core.disputes.job not in state.cases else 0
 
 
 def seat_jury(state: State, undrawn: Undrawn, block: BlockContext) -> tuple[State, PanelMembers]:
-    """Choose the jurors, the providers that run a disputed job again, from the candidates in the waiting escrow
-    `undrawn`. Return the new state and the jurors.
+    """Choose the jurors from the candidates in the waiting escrow `undrawn`. Return the new state and the jurors.
 
-    The first escrow of a case fixes the order of the jurors.
+    The first dispute of a job fixes the order of the jurors.
     """
     assert undrawn.dispute is not None
     key = undrawn.dispute.job
     entries = undrawn.record.roster.entries
     accuser = undrawn.agreement.requester
     record = state.cases.get(key)
-    if record:  # another escrow of the same block may have had the draw
+    if record:  # another escrow in the same block may have triggered the draw
         state = credit_account(state, accuser, undrawn.pledge_micro)
     else:
         record = _draw_case_record(state, undrawn, block)

@@ -1,12 +1,12 @@
-"""Refutations: the penalties when a jury has another result than the job that it judged (docs/adr/evidence.md).
+"""Refutations: the penalties when a jury gets another result than the job that it reran (docs/adr/evidence.md).
 
-The members that had agreed on the first result lose their bonds, and their operators their scores. This happens once
-for a job. The same result changes nothing, and neither does a jury without a quorum. If the first job was itself a
-jury, those whom it had refuted are cleared, but only if their result is the one that the appeal has found.
+The members that had agreed on the first result lose their bonds, and their operators lose their scores. This happens
+once for a job. A jury that confirms the result, or reaches no quorum, changes nothing. If the disputed job was itself a
+jury, this is an appeal: the members that it had refuted are cleared, but only if the appeal confirms their result.
 
-If the accuser is the requester of the job, the bond follows what the job has paid (`sureties.burn_price_bond`).
+If the accuser is the job's requester, the bond grows with the job's price (`sureties.burn_price_bond`).
 
-A contract keeps its state. Money may have left it, and later calls have built on it, so nothing could be taken back
+A contract keeps its state. Money may have left it, and later calls have built on it, so nothing could be reverted
 without harming others. Its panel is drawn anew.
 """
 
@@ -31,7 +31,7 @@ from quorate.model.units import MicroCredits, NodeId
 
 
 class Ruled(NamedTuple):
-    """The settlement with the lost bonds, and the event that follows it if there are any."""
+    """The new state, the settlement including the lost bonds, and the `Refuted` event if there is one."""
 
     state: State
     settlement: Settlement
@@ -115,7 +115,7 @@ def _take_bonds(
 
     `jury` is the escrow of the jury, and `disputed` that of the refuted job, if the ledger still has it.
     """
-    # A member loses one bond for one agreement, also if it has contradicted itself there.
+    # A member loses only one bond per agreement, even if it was already slashed there for another offence.
     bond_micro = 0 if disputed and member in disputed.slashed else jury.agreement.bond_micro
     state, lost = confiscate_stake(state, member, most_micro=bond_micro)
     burnt = 0
@@ -124,7 +124,7 @@ def _take_bonds(
     if not state.rules.bonds_follow_price or disputed is None or disputed.settlement is None:
         return state, lost, burnt
     # Anybody can dispute a public job for a small pledge, and try job after job until its accomplices are the jury.
-    # Only the requester has paid the member the price for each such try, so only its dispute burns more.
+    # Only the requester also pays the member's price for each such attempt, so only its dispute burns more.
     if disputed.agreement.requester not in (record.accuser, jury.agreement.requester):
         return state, lost, burnt
     state, more = sureties.burn_price_bond(state, member, disputed.settlement, jury.agreement.bond_micro + burnt)

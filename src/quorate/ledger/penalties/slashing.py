@@ -1,11 +1,10 @@
-"""Takes bonds and lowers scores after proven equivocation (protocol R8) and after openings that were withheld in a
-ledger window (R7).
+"""Takes bonds and lowers scores for proven equivocation (R8), and for openings withheld in a ledger window (R7).
 
-Equivocation is two different canonical statements of one signer for one place in the protocol:
+Equivocation means that one signer has signed two different statements for the same step of the protocol:
 
     commit         one member, one assignment
     round end      RoundClose or RoundAbort of one round, by the requester's node
-    delivery_ack   one round, by the requester's node; but not in a session, where each member has another result
+    delivery_ack   one round, by the requester's node; except in a job on shares, where members' results differ
 
 Only the statements are compared, never their signatures. A member loses the agreement's bond, or its whole stake if
 that is smaller; the requester gets it. The requester's side loses its bond from the escrow, or from the requester's
@@ -45,7 +44,7 @@ KINDS: dict[str, type[Contradictable]] = {
 
 
 class _SignedStatement(NamedTuple):
-    """A statement, its signer, and the place in the protocol that allows only one statement."""
+    """A statement, its signer, and the step of the protocol (`place`) for which only one may be signed."""
 
     value: Contradictable
     signer: NodeId
@@ -53,9 +52,7 @@ class _SignedStatement(NamedTuple):
 
 
 def _read_contradictable(signed: Signed) -> _SignedStatement:
-    """Decode a statement about a job for a check of double signing. Return it with its signer and the step (such as a
-    commitment in one round) for which only one statement may be signed. Raise Refusal for other types.
-    """
+    """Decode a statement for a check of double signing. Raise Refusal for a type that cannot be contradicted."""
     value = read_statement(signed, KINDS)
     if isinstance(value, Commit):
         return _SignedStatement(
@@ -66,10 +63,7 @@ def _read_contradictable(signed: Signed) -> _SignedStatement:
 
 
 def punish_equivocation(state: State, call: Incoming[Equivocation]) -> Done:
-    """Take the bond of an account that signed two contradicting statements.
-
-    Return the new ledger state and the events to log. Raise Refusal to reject the transaction in `call`.
-    """
+    """Take the bond of an account that signed two contradicting statements. Raises Refusal."""
     first = _read_contradictable(call.value.first)
     second = _read_contradictable(call.value.second)
     escrow = state.escrows.get(first.value.agreement)
@@ -110,9 +104,7 @@ def punish_equivocation(state: State, call: Incoming[Equivocation]) -> Done:
 
 
 def _list_named_members(escrow: Escrow, *statements: _SignedStatement) -> tuple[NodeId, ...]:
-    """Return the job's providers that are listed in those of the conflicting `statements` that close a round. They
-    share the requester's lost bond.
-    """
+    """Return the members that a RoundClose among `statements` lists. They share the requester's lost bond."""
     named = {member for item in statements if isinstance(item.value, RoundClose) for member in item.value.members}
     return tuple(member for member in escrow.terms.members if member in named)
 

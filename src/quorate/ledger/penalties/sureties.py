@@ -1,13 +1,13 @@
-"""Binds stake to the jobs that name a bond (docs/adr/evidence.md).
+"""Sureties: stake that is locked for a job that demands an additional bond (docs/adr/evidence.md).
 
     free stake ──the draw, for a fee──▶ bound ──the member has not agreed, or disputes are over──▶ free stake
                                           └──a jury refutes it──▶ burnt ──an appeal clears it──▶ balance
 
-Nobody gets a lost surety. So a false accusation wins nothing, and a liar cannot pass it to a friend. Only a jury takes
-it: a requester that keeps a member from answering wins the bond of the network at most.
+A lost surety is burnt, so a false accusation wins nothing, and a cheater cannot pass it to an accomplice. Only a jury
+takes it: a requester that keeps a member from responding wins at most the network's ordinary bond.
 
-The bond that follows a job's price is burnt and restored in the same way, but nothing is bound for it in advance. So it
-costs no fee, and excludes no provider.
+The bond that depends on a job's price (`burn_price_bond`) is burnt and restored in the same way, but nothing is locked
+for it in advance. So it costs no fee, and excludes no provider.
 """
 
 from __future__ import annotations
@@ -26,12 +26,9 @@ from quorate.model.units import JobId, NodeId
 
 
 def free_stake_micro(state: State, key: NodeId, now_ms: int) -> int:
-    """Return how many micro-credits of the stake of account `key` could back another surety, an additional bond that a
-    job demands.
+    """Return how much of the stake of account `key` could back another surety at the Unix time `now_ms`.
 
-    One bond stays for ordinary jobs. What the treasury has lent does not count, because a liar would not miss it.
-
-    `now_ms` is in Unix milliseconds.
+    One bond stays for ordinary jobs. The treasury's loan does not count, because losing it costs a cheater nothing.
     """
     if not state.rules.has_named_bonds:
         return 0
@@ -71,9 +68,7 @@ def bind_sureties(state: State, undrawn: Undrawn, members: tuple[NodeId, ...]) -
 
 
 def release_sureties(state: State, escrow: Escrow, settlement: Settlement) -> State:
-    """Unlock a settled job's additional bond for the providers that did not agree on its result, since no dispute can
-    be held against them.
-    """
+    """Unlock a settled job's surety for the providers that did not agree on its result, as no dispute concerns them."""
     if escrow.surety is msgspec.UNSET:
         return state
     liable = {event.account for event in settlement.reputation if event.kind == "agreed"}
@@ -84,9 +79,7 @@ def release_sureties(state: State, escrow: Escrow, settlement: Settlement) -> St
 
 
 def burn_surety(state: State, member: NodeId, surety: Surety) -> tuple[State, int]:
-    """Destroy the additional bond of a provider whose result a jury overturned. Return the new state and the
-    micro-credits destroyed.
-    """
+    """Burn the surety of a provider whose result a jury overturned. Return the new state and the amount."""
     state, lost = confiscate_stake(
         _adjust_sureties(state, member, surety, sign=-1), member, most_micro=surety.amount_micro
     )
@@ -109,9 +102,7 @@ def burn_price_bond(state: State, member: NodeId, settlement: Settlement, lost_m
 
 
 def refund_sureties(state: State, lost: Iterable[tuple[NodeId, int]], job: JobId) -> State:
-    """Repay the additional bonds that providers lost for `job`, after an appeal has cleared them. `lost` has each
-    provider with its micro-credits.
-    """
+    """Repay the sureties in `lost`, as (provider, amount), after an appeal has cleared those providers for `job`."""
     for member, amount in lost:
         state = credit_account(_add_burnt(state, -amount), member, amount)
         state = record_movement(state, member, build_movement(state, amount, "cleared", job=job))

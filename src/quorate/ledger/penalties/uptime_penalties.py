@@ -1,11 +1,11 @@
-"""Holds a provider to the uptime that its offer promises (docs/adr/market.md).
+"""Penalises a provider that misses the uptime that its offer promises (docs/adr/market.md).
 
-Only hours with a block count, so nobody pays for a ledger that stood still. Posting an offer covers that hour and the
-next one. Every other hour is missed, until the provider withdraws its offers.
+Only hours with a block count, so nobody is penalised while the ledger is idle or down. Posting an offer shows presence
+for that hour and the next one. Every other hour counts as missed, until the provider withdraws its offers.
 
-Each hour adds what the promise leaves free to the provider's allowance: 10 thousandths of an hour for a promise of 990.
+Each hour adds the permitted downtime to the provider's allowance: 10 thousandths of an hour for a promise of 990.
 Missed hours use up the allowance. Each further hour costs 1/16 of the score and 1/24 of a bond, which is burnt. One
-absence costs 24 hours at most. The ledger works this out when the provider comes back, leaves, or takes stake.
+absence is charged for at most 24 hours. The ledger computes this when the provider returns, leaves, or takes stake.
 """
 
 from __future__ import annotations
@@ -31,11 +31,9 @@ ALLOWANCE_HOURS = 30 * 24
 
 
 def update_uptime(done: Done, value: Value, signer: NodeId) -> Done:
-    """After an accepted transaction `value` that changes a provider's offers, stake or membership, update its uptime
-    record and penalise hours offline beyond its promise.
-
-    `done` has the ledger state and the events of the transaction so far; the result continues it.
-    """
+    """Update a provider's uptime record after an accepted transaction `value` that changes its offers, stake or
+    membership, and penalise hours offline beyond its promise. Return `done`, the transaction's result, with these
+    added."""
     if not isinstance(value, (PostOffer, WithdrawOffer, TakeStake, Remove)):
         return done
     state = done.state

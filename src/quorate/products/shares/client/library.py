@@ -198,6 +198,7 @@ def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, 
 
 
 def _compute_wide_products(columns: Sequence[Any], error: CouldOverflow) -> Any:
+    """Return the sums of products of the columns without overflow. Raise `error` unless all are inputs."""
     products = sums_of_products(columns)
     if products is None:
         raise error

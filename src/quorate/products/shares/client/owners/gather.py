@@ -134,6 +134,7 @@ class Gatherer:
         return Gathered(result.value(), job, owners, keys.dropped, result)
 
     async def _run_once(self, name: str, kind: type[T], step: Callable[[], Any]) -> T:
+        """Return the saved result of the step `name`. If there is none, run `step` and save its result."""
         keyring = self._tools.keyring
         kept = keyring.paper(self.papers.id, name)
         kept = kept or keyring.keep_paper(self.papers.id, name, msgspec.msgpack.encode(await step()))
@@ -165,6 +166,7 @@ class Gatherer:
         return replace(draft, input=given, input_media=OWNERS_MEDIA, finish=finish)
 
     async def _keys(self, kept: _KeptJob, wait_s: float) -> _KeptKeys:
+        """Publish the job and its draw, and collect the keys that the owners encrypt for its operators."""
         job = JobId(kept.job)
         draws = await self._draws(job)
         own = await self._tools.submitter.own_wraps(job, draws)
@@ -202,6 +204,7 @@ class Gatherer:
         return self.papers.joined(at)
 
     def _wraps(self, at: int) -> tuple[bytes, ...] | None:
+        """Return the owner's encrypted keys, or None if it has not released them. Raises OwnerWithdrew."""
         word = self.papers.last_word(at)
         if word and not word.wraps:
             raise OwnerWithdrew(

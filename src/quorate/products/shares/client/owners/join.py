@@ -153,6 +153,7 @@ class Joiner:
         return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
 
     def _seal(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
+        """Split the numbers into sealed shares, sign the consent, and return the record to save in the keyring."""
         papers = self.papers
         identity = self._draw_verifier.identity
         key = self._draw(KEY_BYTES)
@@ -195,6 +196,7 @@ class Joiner:
         return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
 
     def _spend(self) -> None:
+        """Charge this proposal's epsilon to the user's privacy budget, once. Raises BudgetSpent."""
         epsilon_milli, lock = self.papers.sheet.epsilon_milli, self._keyring.claim("the account of epsilon")
         try:
             is_paid = self._keyring.has_paper(self.papers.id, "epsilon")
@@ -211,6 +213,7 @@ class Joiner:
             lock.release()
 
     def _note_use(self, numbers: OwnNumbers, allow: Collection[str]) -> None:
+        """Record that these columns were contributed. Reject a repeated use unless `allow` accepts it."""
         if REPEATED not in allow:
             self._require_unused(numbers, f"to accept that risk, pass --allow {REPEATED}")
         for mark in _list_marks(numbers):

@@ -99,6 +99,7 @@ class ProposedWork:
         return frozenset()
 
     def _check_study(self) -> frozenset[Term]:
+        """Validate a study, and return the sums of column products that its result can reveal."""
         plan, sheet = self.papers.inputs.plan, self.sheet
         _require(self.proposal.least == len(self.own), "only an average can continue without one of its owners")
         _require(not (sheet.clip or sheet.epsilon_milli), "only an average can have clipping and noise")

@@ -38,10 +38,12 @@ def widest(*kinds: str) -> str:
 
 
 def _bits_finer(unit: Fraction, fraction_bits: int) -> int:
+    """Return by how many bits `unit` is finer than `2 ** -fraction_bits`, or -1 if it is coarser."""
     return int(1 / (unit * 2**fraction_bits)).bit_length() - 1
 
 
 def _shifted(x: Scaled, dropped: int) -> Scaled:
+    """Round a secret by dropping its lowest `dropped` bits, unless that is too few to be worthwhile."""
     if dropped < DROPPED_BITS_MIN or not x.gate.secret:
         return x
     # The carries of a shift add 1 on average.
@@ -149,7 +151,7 @@ def factors_of(x: Scaled, y: Scaled) -> tuple[Scaled, Scaled]:
 
 def _as_factor(x: Scaled, other: Scaled) -> Scaled:
     bits = x.recording.fraction_bits
-    # After many products, the range of `other` greatly overstates its real size, so it is not used if avoidable.
+    # After many products, the range of `other` overstates its size, so it should not set the precision of `x`.
     is_fine = bits is not None and _bits_finer(other.unit, bits) >= 0
     if x.public is None or x.kind != "f" or (is_fine and not _input_sizes(other) and not _has_small_weight(x)):
         return _coarse_factor(x, other)
@@ -167,6 +169,7 @@ def product(operation: PlanOperation, x: Scaled, y: Scaled) -> Scaled:
 
 
 def times(x: Scaled, factor: Fraction, kind: str) -> Scaled:
+    """Multiply by a public scalar, which changes only the unit and possibly the sign."""
     if not factor:
         return x.after("multiply", x.constant(0)).read_as(kind, 1)
     return (x if factor > 0 else negative(x)).read_as(kind, x.unit * abs(factor))
@@ -186,6 +189,7 @@ def _bound(x: Scaled, y: Scaled, rounded: Callable[[Fraction], int]) -> Scaled:
 
 
 def _is_bound(y: Scaled) -> bool:
+    """Return whether `y` is a public array that is small enough to convert exactly."""
     return y.public is not None and y.public.size <= EXACT_ELEMENTS_MAX
 
 

@@ -83,6 +83,7 @@ def _in_front(a: Any, axis: Any) -> Any:
 
 
 def _with_odd_one(winners: Any, before: Any) -> Any:
+    """Append to `winners` the last element of `before`, if it had no partner in the pairwise round."""
     return np.concatenate([winners, before[-1:]]) if len(before) % 2 else winners
 
 

@@ -221,6 +221,7 @@ def _stand_in(value: Any) -> Any:
 
 
 def _trace_until_fit(function: Callable[..., Any], call: inspect.BoundArguments, places: int) -> Traced:
+    """Trace with exact arithmetic, and after each overflow again with coarser rounding."""
     *finer, coarsest = None, *(bits_for(places) + extra for extra in EXTRA_BITS)
     for fraction_bits in finer:
         try:
