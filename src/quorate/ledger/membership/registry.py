@@ -75,8 +75,8 @@ def check_keys(state: State, bundle: KeyBundle) -> None:
     refuse_if(bundle.suite not in state.genesis.suites, Status.SUITE_REFUSED, str(bundle.suite))
     try:
         check_bundle(bundle)
-    except PeerError as fault:
-        raise Refusal(Status.WEAK_KEY, fault.field) from None
+    except PeerError as error:
+        raise Refusal(Status.WEAK_KEY, error.field) from None
 
 
 def add_account(state: State, account: Account) -> State:
@@ -159,13 +159,13 @@ def _find_invitation(state: State, call: Incoming[Register]) -> Proposal | None:
     governors = state.governors
     if not value.invitation and (governors.threshold == 1 or value.operator == UNINVITED):
         return None
-    asked = call.signer, value.invitation, value.operator, value.neighbourhood
+    wanted = call.signer, value.invitation, value.operator, value.neighbourhood
     roles = {value.role, "node"} if value.user else {value.role}
     for proposal in filter(governors.carry, list_open_proposals(state)):
         terms = proposal.motion.invite
         if (
             terms
-            and (terms.sponsor, terms.id, terms.operator, terms.neighbourhood) == asked
+            and (terms.sponsor, terms.id, terms.operator, terms.neighbourhood) == wanted
             and roles <= {*terms.roles}
         ):
             return proposal
@@ -189,9 +189,9 @@ def _check_member_names(state: State, value: Register) -> None:
     is_open = state.genesis.joining.puzzle_bits and value.role != "validator"
     refuse_if(value.operator == UNINVITED and not is_open, Status.NOT_ADMITTED, "this needs an invitation")
     if value.operator == UNINVITED and state.governors.threshold > 1:  # or a single governor could fill the network
-        most = (MEMBERS_MAX if state.genesis.hubs else DIRECT_MEMBERS_MAX) // 2
-        is_full = sum(account.operator == UNINVITED for account in members) >= most
-        refuse_if(is_full, Status.NOT_ADMITTED, f"{most} have joined for a puzzle, so this needs an invitation")
+        limit = (MEMBERS_MAX if state.genesis.hubs else DIRECT_MEMBERS_MAX) // 2
+        is_full = sum(account.operator == UNINVITED for account in members) >= limit
+        refuse_if(is_full, Status.NOT_ADMITTED, f"{limit} have joined for a puzzle, so this needs an invitation")
 
 
 def remove_member(state: State, call: Incoming[Remove]) -> Done:

@@ -66,5 +66,5 @@ def _decode_report(signed: Signed) -> ReleaseReport:
     refuse_if(signed.noun != type_tag(ReleaseReport), Status.MALFORMED, signed.noun)
     try:
         return decode(signed.body, ReleaseReport)
-    except PeerError as fault:
-        raise Refusal(Status.MALFORMED, f"report: {fault.field}") from None
+    except PeerError as error:
+        raise Refusal(Status.MALFORMED, f"report: {error.field}") from None

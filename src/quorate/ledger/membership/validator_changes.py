@@ -86,7 +86,7 @@ def _select_seats(state: State) -> tuple[ValidatorSeat, ...]:
     seats: dict[str, ValidatorSeat] = {}
     for key, keys in state.council.keys:
         account = state.accounts[key]
-        if _may_sit(state, key) and len(seats) < LEDGER_KEYS_MAX:
+        if _may_validate(state, key) and len(seats) < LEDGER_KEYS_MAX:
             seats.setdefault(account.operator, seat_of(key, account.operator, account.stake_micro, keys.evm))
     return _cap_voting_power(sorted(seats.values(), key=lambda seat: seat.account))
 
@@ -106,11 +106,11 @@ def _cap_voting_power(seats: list[ValidatorSeat]) -> tuple[ValidatorSeat, ...]:
         """Return whether a validator with power `cap` would still be too strong."""
         return 3 * cap >= thirds * sum(min(power, cap) for power in powers)
 
-    most = bisect_left(range(1, max(powers) + 1), True, key=is_too_much)
-    return tuple(msgspec.structs.replace(seat, power=min(seat.power, most)) for seat in seats)
+    power_max = bisect_left(range(1, max(powers) + 1), True, key=is_too_much)
+    return tuple(msgspec.structs.replace(seat, power=min(seat.power, power_max)) for seat in seats)
 
 
-def _may_sit(state: State, key: NodeId) -> bool:
+def _may_validate(state: State, key: NodeId) -> bool:
     """Return whether `key` may be a validator: it is a member, is not banned, and has at least one bond at stake."""
     account = state.accounts[key]
     return not account.removed and key not in state.council.banned and account.stake_micro >= state.genesis.bond_micro

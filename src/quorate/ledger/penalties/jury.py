@@ -108,9 +108,9 @@ def build_case(state: State, now: int, key: JobId) -> JuryCase:
     dispute = _build_dispute(escrow, job)
     assert escrow.settlement is not None
     proof = jury_proof(state.genesis, replicas=escrow.agreement.proof.replicas, agreed=len(dispute.members))
-    most = min(COHORT_MAX, state.genesis.caps.replicas)
+    limit = min(COHORT_MAX, state.genesis.caps.replicas)
     if proof is None:
-        raise Refusal(Status.JURY_TOO_SMALL, f"a jury has {most} members at most, and would not outnumber the cohort")
+        raise Refusal(Status.JURY_TOO_SMALL, f"a jury has {limit} members at most, and would not outnumber the cohort")
     worked = tuple(dict.fromkeys(event.account for event in escrow.settlement.reputation))
     offers = _list_possible_jurors(state, now, escrow, without_wishes(job.core), worked)
     few = f"a jury of {proof.replicas} needs as many operators that had no part in the job, {len(offers)} offer this"
@@ -192,10 +192,10 @@ def _list_affordable_offers(state: State, now: int, core: JobCore, terms: Agreem
     costs = [price_at_most(offer.prices, core.fuel_most) + offer.prices.attempt_micro for offer in offers]
     # A later draw keeps the first limit. Otherwise jurors could change their prices to push others out.
     if record:
-        most = record.cost_max_micro
+        limit = record.cost_max_micro
     else:
-        most = dear_above(costs) if costs else 0
-    cheap = (offer for offer, cost in zip(offers, costs, strict=True) if cost <= min(most, state.supply_micro))
+        limit = dear_above(costs) if costs else 0
+    cheap = (offer for offer, cost in zip(offers, costs, strict=True) if cost <= min(limit, state.supply_micro))
     return sorted(cheap, key=lambda offer: offer.provider)
 
 
@@ -234,8 +234,8 @@ def check_dispute(state: State, now: int, job: Job, agreement: Agreement, roster
     jury_case = build_case(state, now, dispute.job)
     refuse_if(dispute != jury_case.case.dispute, Status.DISPUTE_MISMATCH, "disputes")
     refuse_if(agreement.proof != jury_case.case.proof, Status.DISPUTE_MISMATCH, "proof")
-    fault = copy_fault(job, jury_case.job)
-    refuse_if(bool(fault), Status.DISPUTE_MISMATCH, fault)
+    mismatch = copy_fault(job, jury_case.job)
+    refuse_if(bool(mismatch), Status.DISPUTE_MISMATCH, mismatch)
     named = agreement.roster != dispute.agreement or roster is not None
     refuse_if(named, Status.ROSTER_MISMATCH, "the ledger draws a jury")
     refuse_if((agreement.rounds, agreement.reserves) != (1, 0), Status.ROUNDS_OUT_OF_RANGE, "a jury has one round")
@@ -265,12 +265,12 @@ def seat_jury(state: State, undrawn: Undrawn, block: BlockContext) -> tuple[Stat
         state = record_movement(state, accuser, build_movement(state, -record.pledge_micro, "pledge", job=key))
     until_ms = max(record.until_ms, disputable_until_ms(state.genesis, undrawn.agreement))
     state = replace(state, cases=state.cases.put(key, msgspec.structs.replace(record, until_ms=until_ms)))
-    standing = {entry.provider for entry in entries}
-    jurors = [provider for provider in record.order if provider in standing][: undrawn.agreement.proof.replicas]
+    available = {entry.provider for entry in entries}
+    jurors = [provider for provider in record.order if provider in available][: undrawn.agreement.proof.replicas]
     last = record.order.index(jurors[-1]) if jurors else 0
     return state, PanelMembers(
         roster=Roster(network=state.network, entries=tuple(entry for entry in entries if entry.provider in jurors)),
-        passed_over=tuple(provider for provider in record.order[:last] if provider not in standing),
+        passed_over=tuple(provider for provider in record.order[:last] if provider not in available),
         beacon=record.beacon,
         operators=record.operators,
         drawn_ms=Millis(record.time_ms),

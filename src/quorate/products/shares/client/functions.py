@@ -167,12 +167,12 @@ def missing(name: str) -> NoReturn:
     raise AttributeError(f"module 'quorate.shares' has no attribute {name!r}") from cause
 
 
-def whole_number(value: Any, field: str, most: int) -> int:
-    if not hasattr(value, "__index__") or not 0 <= value.__index__() <= most:
+def whole_number(value: Any, field: str, limit: int) -> int:
+    if not hasattr(value, "__index__") or not 0 <= value.__index__() <= limit:
         raise InvalidField(
             f"{value!r} is not an integer in the allowed range",
             field=field,
-            limit=f"0 to {most}",
+            limit=f"0 to {limit}",
             fix="pass an integer within the limit",
         )
     return int(value)

@@ -41,8 +41,8 @@ def model_arguments(
             ending = f" {number}" if program is library.network else ""
             made.append(
                 [
-                    _wrap(weights, f"weights{ending}", places, public),
-                    _wrap(bias, f"bias{ending}", places, public),
+                    _convert(weights, f"weights{ending}", places, public),
+                    _convert(bias, f"bias{ending}", places, public),
                 ]
             )
         model = {"layers": made} if program is library.network else {"weights": made[0][0], "bias": made[0][1]}
@@ -82,7 +82,7 @@ def _parse_numbers(given: Any, name: str) -> Any:
     raise InvalidField("a value of the model is missing or is not a valid number", field=name, fix=fix)
 
 
-def _wrap(numbers: Any, name: str, places: int | None, public: bool) -> Any:
+def _convert(numbers: Any, name: str, places: int | None, public: bool) -> Any:
     """Convert numbers for a plan. With `places`, they must be at most 1. Without, rounding raises BadTable."""
     if places is None:
         column = column_of(numbers, name)
