@@ -1,1 +1,1 @@
-"""Three parties compute on shares of data that none of them can read. Nothing here does input or output."""
+"""Multi-party computation: three parties compute on secret shares that none can read alone. It performs no I/O."""

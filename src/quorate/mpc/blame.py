@@ -1,8 +1,9 @@
-"""Finds the party that lied in a session (docs/adr/secret-shares.md).
+"""Finds the party that cheated in a computation on secret shares (docs/adr/secret-shares.md).
 
-The client has all parts and seeds, so it can compute every message that honest parties would have sent. It compares
-them with the records of the three. A liar may forge its record too. So each party in turn is taken for the liar, and is
-cleared if the two others then cannot both be honest. A single liar is never cleared in this way.
+The client has all input shares and seeds, so it can compute every message that honest parties would have sent. It
+compares them with the three parties' session records, which list message digests ("marks"). A cheater may also forge
+its record. So each party in turn is assumed to be the cheater, and is cleared if the other two then cannot both be
+honest. This never clears a lone cheater. A "place" is a party's number, from 1 to 3.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _MISSING = ("silent", "absent", "stalled")
 
 
 class HonestRun(NamedTuple):
-    """The marks of all messages by sender and receiver, and the share of the result of each party that finished."""
+    """A replay by honest parties: the message digests by sender and receiver, and the result shares by party."""
 
     marks: Mapping[tuple[int, int], bytes]
     results: Mapping[int, bytes]
@@ -35,11 +36,14 @@ Replayer: TypeAlias = Callable[[tuple[bytes, ...]], HonestRun]
 
 
 class Blame(msgspec.Struct, frozen=True):
-    """What `finding` says of `operators`, if at most one of the three is dishonest:
+    """The conclusion about `operators`, assuming that at most one of the three is dishonest. `finding` is one of:
 
-    liar: it lied, for certain. pair: one of the two lied. accused: others say so, and records are missing that could
-    confirm it. silent: others heard nothing from it, which a network can cause too. nobody: no record shows a lie.
-    several: one liar cannot explain the records.
+    - liar: this operator certainly cheated.
+    - pair: one of these two cheated.
+    - accused: others report that it cheated, but the records that could confirm this are missing.
+    - silent: others received nothing from it, which a network failure can also cause.
+    - nobody: no record shows cheating.
+    - several: a single cheater cannot explain the records.
     """
 
     finding: Literal["liar", "pair", "accused", "silent", "nobody", "several"]
@@ -48,8 +52,10 @@ class Blame(msgspec.Struct, frozen=True):
 
 
 class _Witness(NamedTuple):
-    """A record beside the honest run. `misled` has the round of the first false message from each peer. A party
-    `is_sound` unless it strayed, or cried out, before anybody had misled it."""
+    """A party's record, compared with the honest replay. `misled` has the round of each peer's first false message.
+
+    `is_sound` is false if the party deviated from the protocol, or reported a failed check, before it was misled.
+    """
 
     record: SessionRecord
     sent: dict[int, bytes]
@@ -59,7 +65,7 @@ class _Witness(NamedTuple):
 
 
 def records_of(logs: Mapping[int, bytes]) -> dict[int, SessionRecord]:
-    """A log that is no record counts as missing."""
+    """Parse each party's log as a session record, and omit the invalid ones."""
     found = {}
     for place, log in sorted(logs.items()):
         with contextlib.suppress(QuorateError):
@@ -70,7 +76,7 @@ def records_of(logs: Mapping[int, bytes]) -> dict[int, SessionRecord]:
 
 
 def account(logs: Mapping[int, bytes], names: Sequence[str]) -> str:
-    """Why the parties say that they gave up, in one line. `names` are in the order of the places."""
+    """Return the parties' own reasons for aborting, in one line. `names` are the operators in party order."""
     told: dict[str, list[str]] = {}
     failed = {place: record for place, record in records_of(logs).items() if record.fault}
     for place, record in failed.items():
@@ -81,7 +87,7 @@ def account(logs: Mapping[int, bytes], names: Sequence[str]) -> str:
 
 
 def blame(logs: Mapping[int, bytes], results: Mapping[int, bytes], names: Sequence[str], replay: Replayer) -> Blame:
-    """`logs` and `results` are those that the members have claimed and delivered, by place."""
+    """Return who cheated, given the `logs` and result shares that the members delivered, by party number."""
     replay = cache(replay)
     seen = {place: _witness(place, record, results, replay) for place, record in records_of(logs).items()}
     suspects = tuple(names[place - 1] for place in PLACES if _could_be_the_liar(place, seen))
@@ -142,7 +148,7 @@ def _could_be_the_liar(liar: int, seen: Mapping[int, _Witness]) -> bool:
     others = {place: one for place, one in seen.items() if place != liar}
     if not all(one.is_sound for one in others.values()):
         return False
-    # Honest parties may have records of different attempts: one has restarted, or the liar has told them two nonces.
+    # Honest parties may have records of different attempts, if one restarted or the cheater sent them different nonces.
     if len(others) < 2 or len({one.record.nonces for one in others.values()}) > 1:
         return True
     first, second = others

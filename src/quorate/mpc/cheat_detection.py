@@ -1,8 +1,10 @@
-"""The checks against a liar: of all products at once, and of the client's shares.
+"""Detects a cheating party by verifying all multiplications at once, and checks the client's input shares.
 
-Random weights turn all products into one claim, <x, y> = z, which is false if any product was. The claim is folded
-until it is short, and then tested against a random vector (after Goyal and Song, 2020). Each coin lets a false claim
-become true with a probability of at most 2^-60.
+Random weights combine all products into one inner product claim, <x, y> = z, which is false if any product was. The
+claim is folded until it is short, and then tested against a random vector (after Goyal and Song, 2020). Each coin (a
+jointly drawn random value) turns a false claim into a true one with a probability of at most 2^-60.
+
+A "lane" is the array of residues modulo one of the primes.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from quorate.mpc.sharing import Noise
 
 
 class _Claim(NamedTuple):
-    """The inner product of x and y is z."""
+    """The claim that the inner product of x and y is z."""
 
     x: Residues
     y: Residues
@@ -29,7 +31,7 @@ class _Claim(NamedTuple):
 
 
 def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
-    """Rule 1: checks every product since the last check, or raises Abort. Without products it sends nothing."""
+    """Verify every product since the last check, or raise Abort. If there are none, send nothing."""
     if peers.unchecked:
         claim = _one_claim(peers.unchecked, peers.coin())
         while claim.x.shape[1] > UNFOLDED_MAX:
@@ -40,7 +42,10 @@ def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
 
 
 def check_part(peers: Peers, part: Residues) -> None:
-    """Raises Abort unless the client's shares lie on lines. Otherwise a client could make a party look like a liar."""
+    """Raise Abort unless the client's three shares of each value are consistent, that is, points on one line.
+
+    Without this check, a client could make an honest party look like a cheater.
+    """
     coin = peers.coin()
     while part.shape[1] > 1:
         part = field.dots(part, coin.residues(len(part), min(part.shape[1], BLOCK)))
@@ -52,7 +57,7 @@ def _terms(product: Factors, z: Residues) -> int:
 
 
 def _one_claim(products: list[tuple[Factors, Residues]], coin: Noise) -> _Claim:
-    """Empties the list, so that the memory of each product is free as soon as it is weighed."""
+    """Combine all products into one claim. This empties `products`, to free each one's memory as early as possible."""
     lanes, length = len(products[0][1]), sum(_terms(*each) for each in products)
     xs, ys = np.empty((2, lanes, length + (-length % FOLD if length > UNFOLDED_MAX else 0)), np.uint64)
     xs[:, length:] = ys[:, length:] = 0
@@ -73,16 +78,16 @@ def _one_claim(products: list[tuple[Factors, Residues]], coin: Noise) -> _Claim:
 
 
 def _of_matrices(x: Residues, y: Residues, z: Residues, coin: Noise) -> _Claim:
-    """If x y = z, then <a x, y b> = a z b for all vectors a and b (Freivalds)."""
+    """Reduce the claim x y = z about matrices to <a x, y b> = a z b, for random vectors a and b (Freivalds)."""
     lanes, rows, columns = z.shape
     a, b = coin.residues(lanes, rows)[:, None], coin.residues(lanes, columns)[:, :, None]
     return _Claim(field.matmul(a, x)[:, 0], field.matmul(y, b)[:, :, 0], field.matmul(field.matmul(a, z), b)[:, 0])
 
 
 def _folded(peers: Peers, claim: _Claim) -> _Claim:
-    """Cuts x and y into pieces and multiplies each with each. The diagonal of that matrix adds up to z.
+    """Shorten a claim: cut x and y into pieces, and compute the matrix of all their inner products, whose trace is z.
 
-    The first entry is computed from z, so a false claim makes the matrix false.
+    The first entry is derived from z, so a false claim makes the matrix false.
     """
     lanes = len(claim.x)
     x, y = (field.padded(vector, FOLD).reshape(lanes, FOLD, -1) for vector in (claim.x, claim.y))
@@ -93,10 +98,10 @@ def _folded(peers: Peers, claim: _Claim) -> _Claim:
 
 
 def _error(peers: Peers, claim: _Claim) -> Residues:
-    """Opens e = t x + r for a coin t, and then <e, y> - t z - <r, y>, which is zero if the claim holds.
+    """Open e = t x + r for a coin t, then open and return <e, y> - t z - <r, y>, which is zero if the claim holds.
 
-    Both are safe to open even after a lie. r is uniform in the whole field, so e is noise. The second depends only on
-    the coins and on the errors that the liar chose.
+    Both are safe to reveal even after cheating. r is uniform in the whole field, so e is noise. The second value
+    depends only on the coins and on the errors that the cheater chose.
     """
     r = peers.random(*claim.x.shape)
     ry = peers.reshare(field.dot(r, claim.y)).residues

@@ -1,7 +1,8 @@
-"""The sign of secret values. Plans build comparison, maximum, argmax, ReLU and lookup from it.
+"""Computes the sign of secret values. Plans build comparison, maximum, argmax, ReLU and lookup from it.
 
-An opened value minus the three parts of its mask is the secret. One pair knows each part, so shares of their bits cost
-nothing, and an adder computes the highest bit. Its gates are ordinary products, which the one check covers.
+A secret equals its opened, masked value minus the three parts of the mask. Each part is known to one pair of parties,
+so shares of its bits need no messages, and a binary adder computes the highest bit of the sum. The adder's gates are
+ordinary products, which `cheat_detection.check` verifies. A "lane" holds the residues modulo one prime.
 """
 
 from __future__ import annotations
@@ -18,15 +19,15 @@ from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.rounds import Factors, MaskedValue, Peers, PendingShare, shifted
 
 _Adder = Generator[tuple[Residues, Residues], Residues, Residues]
-"""Yields two factors for each round and is sent their product. So adders of different widths can share rounds."""
+"""Yields two factors in each round and receives their product, so that adders of different widths can share rounds."""
 
 
 def negative(peers: Peers, values: Sequence[MaskedValue], lanes: int) -> list[PendingShare]:
-    """Shares of 1 where a value is below zero, and of 0 elsewhere."""
+    """Return shares of 1 where a value is negative, and of 0 elsewhere."""
     signs = _in_step(peers, [_highest_bit_is_clear(*_addends(peers, value)) for value in values])
     if lanes == 1 or not signs:
         return signs
-    # Bits need only one prime. One more masked opening brings the signs into both, at half the traffic.
+    # The adder uses only one prime, which halves its traffic. A masked opening extends the signs to both primes.
     return [shifted(peers, sign, 0, lanes) for sign in peers.open_masked(check(peers, signs), [2] * len(signs))]
 
 
@@ -44,7 +45,7 @@ def _in_step(peers: Peers, adders: list[_Adder]) -> list[PendingShare]:
 
 
 def _addends(peers: Peers, value: MaskedValue) -> Residues:
-    """Shares of the bits of three numbers whose sum is x + 2^(bits-1). Axes: number, lane, bit, element."""
+    """Return shares of the bits of three numbers whose sum is x + 2^(bits-1). Axes: number, lane, bit, element."""
     shares = np.zeros((3, 1, value.bits, len(value.opened)), np.uint64)
     for peer, part in value.parts.items():
         absent = sum(PLACES) - peers.place - peer
@@ -62,7 +63,10 @@ def _xor(x: Residues, y: Residues, xy: Residues) -> Residues:
 
 
 def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
-    """A carry-save adder makes two numbers of three, and a tree finds their last carry: 5 * bits - 6 products."""
+    """Compute whether the highest bit of a + b + c is 0, with 5 * bits - 6 products.
+
+    A carry-save adder reduces the three numbers to two, and a carry-lookahead tree finds their last carry.
+    """
     ab = yield a, b
     half = _xor(a, b, ab)
     half_c = yield half, c

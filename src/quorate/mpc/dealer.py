@@ -1,7 +1,8 @@
-"""The client's arithmetic: it deals its inputs into three parts, and joins shares of the result.
+"""The client's arithmetic: it splits (deals) its inputs into shares for three parties, and reconstructs the result.
 
-The client also deals a random key. The parties return tags: inner products of the key with blocks of the outputs.
-Whoever changes its share of an output must know the key to mend the tag, so any two honest shares are enough.
+The client also deals a random key. The parties return tags, which are inner products of the key with blocks of the
+outputs. A party that alters its output share would need the key to fix the tag, so any two honest shares are enough. A
+"place" is a party's number, and `lanes` is the number of primes in use.
 """
 
 from __future__ import annotations
@@ -26,14 +27,15 @@ from quorate.mpc.sharing import Noise, value_at
 
 
 class JoinedOutputs(NamedTuple):
-    """`outputs` are int64, or Python integers where a range needs more. `wrong` are the places of false shares."""
+    """The `outputs`, as int64 or as Python integers if they need more bits, and the parties whose shares were
+    `wrong`."""
 
     outputs: tuple[np.ndarray, ...]
     wrong: tuple[int, ...]
 
 
 def deal(plan: Plan, inputs: Sequence[np.ndarray], seed: bytes) -> tuple[bytes, bytes, bytes]:
-    """The parts of places 1, 2 and 3. `seed` is 32 secret random bytes, new for each job."""
+    """Return the input shares of parties 1, 2 and 3. `seed` must be 32 secret random bytes, new for each job."""
     circuit = check(plan)
     require_inputs(plan, inputs)
     order, lanes = order_of(circuit), circuit.primes
@@ -46,24 +48,24 @@ def deal(plan: Plan, inputs: Sequence[np.ndarray], seed: bytes) -> tuple[bytes, 
 
 
 def deal_key(plan: Plan, seed: bytes) -> tuple[bytes, ...]:
-    """What the proposer of several owners deals: only the key of the tags."""
+    """Return shares of the tag key alone, which is all that the proposer of a job with several data owners deals."""
     circuit = check(plan)
     return _all_three(_result_key(seed, circuit.primes, order_of(circuit).key_elements), seed)
 
 
 def deal_own(inputs: Sequence[np.ndarray], lanes: int, seed: bytes) -> tuple[bytes, ...]:
-    """What one of several owners deals."""
+    """Return the input shares of one data owner in a job with several owners."""
     return _all_three(field.of_integers(np.concatenate([array.ravel() for array in inputs]), lanes), seed)
 
 
 def _all_three(secret: Residues, seed: bytes) -> tuple[bytes, ...]:
-    """Place 1 gets its shares too, and no seed. So a provider can join the parts of all owners without numpy."""
+    """Return explicit shares for all three parties. Without a seed to expand, a provider merges them without numpy."""
     line = {0: secret, 1: Noise(seed, "first shares").residues(*secret.shape)}
     return field.to_bytes(line[1]), field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
 
 
 def read_part(place: int, part: bytes, lanes: int, count: int) -> Residues:
-    """The shares of place 1 are random anyway, so a single owner sends only their seed."""
+    """Decode a party's input shares. Those of party 1 are random, so a single owner sends only their seed."""
     is_seed = place == 1 and len(part) == KEY_BYTES
     shares = Noise(part, "part").residues(lanes, count) if is_seed else field.of_bytes(part, lanes, count)
     if shares is None:
@@ -72,7 +74,7 @@ def read_part(place: int, part: bytes, lanes: int, count: int) -> Residues:
 
 
 def join(plan: Plan, seed: bytes, results: Mapping[int, bytes]) -> JoinedOutputs:
-    """The outputs, from the results of two or three places. Raises NoHonestPair if no two are right."""
+    """Reconstruct the outputs from the results of two or three parties. Raises NoHonestPair if no two are correct."""
     circuit = check(plan)
     order, lanes = order_of(circuit), circuit.primes
     key, count = _result_key(seed, lanes, order.key_elements), order.output_elements

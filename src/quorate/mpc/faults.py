@@ -18,7 +18,7 @@ SENTENCES: dict[AbortReason, str] = {
 
 
 class Abort(PeerError):
-    """A party stops. The sentence holds nothing that depends on the data."""
+    """Raised when a party stops the computation. The message never depends on the secret data."""
 
     def __init__(self, reason: AbortReason) -> None:
         super().__init__(SENTENCES[reason])
@@ -26,4 +26,4 @@ class Abort(PeerError):
 
 
 class NoHonestPair(PeerError):
-    """No two shares of a result fit the result's key."""
+    """Raised if no two shares of a result pass the integrity check with the client's key."""

@@ -1,4 +1,4 @@
-"""PUSH POP DUP SWAP OVER ROT: cells of the operand stack."""
+"""The opcodes PUSH POP DUP SWAP OVER ROT, which rearrange the operand stack."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def over(m: Machine) -> None:
 
 
 def rot(m: Machine) -> None:
-    """The third cell comes to the top."""
+    """Move the third value from the top of the stack to the top."""
     # stack
     a, b, c = m.pop_many(3)
     # cost

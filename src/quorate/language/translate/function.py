@@ -1,4 +1,4 @@
-"""One function of a contract as one WebAssembly function."""
+"""Translates one function of a contract to one WebAssembly function."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from quorate.language.verify import VerifiedContract, effect_of, mode_of
 
 INSIDE_CODE_BYTES_MAX: Final = 64
 INSIDE_LEVELS_MAX: Final = 2
-"""A callee of at most so many bytes is written inside its caller, and so deep."""
+"""The limits of inlining: the size of the callee in bytes, and the nesting depth."""
 _SIMPLE: Final = {**arithmetic.EMISSIONS, **simple_instructions.EMISSIONS}
 
 
@@ -26,7 +26,7 @@ def is_hosted(instruction: Instruction) -> bool:
 
 
 def segments_of(block: BasicBlock) -> list[tuple[Instruction, ...]]:
-    """The block cut behind each call and each instruction of the host."""
+    """Split a basic block after each call and each instruction that the host executes."""
     found: list[tuple[Instruction, ...]] = []
     begun: list[Instruction] = []
     for instruction in block.instructions:
@@ -38,11 +38,10 @@ def segments_of(block: BasicBlock) -> list[tuple[Instruction, ...]]:
 
 
 class FunctionTranslation:
-    """Writes the function of an emitter. `outermost` is for one that the host calls: it says at which RET the run has
-    ended.
+    """Translates the emitter's function. With `outermost`, the host calls it, and each RET records its own address.
 
-    A small callee is written where it is called, if it does not lie inside too many others already. It keeps its own
-    segments, sites and counts, so that a run cannot tell; what is saved is the native call.
+    A small callee is inlined, up to a limited depth. It keeps its own cycle accounting, stop sites and counters, so
+    inlining saves the native call without changing any outcome.
     """
 
     def __init__(self, contract: VerifiedContract, emitter: Emitter, outermost: bool = False) -> None:
@@ -50,7 +49,7 @@ class FunctionTranslation:
         self.blocks, self.flow = emitter.parts.graphs[emitter.index]
         self._inside: dict[int, FunctionTranslation] = {}
         self._end = 0
-        """The depth of the block whose end RET goes to, in a function written inside another."""
+        """In an inlined function, the depth of the WebAssembly block that RET branches out of."""
 
     def write(self) -> None:
         if self.flow.reducible:
@@ -71,7 +70,8 @@ class FunctionTranslation:
         return block.successors
 
     def leave(self, block: BasicBlock) -> None:
-        """What stands at the end of a block: the flag of a jump, and cells where the next block expects them."""
+        """Emit the end of a block: the condition of its jump, and the moves of cells to where the next block expects
+        them."""
         if block.last.op in (Op.JZ, Op.JNZ):
             flag = self.e.operands.take_flag()
             if len(block.successors) == 2:
@@ -82,7 +82,7 @@ class FunctionTranslation:
             self.e.operands.drop()
 
     def flag(self, op: Op, flag: StackCell) -> None:
-        """Leaves whether the jump is taken."""
+        """Emit code that leaves whether the jump is taken on the WebAssembly stack."""
         if isinstance(flag, Comparison):
             self.e.write(flag.a, flag.b, flag.instruction)
             if op is Op.JZ:
@@ -137,7 +137,7 @@ class FunctionTranslation:
                 self.e.stop(StopReason.TRAP, Trap.ABORTED)
 
     def host(self, instruction: Instruction) -> None:
-        """Lays out the operands, lets the host do the work, and takes its result."""
+        """Emit an instruction that the host executes: store its operands, call the host, and load its results."""
         e = self.e
         pops, pushes = effect_of(e.binary, e.index, instruction)
         for at in reversed(range(pops)):
@@ -157,7 +157,7 @@ class FunctionTranslation:
             e.operands.store()
 
     def call(self, instruction: Instruction) -> None:
-        """The order of the checks is that of the reference: depth, then cells."""
+        """Emit a call. Like the reference interpreter, it checks the call depth before the number of stack cells."""
         e, index = self.e, instruction.immediate
         callee = e.binary.functions[index]
         arguments = [e.pop() for _ in range(callee.parameters)][::-1]
@@ -188,7 +188,7 @@ class FunctionTranslation:
         return FunctionTranslation(self.contract, Emitter(self.e.parts, index, self.e))
 
     def inside(self, index: int, below: int) -> None:
-        """Writes the callee here; its arguments are on the WebAssembly stack."""
+        """Inline function `index`, whose arguments are on the WebAssembly stack."""
         if index not in self._inside:
             self._inside[index] = self.written_inside(index)
         inner = self._inside[index]
@@ -209,7 +209,7 @@ class FunctionTranslation:
             self.e.operands.store()
 
     def outside(self, index: int, below: int) -> None:
-        """Calls the callee; its arguments are on the WebAssembly stack."""
+        """Emit a real call of function `index`, whose arguments are on the WebAssembly stack."""
         e = self.e
         depth, cells = e.parts.counted
         e.hand_over_cycles()
@@ -245,8 +245,11 @@ class FunctionTranslation:
 
 
 def entry(parts: Parts, index: int, target: int) -> tuple[WasmCode, int]:
-    """The body of what the host calls: it takes arguments and cycles from the exchange area, calls `target`, which is
-    function `index`, and puts results and cycles back. Also how many locals it needs."""
+    """Return the code of the wrapper that the host calls for function `index`, and its number of locals.
+
+    The wrapper loads the arguments and cycles from the exchange area, calls the WebAssembly function `target`, and
+    stores the results and the remaining cycles there.
+    """
     e = Emitter(parts, index)
     code, function = WasmCode(), e.function
     for at in range(function.parameters):

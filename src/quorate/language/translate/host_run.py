@@ -1,8 +1,8 @@
-"""The host's side of one run of a translated contract: it fills the exchange area, executes host instructions, and
-turns a stop into an outcome.
+"""The host's side of one run of a translated contract: it passes in the call, executes host instructions, and builds
+the outcome. It shares values with the module through the exchange area (see `layout.py`).
 
-Everything except plain computation is done by the instructions of the reference interpreter, with its machine and
-journal, on the module's memory. The reference also runs the end of a segment for which too few cycles are left.
+The reference interpreter executes everything except plain computation, on the module's memory. It also finishes a run
+whose remaining cycles do not cover the next segment, a straight sequence of instructions that is charged in advance.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _NOWHERE: Final = 0xFFFF_FFFF
 
 
 class TranslatedRun:
-    """Raises UnknownFunction, WrongArguments, TooLarge as the reference does."""
+    """One run. Like the reference interpreter, the constructor raises UnknownFunction, WrongArguments or TooLarge."""
 
     def __init__(self, translation: Translation, call: Call, state: ContractState | None, context: Context) -> None:
         self.translation = translation
@@ -34,12 +34,12 @@ class TranslatedRun:
         self.limit = self.machine.left
         self._call, self._context = call, context
         self._refused = False
-        """Whether the machine stands before an instruction of the host that ends the run."""
+        """Whether a host instruction has failed. The machine is then positioned just before that instruction."""
         self._memory = memoryview(b"")
         self._exchange = layout.exchange_of(translation.contract.binary)
 
     def attach(self, memory: memoryview) -> None:
-        """Takes the zeroed memory of a fresh instance, and puts in what the run is given."""
+        """Initialize the zeroed memory of a new instance with the contract's data, the arguments and the context."""
         binary = self.translation.contract.binary
         sizes = [len(one) + -len(one) % ALIGNMENT for one in self._call.arguments if isinstance(one, bytes)]
         used = min(binary.max_memory, max(len(binary.data), binary.reserved + sum(sizes)))
@@ -58,20 +58,19 @@ class TranslatedRun:
         struct.pack_into(f"<{len(cells)}q", self._memory, self._exchange + layout.CELLS, *cells)
 
     def host(self, number: int, left: int) -> int:
-        """Carries out the instruction at a site with the operands laid out. Answers the cycles left; -1 ends the
-        run."""
+        """Execute the host instruction at site `number`, and return the remaining cycles, or -1 to end the run."""
         site, machine = self.translation.sites[number], self.machine
         binary = self.translation.contract.binary
         machine.pc = site.pc
         instruction = machine.fetch()
         operands = self._cells(effect_of(binary, site.function, instruction)[0])
         machine.frame.stack = operands.copy()
-        # the segment has paid the fixed cycles already; the reference's instruction pays them itself
+        # Refund the prepaid fixed cycles, because the reference interpreter charges them again.
         machine.left = before = left + TABLE[instruction.op].cycles
         try:
             INSTRUCTIONS[instruction.op](machine)
         except (Trapped, Unresolved):
-            # nothing was done; `stopped` lets the reference meet the same end again
+            # Rewind, so that `stopped` can repeat the instruction and build the outcome from the same failure.
             machine.pc, machine.left, machine.frame.stack = site.pc, before, operands
             self._refused = True
             return -1
@@ -79,7 +78,7 @@ class TranslatedRun:
         return machine.left
 
     def returned(self) -> CallEnd:
-        """The outcome of a run whose first function has returned."""
+        """Return the outcome of a run whose exported function has returned."""
         _, pc, left, _, _, _ = _HEAD.unpack_from(self._memory, self._exchange)
         return self._ended(pc, left, tuple(self._cells(self.machine.frame.function.results)))
 
@@ -89,7 +88,7 @@ class TranslatedRun:
         return finish(self.machine, self.limit)
 
     def stopped(self) -> CallEnd:
-        """The outcome of a run that has stopped at a site."""
+        """Return the outcome of a run that stopped early, at one of the translation's sites."""
         if self._refused:
             return self._finished()
         number, _, left, _, _, _ = _HEAD.unpack_from(self._memory, self._exchange)
@@ -106,7 +105,7 @@ class TranslatedRun:
         return CallEnd(CallStatus.TRAP, site.trap, site.pc, self.limit - left, code)
 
     def _restore(self, site: Site, left: int) -> None:
-        """Puts the machine before the segment at `site`. The frames below are not needed: the segment does not end."""
+        """Position the machine at the segment at `site`. The run ends within it, so callers' frames are not needed."""
         contract = self.translation.contract
         function = contract.binary.functions[site.function]
         cells = self._cells(function.locals + contract.heights[site.pc])

@@ -1,13 +1,13 @@
-"""The layout of memory and locals. The contract's memory starts at address 0. After it comes an exchange area, which no
-contract can address.
+"""The layout of a translated contract's memory and WebAssembly locals.
 
-    SITE    u32   the place in the code at which the run stopped
-    LAST    u32   the address of the RET that ended the run
-    LEFT    i64   cycles left, both ways
-    EPOCH   i64   the epoch of the call
-    SENDER  16    the caller's id
-    SELF    16    the contract's id
-    CELLS         arguments, results, operands of host calls, or the locals and stack of a function that stopped
+The contract's memory starts at address 0. It is followed by the exchange area, through which the module and the host
+pass these values, and which no contract can address:
+- SITE (u32): the number of the site at which the run stopped
+- LAST (u32): the address of the RET that ended the run
+- LEFT (i64): the remaining cycles, at the start and at the end
+- EPOCH (i64): the epoch of the call
+- SENDER and SELF (16 bytes each): the ids of the caller and of the contract
+- CELLS: arguments, results, operands of host calls, or the locals and stack of a function that stopped
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ PAGE_BYTES: Final = 65_536
 
 
 def exchange_of(binary: Binary) -> int:
-    """The address of the exchange area."""
+    """Return the address of the exchange area."""
     return binary.max_memory + -binary.max_memory % CELL_BYTES
 
 
@@ -41,10 +41,13 @@ def pages_of(binary: Binary) -> int:
 
 
 class Locals(NamedTuple):
-    """The WebAssembly locals of a function. Its callers give the contract's parameters, then cycles left and what is
-    counted of active functions and cells of the frames below. Then come the next block of a dispatched function, the
-    contract's other locals, and the operand stack as it is between blocks. A function that is written inside another
-    has its own parameters and stack behind all that the other uses, and its results behind these."""
+    """The numbers of a function's WebAssembly locals.
+
+    The caller passes the contract's parameters, the remaining cycles (`left`) and, if they are counted, the call depth
+    (`active`) and the cells of lower frames (`below`). Then come the next block's number for table dispatch
+    (`following`), the contract's other locals, and the operand stack between blocks. An inlined function's parameters,
+    locals, stack and results come after all locals that its caller uses.
+    """
 
     left: int
     active: int
@@ -58,17 +61,17 @@ class Locals(NamedTuple):
     end: int
 
     def slot(self, index: int) -> int:
-        """The contract's local `index`."""
+        """Return the WebAssembly local that holds the contract's local `index`."""
         first = self.parameters_at if index < self.parameters else self.others_at - self.parameters
         return first + index
 
     def cell(self, height: int) -> int:
-        """The cell of the operand stack with `height` cells below it."""
+        """Return the WebAssembly local of the operand stack's cell that has `height` cells below it."""
         return self.stack_at + height
 
 
 def locals_of(function: Function, counted: Counted, metered: bool = True) -> Locals:
-    """Without `metered` the function does not count cycles, and has no `left`."""
+    """Return the locals of a function. If it is not `metered`, it counts no cycles and has no local for them."""
     left = function.parameters - (not metered)
     active = left + counted.depth
     below = active + counted.cells
@@ -79,7 +82,7 @@ def locals_of(function: Function, counted: Counted, metered: bool = True) -> Loc
 
 
 def locals_inside(outer: Locals, function: Function, first: int) -> Locals:
-    """The locals of a function that is written inside another, from number `first` upwards."""
+    """Return the locals of an inlined function, numbered from `first`."""
     others, stack = first + function.parameters, first + function.locals
     results = stack + function.stack
     return outer._replace(

@@ -1,8 +1,8 @@
-"""A whole contract as one WebAssembly module, and what its sites mean.
+"""Translates a whole contract to one WebAssembly module, which depends on nothing but the contract.
 
 The module imports one function, `quorate.host`, and exports its memory and one function for each export of the
-contract. A function that the host and the contract itself call is there twice: only the outermost says at which RET it
-ends. The module is a pure function of the contract.
+contract. An exported function that the contract also calls is emitted twice, because only the copy that the host calls
+records which RET ended the run.
 """
 
 from __future__ import annotations
@@ -20,14 +20,17 @@ from quorate.language.translate.writer import I32, I64, FunctionImport, ModuleWr
 from quorate.language.verify import VerifiedContract
 
 DISPATCHED_BLOCKS_MAX: Final = 1000
-"""Blocks of all functions that need a table. The compiler's time grows with the square of them: 5,000 take 45 seconds,
-1,000 half a second. No compiler of structured programs makes such a function."""
+"""The maximum number of basic blocks in functions whose loops have several entries, and so need a jump table.
+
+Compile time is quadratic in it: 1,000 take half a second, and 5,000 take 45 seconds. No compiler of structured programs
+produces such functions.
+"""
 HOST_SIGNATURE: Final = TypeCodes((I32, I64), (I64,))
 IMPORT: Final = ("quorate", "host")
 
 
 class Translation(NamedTuple):
-    """`sites` are numbered as the module numbers them."""
+    """A contract with its WebAssembly module. `sites` lists the places where a run can stop, by their number."""
 
     contract: VerifiedContract
     module: bytes
@@ -35,7 +38,7 @@ class Translation(NamedTuple):
 
 
 def _stop(exchange: int) -> WasmCode:
-    """The body of (site, left): writes both down and ends the run."""
+    """Return the body of a function that saves a site number and the remaining cycles, and then ends the run."""
     code = WasmCode()
     code.i32(0)
     code.get(0)
@@ -48,7 +51,7 @@ def _stop(exchange: int) -> WasmCode:
 
 
 def graphs_of(contract: VerifiedContract) -> list[Graph]:
-    """The graphs of all functions. Raises TooLarge for what would take the compiler too long."""
+    """Return the control flow graph of each function. Raises TooLarge if compiling them would take too long."""
     graphs = [graph_of(contract, index) for index in range(len(contract.binary.functions))]
     if sum(len(graph.blocks) for graph in graphs if not graph.flow.reducible) > DISPATCHED_BLOCKS_MAX:
         limit = f"{DISPATCHED_BLOCKS_MAX} blocks"
@@ -62,7 +65,7 @@ def graphs_of(contract: VerifiedContract) -> list[Graph]:
 
 
 def translate(contract: VerifiedContract) -> Translation:
-    """Raises TooLarge if the module, or its compilation, would be too large; such a contract runs on another engine."""
+    """Translate a contract. Raises TooLarge if it is too large or slow to compile, and so needs another engine."""
     binary = contract.binary
     graphs = graphs_of(contract)
     module = ModuleWriter([FunctionImport(*IMPORT, HOST_SIGNATURE)], layout.pages_of(binary))

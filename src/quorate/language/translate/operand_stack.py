@@ -1,8 +1,7 @@
-"""The operand stack as it is known while code is written: each cell is a constant or a WebAssembly local.
+"""Models the operand stack during translation: each cell is a constant or a WebAssembly local.
 
-Moving cells about writes no code. A value that is computed gets a temporary local, which is used again when no cell
-holds it any more. The kinds of cells are dataclasses and not tuples: a tuple's equality would take the constant 3 for
-local 3.
+Rearranging cells emits no code. A computed value gets a temporary local, which is reused once no cell refers to it. The
+kinds of cells are dataclasses, because as tuples the constant 3 would equal local 3.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ class Local:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """A comparison that nothing but the jump behind it sees."""
+    """A deferred comparison, whose result only the next instruction, a jump, uses."""
 
     instruction: W
     a: ConstantCell | Local
@@ -37,30 +36,30 @@ StackCell = ValueCell | Comparison
 
 
 class Numbers:
-    """Numbers of WebAssembly locals that are not used yet. `end` is one more than the highest that was ever used."""
+    """Allocates the numbers of WebAssembly locals. `end` is the first unused number."""
 
     def __init__(self, end: int) -> None:
         self.end = end
 
     def take(self, count: int) -> int:
-        """The first of `count` new ones."""
+        """Allocate `count` consecutive locals, and return the first."""
         self.end += count
         return self.end - count
 
 
 class Operands:
-    """The stack of one block. Cells that an instruction takes keep their locals until `settle`."""
+    """The operand stack within one basic block. Popped cells keep their locals until `settle` is called."""
 
     def __init__(self, code: WasmCode, names: Locals, numbers: Numbers) -> None:
         self.code, self.names, self.numbers = code, names, numbers
         self.cells: list[StackCell] = []
         self._uses: dict[int, int] = {}
-        """How many cells hold each temporary local."""
+        """The reference count of each temporary local."""
         self._free: list[int] = []
         self._taken: list[StackCell] = []
 
     def begin(self, height: int) -> None:
-        """The stack at the start of a block: every cell in its own local."""
+        """Reset the stack for the start of a block, where each position has its own fixed local."""
         self.cells = [Local(self.names.cell(at)) for at in range(height)]
 
     def push(self, cell: StackCell) -> None:
@@ -75,13 +74,13 @@ class Operands:
         return cell
 
     def take_flag(self) -> StackCell:
-        """The cell that a jump looks at."""
+        """Pop the top cell, which unlike in `take` may be a deferred comparison."""
         cell = self.cells.pop()
         self._taken.append(cell)
         return cell
 
     def settle(self) -> None:
-        """The instruction is written: the locals of what it took are free, if no cell holds them."""
+        """Free the temporary locals of popped cells that no other cell refers to. Call this after each instruction."""
         for cell in self._taken:
             if isinstance(cell, Local) and cell.number in self._uses:
                 self._uses[cell.number] -= 1
@@ -90,13 +89,13 @@ class Operands:
         self._taken.clear()
 
     def store(self) -> Local:
-        """Moves the value on the WebAssembly stack to a temporary local, which becomes the top cell."""
+        """Move the value on the WebAssembly stack to a temporary local, and push that as the top cell."""
         result = self.keep()
         self.push(result)
         return result
 
     def keep(self) -> Local:
-        """Moves the value on the WebAssembly stack to a free temporary local."""
+        """Move the value on the WebAssembly stack to a free temporary local, and return that local."""
         if not self._free:
             self._free.append(self.numbers.take(1))
         result = Local(self._free.pop())
@@ -105,14 +104,14 @@ class Operands:
         return result
 
     def write(self, value: ValueCell) -> None:
-        """Puts `value` on the WebAssembly stack."""
+        """Emit code that puts `value` on the WebAssembly stack."""
         if isinstance(value, ConstantCell):
             self.code.i64(value.value)
         else:
             self.code.get(value.number)
 
     def release(self, local: int) -> None:
-        """`local` is about to change: cells that hold it get a copy."""
+        """Copy `local` to a temporary for the cells that refer to it, because it is about to be overwritten."""
         holding = [at for at, cell in enumerate(self.cells) if cell == Local(local)]
         if not holding:
             return
@@ -123,7 +122,7 @@ class Operands:
         self._uses[copy.number] = len(holding)
 
     def place(self) -> None:
-        """Moves every cell to the local of its own, as the next block expects."""
+        """Move every cell to the fixed local of its position, where the next block expects it."""
         moved = [(at, cell) for at, cell in enumerate(self.cells) if cell != Local(self.names.cell(at))]
         for _, cell in moved:
             assert not isinstance(cell, Comparison)
@@ -133,7 +132,7 @@ class Operands:
         self.drop()
 
     def drop(self) -> None:
-        """Nothing behind this block sees its cells."""
+        """Discard all cells at the end of a block."""
         self._taken += self.cells
         self.cells = []
         self.settle()

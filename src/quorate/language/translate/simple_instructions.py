@@ -1,4 +1,4 @@
-"""Stack, bits and comparisons. What only moves cells writes no code."""
+"""Translates stack, bitwise and comparison instructions. Instructions that only rearrange the stack emit no code."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def inverted(e: Emitter) -> None:
 
 
 def compare(e: Emitter, op: Op, *, only_for_a_jump: bool) -> None:
-    """A comparison. If the next instruction is a jump that takes it, the two are written as one."""
+    """Translate a comparison. If only the following jump uses its result, defer it so that the jump emits both."""
     b, a = e.pop(), e.pop()
     if only_for_a_jump:
         e.operands.push(Comparison(COMPARISONS[op], a, b))

@@ -1,6 +1,6 @@
-"""Finds out whether the calls of a contract could ever reach the limits for depth and cells.
+"""Determines whether a contract's calls could exceed the limits on call depth and on stack cells.
 
-If they cannot, the translated functions need not count. "No" is proven; "yes" may be wrong.
+If they cannot, the translated functions omit the run-time counters. The analysis errs only towards counting.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from quorate.language.verify import VerifiedContract
 
 
 class Counted(NamedTuple):
-    """What functions have to count at run time."""
+    """Whether functions must count the call depth, and the cells of all frames, at run time."""
 
     depth: bool
     cells: bool
 
 
 class _Call(NamedTuple):
-    """A call; `below` are the caller's cells that stay below the callee's."""
+    """A call site. `below` is the number of the caller's cells that stay below the callee's frame."""
 
     caller: int
     callee: int
@@ -41,13 +41,12 @@ def _calls(contract: VerifiedContract) -> list[_Call]:
 
 
 def called(contract: VerifiedContract) -> frozenset[int]:
-    """The functions that others, or they themselves, call."""
+    """Return the indices of the functions that any CALL instruction targets."""
     return frozenset(call.callee for call in _calls(contract))
 
 
 def _longest(count: int, calls: list[_Call]) -> tuple[list[int], list[int]] | None:
-    """The greatest number of active functions, and of cells below, with which each function can be entered. None if
-    functions call one another in a circle."""
+    """Return each function's maximum call depth and maximum number of cells below it, or None if there is recursion."""
     waiting = [0] * count
     of_caller: list[list[_Call]] = [[] for _ in range(count)]
     for call in calls:

@@ -1,4 +1,4 @@
-"""LOAD and STORE of memory and local slots, MSIZE, and what the call says of the world: SENDER SELF EPOCH."""
+"""Translates LOAD and STORE of memory and locals, MSIZE, and the context opcodes SENDER, SELF and EPOCH."""
 
 from __future__ import annotations
 
@@ -25,8 +25,7 @@ _STORES: Final = {
 
 
 def check_range(e: Emitter, address: ValueCell, size: int) -> None:
-    """Traps unless `size` bytes from `address` are inside the memory. As unsigned numbers negative addresses are the
-    largest of all."""
+    """Emit a bounds check for `size` bytes at `address`. An unsigned comparison also catches negative addresses."""
     last = e.binary.max_memory - size
     number = number_of(address)
     if number is not None and 0 <= number <= last:
@@ -75,7 +74,7 @@ def epoch(e: Emitter) -> None:
 
 
 def copy_id(e: Emitter, source: int) -> None:
-    """Copies an id from the exchange area to the address on top of the stack."""
+    """Emit code that copies an id from the exchange area (see `layout.py`) to the address on top of the stack."""
     address = e.pop()
     check_range(e, address, ID_BYTES)
     for at in range(0, ID_BYTES, layout.CELL_BYTES):

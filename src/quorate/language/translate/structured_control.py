@@ -1,9 +1,9 @@
-"""From a graph of blocks to WebAssembly's nested blocks and loops.
+"""Converts a control flow graph to WebAssembly's nested blocks and loops.
 
-`structured` follows the dominator tree (Ramsey, "Beyond Relooper", 2022): each block is written where its dominator is
-left; a join stands behind a block that branches to it leave, a loop's head inside a loop. It needs loops of one entry.
-`dispatched` takes every graph, at the price of a table that each jump goes through. Both keep their work in a list:
-the depth of Python's own calls does not follow the contract.
+`structured` follows the dominator tree (Ramsey, "Beyond Relooper", 2022), and needs loops with a single entry. It emits
+each basic block after its dominator: a join comes after a `block` that branches can exit, and a loop header inside a
+`loop`. `dispatched` accepts any graph, but sends every jump through a table. Neither uses recursion, so a contract
+cannot overflow Python's stack.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from quorate.language.translate.control_flow import Flow
 from quorate.language.translate.writer import W, WasmCode
 
 WriteBlock = Callable[[int], tuple[int, ...]]
-"""Writes the instructions of a block, and answers where it may go on. With two successors it leaves a flag on the
-WebAssembly stack: not zero for the first."""
+"""Emits a basic block's instructions, and returns its successors. If there are two, it leaves a flag on the WebAssembly
+stack, which is non-zero for the first."""
 
 _TREE, _END, _ELSE = range(3)
 
@@ -38,7 +38,8 @@ class _Structured:
                 self.code.end()
 
     def tree(self, block: int) -> None:
-        """Opens what must stand around `block`, writes it, and leaves the rest of its tree for later."""
+        """Open the WebAssembly blocks and loop that enclose `block`, emit it, and queue the blocks that it
+        dominates."""
         if block in self.flow.loops:
             self.loop_depths[block] = self.code.open(W.LOOP)
             self.work.append((_END, block))
@@ -65,7 +66,7 @@ class _Structured:
             self.go(successors[1 - first], labels[1 - first])
 
     def label(self, source: int, target: int) -> int | None:
-        """The depth of the block or loop that leads to `target`; None if it is to be written here."""
+        """Return the depth of the block or loop to branch to for `target`, or None if `target` is emitted in place."""
         if self.flow.is_back(source, target):
             return self.loop_depths[target]
         return self.join_depths[target] if target in self.flow.joins else None
@@ -78,14 +79,13 @@ class _Structured:
 
 
 def structured(flow: Flow, code: WasmCode, write: WriteBlock) -> None:
-    """Writes all blocks; for a flow that is reducible."""
+    """Emit all basic blocks of a function in which every loop has a single entry."""
     _Structured(flow, code, write).run()
     code.raw(W.UNREACHABLE)
 
 
 def dispatched(count: int, code: WasmCode, write: WriteBlock, following: int) -> None:
-    """Writes all blocks as the cases of a table in a loop. Local `following` holds the number of the next block and is
-    zero at first."""
+    """Emit all basic blocks as cases of a table in a loop. The local `following` has the next block, initially 0."""
     again = code.open(W.LOOP)
     for _ in range(count):
         code.open(W.BLOCK)
@@ -103,7 +103,7 @@ def dispatched(count: int, code: WasmCode, write: WriteBlock, following: int) ->
 
 
 def _choose(code: WasmCode, successors: tuple[int, ...]) -> None:
-    """Leaves the number of the next block; takes the flag if there are two."""
+    """Emit code that pushes the number of the next block. With two successors, it pops the flag that selects one."""
     if len(successors) == 1:
         code.i32(successors[0])
         return

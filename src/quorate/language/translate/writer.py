@@ -1,5 +1,7 @@
-"""Bytes of WebAssembly: integers, instructions, and the sections of a module with one memory. Branches that are hardly
-ever taken are named in the section of the branch hinting proposal; hints change no result."""
+"""Encodes WebAssembly: integers, instructions, and the sections of a module with one memory.
+
+Rarely taken branches are listed in the section of the branch hinting proposal. The hints affect only speed.
+"""
 
 from __future__ import annotations
 
@@ -76,7 +78,7 @@ _HINTS: Final = "metadata.code.branch_hint"
 
 
 def uleb(value: int) -> bytes:
-    """Unsigned LEB128."""
+    """Encode `value` as unsigned LEB128."""
     out = bytearray()
     while value >= 0x80:
         out.append(value & 0x7F | 0x80)
@@ -86,13 +88,13 @@ def uleb(value: int) -> bytes:
 
 
 class WasmCode:
-    """Instructions, one after the other. `depth` counts the blocks that are open."""
+    """A buffer of encoded instructions. `depth` is the number of open blocks."""
 
     def __init__(self) -> None:
         self.out = bytearray()
         self.depth = 0
         self.unlikely: list[int] = []
-        """Where the branches stand that are hardly ever taken."""
+        """The offsets of the branches that are rarely taken."""
 
     def raw(self, *instructions: W) -> None:
         self.out += bytes(instructions)
@@ -113,29 +115,29 @@ class WasmCode:
         self.out += bytes([W.I64_CONST]) + encode_sleb(value)
 
     def access(self, instruction: W, offset: int) -> None:
-        """A load or store at the address on the stack plus `offset`; nothing is promised about alignment."""
+        """Emit a load or store at the address on the stack plus `offset`, without assuming any alignment."""
         self.out += bytes([instruction, 0]) + uleb(offset)
 
     def copy(self) -> None:
-        """Copies bytes of the memory: target, source and size are on the stack."""
+        """Emit `memory.copy`, which takes the target, the source and the size from the stack."""
         self.out += bytes([0xFC, 10, 0, 0])
 
     def call(self, function: int) -> None:
         self.out += bytes([W.CALL]) + uleb(function)
 
     def open(self, instruction: W) -> int:
-        """Begins a block, loop or if without values, and answers its depth."""
+        """Begin a `block`, `loop` or `if` that has no result, and return its depth."""
         self.out += bytes([instruction, _EMPTY])
         self.depth += 1
         return self.depth
 
     def open_unlikely(self) -> None:
-        """Begins an if whose way the compiler moves out of the path."""
+        """Begin an `if` with a hint that its body rarely runs."""
         self.unlikely.append(len(self.out))
         self.open(W.IF)
 
     def open_choice(self) -> None:
-        """Begins an if whose two ways leave a 32-bit number each."""
+        """Begin an `if` whose two branches each leave a 32-bit number."""
         self.out += bytes([W.IF, I32])
         self.depth += 1
 
@@ -144,11 +146,11 @@ class WasmCode:
         self.depth -= 1
 
     def branch(self, instruction: W, depth: int) -> None:
-        """BR or BR_IF to the block that was opened at `depth`."""
+        """Emit BR or BR_IF to the block that was opened at `depth`."""
         self.out += bytes([instruction]) + uleb(self.depth - depth)
 
     def table(self, count: int) -> None:
-        """Branches to the open block that the index on the stack says, the innermost being 0."""
+        """Emit a branch to the open block that the index on the stack selects. The innermost block is 0."""
         self.out += bytes([W.BR_TABLE]) + uleb(count - 1) + b"".join(map(uleb, range(count)))
 
 
@@ -181,7 +183,8 @@ def _constant(value: int) -> bytes:
 
 
 class ModuleWriter:
-    """Functions, exports, constants, data and one memory of fixed size. The first functions are the imports."""
+    """Builds a module from functions, exports, constants, data and one fixed-size memory. Imports are numbered
+    first."""
 
     def __init__(self, imports: Sequence[FunctionImport], pages: int) -> None:
         self.pages = pages
@@ -201,7 +204,7 @@ class ModuleWriter:
         return self._types.setdefault(signature, len(self._types))
 
     def add(self, signature: TypeCodes, groups: list[tuple[int, int]], code: WasmCode) -> int:
-        """A function with locals in `groups` of (count, kind). Answers its index."""
+        """Add a function whose locals are given as `groups` of (count, type), and return its index."""
         index = len(self._imports) + len(self._functions)
         self._functions.append(uleb(self._type(signature)))
         declared = _vector([uleb(count) + bytes([kind]) for count, kind in groups if count])
@@ -217,12 +220,12 @@ class ModuleWriter:
         self._exports.append(_named(name) + b"\0" + uleb(function))
 
     def constant(self, name: str, value: int) -> None:
-        """Exports a 32-bit number."""
+        """Export a 32-bit constant."""
         self._exports.append(_named(name) + b"\x03" + uleb(len(self._globals)))
         self._globals.append(bytes([I32, 0]) + _constant(value))
 
     def data(self, at: int, content: bytes) -> None:
-        """What the memory holds at first; zeros elsewhere."""
+        """Set the initial content of the memory at address `at`. Other bytes are zero."""
         self._data.append(b"\0" + _constant(at) + uleb(len(content)) + content)
 
     def module(self) -> bytes:
