@@ -77,13 +77,13 @@ def records_of(logs: Mapping[int, bytes]) -> dict[int, SessionRecord]:
 
 def account(logs: Mapping[int, bytes], names: Sequence[str]) -> str:
     """Return the parties' own reasons for aborting, in one line. `names` are the operators in party order."""
-    told: dict[str, list[str]] = {}
+    reporters: dict[str, list[str]] = {}
     failed = {place: record for place, record in records_of(logs).items() if record.fault}
     for place, record in failed.items():
         if record.fault != "left" or all(other.fault == "left" for other in failed.values()):
             text = FAULTS[record.fault].format(peer=("a peer", *names)[record.peer])
-            told.setdefault(text, []).append(names[place - 1])
-    return "; ".join(f"{' and '.join(who)} {text}" for text, who in told.items())
+            reporters.setdefault(text, []).append(names[place - 1])
+    return "; ".join(f"{' and '.join(who)} {text}" for text, who in reporters.items())
 
 
 def blame(logs: Mapping[int, bytes], results: Mapping[int, bytes], names: Sequence[str], replay: Replayer) -> Blame:
@@ -111,11 +111,11 @@ def _without_a_lie(seen: Mapping[int, _Witness], names: Sequence[str], said: str
     records = [one.record for one in seen.values()]
     missed = [record.peer for record in records if record.fault in _MISSING]
     missed += [place for place in PLACES if seen and said and place not in seen]
-    most = max(map(missed.count, PLACES))
+    missed_max = max(map(missed.count, PLACES))
     sentence = f"No lie shows in the {len(records)} of 3 records that arrived{f': {said}' if said else ''}."
     if any(record.rounds > MARKED_ROUNDS_MAX for record in records):
         sentence += f" They cover only the first {MARKED_ROUNDS_MAX} rounds."
-    if silent := tuple(names[place - 1] for place in PLACES if most and missed.count(place) == most):
+    if silent := tuple(names[place - 1] for place in PLACES if missed_max and missed.count(place) == missed_max):
         return Blame("silent", silent, f"{sentence} {' or '.join(silent)} fell silent, or the network failed.")
     return Blame("nobody", (), sentence)
 
@@ -133,14 +133,14 @@ def _witness(place: int, record: SessionRecord, results: Mapping[int, bytes], re
     sent = {peer: line.sent for peer, line in lines.items()}
     received = {peer: line.received for peer, line in lines.items()}
     misled = {peer: _first_false(received[peer], honest.marks[peer, place]) for peer in lines}
-    strayed = min(_first_false(sent[peer], honest.marks[place, peer]) for peer in lines)
+    deviated = min(_first_false(sent[peer], honest.marks[place, peer]) for peer in lines)
     if min(misled.values()) < NEVER:
-        is_sound = strayed > min(misled.values())
+        is_sound = deviated > min(misled.values())
     elif place not in honest.results or len(honest.marks[place, min(lines)]) > MARK_BYTES * MARKED_ROUNDS_MAX:
-        is_sound = strayed == NEVER
+        is_sound = deviated == NEVER
     else:
         is_false = not record.fault and results.get(place, honest.results[place]) != honest.results[place]
-        is_sound = strayed == NEVER and record.fault != "check" and not is_false
+        is_sound = deviated == NEVER and record.fault != "check" and not is_false
     return _Witness(record, sent, received, misled, is_sound)
 
 
@@ -160,8 +160,8 @@ def _could_be_the_liar(liar: int, seen: Mapping[int, _Witness]) -> bool:
 
 
 def _accused(seen: Mapping[int, _Witness]) -> list[int]:
-    told = zip(*(one.record.nonces for one in seen.values() if one.record.nonces), strict=True)
-    two_faced = [place for place, nonces in enumerate(told, 1) if len(set(nonces)) > 1]
+    by_party = zip(*(one.record.nonces for one in seen.values() if one.record.nonces), strict=True)
+    two_faced = [place for place, nonces in enumerate(by_party, 1) if len(set(nonces)) > 1]
     if len(two_faced) == 1 and any(one.record.fault in _ACCUSING for one in seen.values()):
         return two_faced
     charges = [(at, peer) for one in seen.values() for peer, at in one.misled.items() if at < NEVER]

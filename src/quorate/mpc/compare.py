@@ -24,14 +24,14 @@ _Adder = Generator[tuple[Residues, Residues], Residues, Residues]
 
 def negative(peers: Peers, values: Sequence[MaskedValue], lanes: int) -> list[PendingShare]:
     """Return shares of 1 where a value is negative, and of 0 elsewhere."""
-    signs = _in_step(peers, [_highest_bit_is_clear(*_addends(peers, value)) for value in values])
+    signs = _run_adders(peers, [_highest_bit_is_clear(*_addends(peers, value)) for value in values])
     if lanes == 1 or not signs:
         return signs
     # The adder uses only one prime, which halves its traffic. A masked opening extends the signs to both primes.
     return [shifted(peers, sign, 0, lanes) for sign in peers.open_masked(check(peers, signs), [2] * len(signs))]
 
 
-def _in_step(peers: Peers, adders: list[_Adder]) -> list[PendingShare]:
+def _run_adders(peers: Peers, adders: list[_Adder]) -> list[PendingShare]:
     waiting, done = dict(enumerate(map(next, adders))), {}
     while waiting:
         products = peers.multiply([Factors("multiply", *factors) for factors in waiting.values()])
@@ -71,13 +71,15 @@ def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
     half = _xor(a, b, ab)
     half_c = yield half, c
     sums, carries = _xor(half, c, half_c)[:, 1:], field.combine((1, ab), (1, half_c))[:, :-1]
-    makes = yield sums, carries
-    passes = _xor(sums, carries, makes)
-    highest, makes, passes = passes[:, -1], makes[:, :-1], passes[:, :-1]
-    while (width := makes.shape[1]) > 1:
+    generates = yield sums, carries
+    spreads = _xor(sums, carries, generates)
+    highest, generates, spreads = spreads[:, -1], generates[:, :-1], spreads[:, :-1]
+    while (width := generates.shape[1]) > 1:
         lower, upper, odd = slice(0, width - 1, 2), slice(1, width, 2), slice(width - width % 2, width)
-        both = yield passes[:, None, upper], np.stack([makes[:, lower], passes[:, lower]], axis=1)
-        makes = np.concatenate([field.combine((1, makes[:, upper]), (1, both[:, 0])), makes[:, odd]], axis=1)
-        passes = np.concatenate([both[:, 1], passes[:, odd]], axis=1)
-    both = yield highest, makes[:, 0]
-    return field.combine((-1, _xor(highest, makes[:, 0], both)), plus=1)
+        both = yield spreads[:, None, upper], np.stack([generates[:, lower], spreads[:, lower]], axis=1)
+        generates = np.concatenate(
+            [field.combine((1, generates[:, upper]), (1, both[:, 0])), generates[:, odd]], axis=1
+        )
+        spreads = np.concatenate([both[:, 1], spreads[:, odd]], axis=1)
+    both = yield highest, generates[:, 0]
+    return field.combine((-1, _xor(highest, generates[:, 0], both)), plus=1)

@@ -71,5 +71,5 @@ def counted(contract: VerifiedContract) -> Counted:
     if longest is not None:
         frames = [at + one.locals + one.stack for at, one in zip(longest[1], functions, strict=True)]
         return Counted(max(longest[0]) > CALL_DEPTH_MAX, max(frames) > limit)
-    most = max(call.below for call in calls) * (CALL_DEPTH_MAX - 1)
-    return Counted(True, most + max(one.locals + one.stack for one in functions) > limit)
+    below_max = max(call.below for call in calls) * (CALL_DEPTH_MAX - 1)
+    return Counted(True, below_max + max(one.locals + one.stack for one in functions) > limit)
