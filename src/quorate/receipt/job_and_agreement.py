@@ -298,7 +298,8 @@ def check_escrow(parsed: ParsedReceipt, pinned: Checkpoint | None) -> str:
         require(
             opened.escrow_micro == required_micro, "the escrow holds a different amount than the agreement requires"
         )
-        # Only an escrow comes after these. A channel may have been opened under an earlier protocol.
+        # The job, agreement and offers predate an escrow, so its protocol version must support them. This check does
+        # not apply to a channel, which may have been opened under an earlier protocol.
         is_in_force = protocol_of((parsed.job, terms, *parsed.offers.values())) <= checkpoint.protocol
         require(
             is_in_force,

@@ -1,7 +1,7 @@
-"""What all receipt files share: their values count, and not how an editor or `jq` has spelled them.
+"""Reads JSON receipt files so that only their values matter, and not how an editor or `jq` has formatted them.
 
-A reader decodes the receipt, writes it again, and compares both files. So a file cannot show a person anything that the
-check has not seen, such as a key given twice. docs/spec/values.md has the rules.
+A verifier decodes the receipt, encodes it again, and compares both files. So a file cannot show a person anything that
+was not verified, such as a key given twice. docs/spec/values.md has the rules.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _FORMAT_FIRST = re.compile(rb'\s*\{\s*"format"\s*:\s*"([ \w]*)"')
 _EXPONENT = re.compile(rb"\+1\d[\s,\]}]")
 _STRING_OR_POWER = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|([\s:,\[]-?[1-9])(?:\.(\d{1,10}))?[eE]\+(1\d)(?=[\s,\]}])')
 _STRINGS_MAX = 200_000
-"""Each string costs a call and memory, and a forged file can have millions."""
+"""The limit on strings to scan. Each costs a Python call and memory, and a forged file can have millions."""
 
 
 class _Head(msgspec.Struct):

@@ -1,7 +1,7 @@
-"""Checks what a jury's settlement does to the members of the disputed job.
+"""Checks the penalties that a jury's settlement imposes on the members of the disputed job.
 
 The receipt contains only the jury's job. The reader must trust the ledger that this is a true copy of the disputed job,
-and about who agreed on the first result. The ledger checked both before it opened the escrow.
+and that it lists the right members. The ledger checked both before it opened the escrow.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def check_and_remove_refutation(parsed: ParsedReceipt, settlement: Settlement) -
     taken = tuple(paid for paid in settlement.payments if paid.reason == "slash" and paid.source in dispute.members)
     lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
     require(max(lost.values()) <= parsed.agreement.bond_micro, "a member loses more than its bond")
-    # Only the ledger knows whether this is an appeal.
+    # The receipt does not show whether this jury is an appeal, which compensates other parties, so accept both cases.
     readings = (dispute,) if scores[len(accused) :] else (dispute, with_first_requester_harmed(dispute))
     due = (repayments(reading, parsed.agreement.requester, settlement.paid_micro, lost) for reading in readings)
     require(taken in due, "the forfeited bonds do not pay for the jury first and compensate the harmed parties second")

@@ -22,8 +22,9 @@ def estimate_collusion(
 
     Returns the probability in parts per 10^9, and a sentence about it from the templates in `wording`. `roster` lists
     the candidates, and `demands` says whether the requester named the operators. `colluders_per_mille` is the assumed
-    share of colluders, in thousandths of the roster's neighbourhoods (groups of related providers). Enough colluders to
-    read the data are always assumed, because odds of zero would promise too much on a small network.
+    share of colluders, in thousandths of the roster's neighbourhoods (groups of related providers). The estimate
+    assumes at least as many colluders as are needed to read the data, since odds of zero would mislead on a small
+    network.
     """
     pool = len({entry.neighbourhood for entry in roster.entries})
     places = terms.proof.replicas

@@ -1,8 +1,8 @@
-"""Distinguishes the receipt of a newer release from a forged one, after it has failed its check.
+"""Distinguishes the receipt of a newer release from a forged one, after it has failed verification.
 
 Such a receipt may have any new field or value, so only three things are read: the number in its format, the version of
-its genesis, and the protocol of its checkpoints. The checkpoint of a channel may be older than the job, so there the
-protocol in the provider's offer counts too. These numbers are not verified, so they never make a receipt pass.
+its genesis, and the protocol of its checkpoints. A payment channel's checkpoint may be older than the job, so for such
+a job the protocol in the provider's offer is read too. These numbers are unverified, so they never make a receipt pass.
 """
 
 from __future__ import annotations

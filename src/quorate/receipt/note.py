@@ -1,4 +1,5 @@
-"""Writes and verifies the receipt of a spent note. It shows who received the note, but not who owned it."""
+"""Writes and verifies the receipt of a spent note (an anonymous transfer), which shows its receiver but not its
+owner."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""A receipt while it is being checked: decodes its parts once, and checks signatures.
+"""Wraps a receipt for verification: decodes each of its parts once, and checks signatures on request.
 
 Reading a property does not verify it. A property only decodes or recomputes, and raises if that fails. The numbered
-steps of `receipt/verify.py` say what must be true.
+steps of `receipt/verify.py` define what must be true.
 """
 
 from __future__ import annotations
@@ -64,7 +64,6 @@ class ParsedReceipt:
     """A receipt with its decoded parts. Each property is computed when it is first used."""
 
     def __init__(self, receipt: Receipt) -> None:
-        """Wrap a receipt, without decoding or verifying anything yet."""
         self.receipt = receipt
 
     @cached_property

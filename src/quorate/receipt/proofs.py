@@ -1,6 +1,6 @@
-"""Step 15 of checking the receipt of a job with proof `stark`: its statement, and the proof in the file beside it.
+"""Step 15 of checking a receipt: verifies the STARK proof of a job with the proof method `stark`.
 
-Without that file, nothing shows that the result is right. The receipt is then at best `unauthenticated`.
+The proof is a separate file. Without it the result is unproven, and the receipt is at best `unauthenticated`.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ def check_proof(parsed: ParsedReceipt, file: bytes | None, verifier: bytes | Non
     a summary sentence for the verification report, which begins with `NOT_AT_HAND` if the proof or its proof system is
     missing. Raises StepFailed or BadProof.
     """
-    from quorate.verify.proved_claims import (  # other receipts do not pay for these
+    from quorate.verify.proved_claims import (  # imported here so that other receipts skip the cost
         CHECK_FUEL,
         decode_proof,
         require_tied,

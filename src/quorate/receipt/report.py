@@ -1,4 +1,4 @@
-"""The lines that `quorate verify` and `quorate-verify` print for the receipt of a job, below its outcome."""
+"""Formats the report that `quorate verify` and `quorate-verify` print below the outcome of a job's receipt."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def format_report(report: ReceiptCheck, pinned_by: str, columns: int) -> list[st
         lines += ("", "What you still trust")
         sentences = (sentence for sentence in report.trust if sentence not in report.session)
         lines += (line for sentence in sentences for line in _wrap("- ", sentence, sentence_columns))
-    # Any member of the network may have written a part of these lines, so none of them may control the terminal.
+    # Parts of these lines are untrusted text from the network, so replace characters that could control the terminal.
     return ["".join(letter if letter.isprintable() else "?" for letter in line) for line in lines]
 
 

@@ -40,7 +40,7 @@ def check_members(parsed: ParsedReceipt) -> str:
 def _check_asked(parsed: ParsedReceipt, record: RoundRecord, asked: Sequence[Assignment], former: set[NodeId]) -> None:
     """Raise StepFailed unless the requester's node assigned a job's round to the next providers of the draw.
 
-    `record` is the round, and `asked` has its decoded assignments. `former` has the providers of earlier rounds.
+    `record` is the round, and `items` has its decoded assignments. `former` has the providers of earlier rounds.
     """
     number = record.round
     require(bool(asked), f"round {number}: no member was assigned the job")
@@ -51,7 +51,7 @@ def _check_asked(parsed: ParsedReceipt, record: RoundRecord, asked: Sequence[Ass
         )
         placed = (item.network, item.agreement, item.round) == (parsed.network, parsed.agreement_id, number)
         require(placed, f"round {number}: an assignment belongs to another agreement or round")
-        # A member whose enclave gave no evidence is asked without a key, and refuses.
+        # A member whose enclave gave no attestation is assigned the job without a key, and refuses it.
         fits = parsed.agreement.attested or bool(item.wrap) == tier_of(parsed.job.core).wraps_keys
         require(fits, f"round {number}: an assignment's encrypted input key is missing or unexpected")
     # A node that could skip or reorder members would choose the voters, and so the result.
@@ -68,7 +68,7 @@ def _check_asked(parsed: ParsedReceipt, record: RoundRecord, asked: Sequence[Ass
 def _compute_cohort_commitment(parsed: ParsedReceipt, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
     """Return the salted hash of the providers drawn for a round, which each of its assignments must contain.
 
-    `due` has the providers that no earlier round used, in draw order. The result is empty if the round was not closed,
+    `pool` has the providers that no earlier round used, in draw order. The result is empty if the round was not closed,
     because only the closing reveals the salt.
     """
     close = body_of(record.close, RoundClose) if record.close else None

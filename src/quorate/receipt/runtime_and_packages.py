@@ -1,7 +1,7 @@
-"""Names the runtime and the packages of a receipt's job, and says that the receipt shows no files.
+"""Describes the runtime, packages and files of a receipt's job for the verification report.
 
-The program of a native job is the lock of its packages, and a receipt has only its digest. Earlier releases call a
-receipt invalid if it has any further field, so the lock is a file beside it. That file never changes a verdict.
+The program of a native job is its list of locked package versions (its *lock*), of which a receipt has only the digest.
+Earlier releases reject a receipt with any extra field, so the lock is a separate file. It never affects validity.
 """
 
 from __future__ import annotations
