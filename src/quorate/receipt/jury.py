@@ -42,9 +42,11 @@ def check_and_remove_refutation(parsed: ParsedReceipt, settlement: Settlement) -
     lost = {member: sum(paid.amount_micro for paid in taken if paid.source == member) for member in dispute.members}
     require(max(lost.values()) <= parsed.agreement.bond_micro, "a member loses more than its bond")
     # The receipt does not show whether this jury is an appeal, which compensates other parties, so accept both cases.
-    readings = (dispute,) if scores[len(accused) :] else (dispute, with_first_requester_harmed(dispute))
-    due = (repayments(reading, parsed.agreement.requester, settlement.paid_micro, lost) for reading in readings)
-    require(taken in due, "the forfeited bonds do not pay for the jury first and compensate the harmed parties second")
+    variants = (dispute,) if scores[len(accused) :] else (dispute, with_first_requester_harmed(dispute))
+    expected = (repayments(variant, parsed.agreement.requester, settlement.paid_micro, lost) for variant in variants)
+    require(
+        taken in expected, "the forfeited bonds do not pay for the jury first and compensate the harmed parties second"
+    )
     return msgspec.structs.replace(
         settlement,
         payments=tuple(paid for paid in settlement.payments if paid not in taken),

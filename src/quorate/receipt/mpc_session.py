@@ -53,7 +53,7 @@ def describe_session(parsed: ParsedReceipt, wording: Wording) -> tuple[str, ...]
     claims = {parsed.operators[one.member]: one.body for record in receipt.rounds for one in record.openings}
     times = [body.cpu_bucket_ms for body in claims.values()]
     sizes = [part.size_bytes for part in parsed.job.parts]
-    wraps = [one.wrap for asked in parsed.assignments for one in asked]
+    wraps = [one.wrap for items in parsed.assignments for one in items]
     operators = wording.say("session_operators", first=", ".join(first), last=last)
     lines = (
         *tier.public.owners(core, receipt.program, wraps, wording),

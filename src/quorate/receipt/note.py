@@ -67,9 +67,9 @@ def check_note_receipt(data: bytes, pinned: Digest | None) -> NoteCheck:
         receipt = decode_note_receipt(data)
         require_same_values(data, msgspec.json.encode(_NoteFile(NOTE_FORMAT, receipt)))
         spent = verify_recorded_event(receipt.genesis, receipt.spent, NoteSpent)
-    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
+    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:
         refuse_newer_file(data)
-        return NoteCheck(outcome="invalid", line=f"INVALID: {fault}")
+        return NoteCheck(outcome="invalid", line=f"INVALID: {error}")
     require_spoken(receipt.genesis.version)
     network = value_digest(receipt.genesis)
     program = (spent.kind.program or b"").hex()

@@ -30,21 +30,21 @@ def check_members(parsed: ParsedReceipt) -> str:
         len(parsed.receipt.rounds) <= terms.agreement.rounds, "the receipt has more rounds than the agreement allows"
     )
     former: set[NodeId] = set()
-    for record, asked in zip(parsed.receipt.rounds, parsed.assignments, strict=True):
-        _check_asked(parsed, record, asked, former)
+    for record, items in zip(parsed.receipt.rounds, parsed.assignments, strict=True):
+        _check_order(parsed, record, items, former)
         _check_acks(parsed, record)
-        former.update(item.member for item in asked)
+        former.update(item.member for item in items)
     return f"{len(former)} of {len(terms.members)} drawn members were asked, in draw order"
 
 
-def _check_asked(parsed: ParsedReceipt, record: RoundRecord, asked: Sequence[Assignment], former: set[NodeId]) -> None:
+def _check_order(parsed: ParsedReceipt, record: RoundRecord, items: Sequence[Assignment], former: set[NodeId]) -> None:
     """Raise StepFailed unless the requester's node assigned a job's round to the next providers of the draw.
 
     `record` is the round, and `items` has its decoded assignments. `former` has the providers of earlier rounds.
     """
     number = record.round
-    require(bool(asked), f"round {number}: no member was assigned the job")
-    for signed, item in zip(record.assignments, asked, strict=True):
+    require(bool(items), f"round {number}: no member was assigned the job")
+    for signed, item in zip(record.assignments, items, strict=True):
         require(
             signed.signer == parsed.agreement.node,
             f"round {number}: an assignment is not signed by the requester's node",
@@ -55,17 +55,17 @@ def _check_asked(parsed: ParsedReceipt, record: RoundRecord, asked: Sequence[Ass
         fits = parsed.agreement.attested or bool(item.wrap) == tier_of(parsed.job.core).wraps_keys
         require(fits, f"round {number}: an assignment's encrypted input key is missing or unexpected")
     # A node that could skip or reorder members would choose the voters, and so the result.
-    due = [member for member in parsed.terms.members if member not in former]
-    members = [item.member for item in asked]
-    require(members == due[: len(members)], f"round {number}: members were asked out of the order of the draw")
-    cohort = _compute_cohort_commitment(parsed, record, due)
+    pool = [member for member in parsed.terms.members if member not in former]
+    members = [item.member for item in items]
+    require(members == pool[: len(members)], f"round {number}: members were asked out of the order of the draw")
+    cohort = _compute_cohort_commitment(parsed, record, pool)
     require(
-        {item.cohort for item in asked} == {cohort or asked[0].cohort},
+        {item.cohort for item in items} == {cohort or items[0].cohort},
         f"round {number}: an assignment commits to another cohort",
     )
 
 
-def _compute_cohort_commitment(parsed: ParsedReceipt, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
+def _compute_cohort_commitment(parsed: ParsedReceipt, record: RoundRecord, pool: Sequence[NodeId]) -> bytes:
     """Return the salted hash of the providers drawn for a round, which each of its assignments must contain.
 
     `pool` has the providers that no earlier round used, in draw order. The result is empty if the round was not closed,
@@ -74,7 +74,7 @@ def _compute_cohort_commitment(parsed: ParsedReceipt, record: RoundRecord, due: 
     close = body_of(record.close, RoundClose) if record.close else None
     if close is None:
         return b""
-    return digest("cohort", close.salt, *due[: method_of(parsed.agreement.proof).width_at_start(record.round)])
+    return digest("cohort", close.salt, *pool[: method_of(parsed.agreement.proof).width_at_start(record.round)])
 
 
 def _check_acks(parsed: ParsedReceipt, record: RoundRecord) -> None:
@@ -126,13 +126,13 @@ def _check_round(record: RoundRecord) -> None:
     committed = [body_of(signed, Commit) for signed in record.commits]
     round_numbers = [item.round for group in (closings, aborts, committed, record.openings) for item in group]
     require(set(round_numbers) <= {number}, f"round {number}: a statement belongs to another round")
-    asked = {body_of(signed, Assignment).member for signed in record.assignments}
+    assigned = {body_of(signed, Assignment).member for signed in record.assignments}
     members = [item.member for item in committed]
     opened = [opening.member for opening in record.openings]
     require(len(set(members)) == len(members), f"round {number}: a member has two commitments")
     require(len(set(opened)) == len(opened), f"round {number}: a member revealed two claims")
     require(
-        asked.issuperset(members), f"round {number}: a commitment comes from a member that was not assigned the job"
+        assigned.issuperset(members), f"round {number}: a commitment comes from a member that was not assigned the job"
     )
     if not closings:
         require(not opened, f"round {number}: claims were revealed, but the round was not closed")
