@@ -72,14 +72,14 @@ def _highest_bit_is_clear(a: Residues, b: Residues, c: Residues) -> _Adder:
     half_c = yield half, c
     sums, carries = _xor(half, c, half_c)[:, 1:], field.combine((1, ab), (1, half_c))[:, :-1]
     generates = yield sums, carries
-    spreads = _xor(sums, carries, generates)
-    highest, generates, spreads = spreads[:, -1], generates[:, :-1], spreads[:, :-1]
+    propagates = _xor(sums, carries, generates)
+    highest, generates, propagates = propagates[:, -1], generates[:, :-1], propagates[:, :-1]
     while (width := generates.shape[1]) > 1:
         lower, upper, odd = slice(0, width - 1, 2), slice(1, width, 2), slice(width - width % 2, width)
-        both = yield spreads[:, None, upper], np.stack([generates[:, lower], spreads[:, lower]], axis=1)
+        both = yield propagates[:, None, upper], np.stack([generates[:, lower], propagates[:, lower]], axis=1)
         generates = np.concatenate(
             [field.combine((1, generates[:, upper]), (1, both[:, 0])), generates[:, odd]], axis=1
         )
-        spreads = np.concatenate([both[:, 1], spreads[:, odd]], axis=1)
+        propagates = np.concatenate([both[:, 1], propagates[:, odd]], axis=1)
     both = yield highest, generates[:, 0]
     return field.combine((-1, _xor(highest, generates[:, 0], both)), plus=1)
