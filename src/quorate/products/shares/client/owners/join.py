@@ -193,6 +193,7 @@ class Joiner:
         return [int(self._keyring.paper(one, "epsilon")) for one in self._standing("epsilon")]
 
     def _standing(self, step: str) -> list[Digest]:
+        """Return the proposals that have a saved record of `step`, except those that this user withdrew from."""
         return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
 
     def _spend(self) -> None:
@@ -318,6 +319,7 @@ class Joiner:
             )
 
     def _say(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
+        """Write this owner's signed final response: its encrypted keys, or none for a withdrawal."""
         word = LastWord(self.papers.id, wraps)
         file = LastWordFile(word, *signed_by(self._draw_verifier.identity, self._draw_verifier.network, word))
         self.papers.write(f"{self.name}.{suffix}", file)
