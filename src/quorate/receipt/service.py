@@ -51,8 +51,8 @@ def verify_service_record(genesis: Genesis, proof: RecordProof) -> ServiceRecord
 def verify_member_statement(word: MemberWord, kind: type[V], genesis: Genesis) -> V:
     """Verify a statement that a provider of a web service signed, and return it decoded as `kind`.
 
-    `word` has the statement, its signature and the signer's public keys. Raises PeerError unless it is validly signed
-    for the network of `genesis`.
+    `word` (a `MemberWord`) has the statement, its signature and the signer's public keys. Raises PeerError unless it is
+    validly signed for the network of `genesis`.
     """
     signed = word.signed
     bundle = word.bundle
@@ -112,14 +112,14 @@ class AnswerCheck(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class _ParsedAnswer:
-    """A service receipt that is being checked.
+    """A service receipt that is being verified.
 
-    Each method is a step, and its name is the step's name in the report. It returns what it found, or raises.
-    The reasons for a failure are the same in all SDKs, and `tests/vectors/service_receipts` pins their wording.
+    Each method is a step, and its name is the step's name in the report. It returns a summary sentence, or raises. The
+    error messages are the same in all SDKs, and the test vectors in `tests/vectors/service_receipts` check them.
     """
 
     def __init__(self, data: bytes, pinned: Digest | None) -> None:
-        """Keep the content of a web service's receipt file. `pinned` is the trusted network id, if any."""
+        """Keep the content of the receipt file. `pinned` is the trusted network id, if any."""
         self._data = data
         self._pinned = pinned
 
@@ -152,14 +152,11 @@ class _ParsedAnswer:
         return tuple(sorted(seat.operator for seat in self.record.seats if seat.member in signers))
 
     def form(self) -> str:
-        """Parse the receipt file, and return a summary sentence for the report (step 0). Raises MalformedBytes."""
+        """Check that the receipt file can be parsed (step 0). Raises MalformedBytes."""
         return f"a receipt of a service, {len(encode(self.receipt))} bytes"
 
     def network(self) -> str:
-        """Check that the genesis has the network id that the reader trusts, if there is one (step 1).
-
-        Returns a summary sentence for the verification report, or raises StepFailed.
-        """
+        """Check that the genesis has the network id that the reader trusts, if any (step 1). Raises StepFailed."""
         network = value_digest(self.receipt.genesis)
         require(
             self._pinned in (None, network),
@@ -168,19 +165,13 @@ class _ParsedAnswer:
         return f"of network {network.hex()}" + ("" if self._pinned else ", which is not verified")
 
     def seats(self) -> str:
-        """Check that the ledger recorded the web service and the providers that run it (step 2).
-
-        Returns a summary sentence for the verification report. Raises PeerError.
-        """
+        """Check that the ledger recorded the service and the providers that run it (step 2). Raises PeerError."""
         return (
             f"the ledger has appointed {', '.join(seat.operator for seat in self.record.seats)} for {self.record.name}"
         )
 
     def members(self) -> str:
-        """Check that enough different members of this service signed the same response (step 3).
-
-        Returns a summary sentence for the verification report, or raises StepFailed.
-        """
+        """Check that enough different members of this service signed the same response (step 3). Raises StepFailed."""
         count = len(self.operators)
         needed = max(1, self.record.needed)
         # Otherwise one member could reach the threshold by repeating its signature, or with keys of outsiders.
@@ -190,19 +181,14 @@ class _ParsedAnswer:
         return f"{', '.join(self.operators)} have signed"
 
     def answer(self) -> str:
-        """Check that the request and the response in the receipt are the signed ones (step 4).
-
-        Returns a summary sentence for the verification report, or raises StepFailed.
-        """
+        """Check that the request and the response in the receipt are the signed ones (step 4). Raises StepFailed."""
         require(value_digest(self.receipt.request) == self.answered.request, "the members have signed another request")
         require(value_digest(self.receipt.reply) == self.answered.reply, "the members have signed another reply")
         return "request and reply are those that they have signed"
 
     def trust(self) -> str:
-        """Check that the receipt lists exactly the assumptions that its reader must trust (step 5).
-
-        Returns a summary sentence for the verification report, or raises StepFailed.
-        """
+        """Check that the receipt lists exactly the assumptions that its reader must trust (step 5). Raises
+        StepFailed."""
         due = service_trust(self.receipt.genesis, self.receipt.seats, self.record)
         require(self.receipt.trust == due, "the trust list is not what the receipt rests on")
         return f"{len(due)} assumptions, all named"
@@ -255,7 +241,7 @@ def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
 
 
 def _describe_body(request: WebRequest) -> str:
-    """Return the body of a request as text. Of an upload, a receipt has only the size and the digest."""
+    """Return the body of a request as text. For a large upload, the receipt has only its size and digest."""
     if body := request.chunked:
         return f"(an upload of {body.size_bytes} bytes with the Merkle root {body.root.hex()})"
     return request.body.decode(errors="replace")

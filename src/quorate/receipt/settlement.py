@@ -1,8 +1,8 @@
 """Step 12 of checking a receipt: the settlement is in the ledger's log, and the ledger decided correctly.
 
-Usually the settlement can be recomputed exactly. But the ledger may have seen more evidence than the receipt shows: a
-member can settle with the openings that it has, and members can post evidence in windows of the ledger. In these cases
-the step checks only that the payments stay within the bounds of the agreement.
+Usually the settlement can be recomputed exactly. But the ledger may have seen other evidence than the receipt shows: a
+member can settle with the revealed votes that it has, and members can post evidence directly to the ledger. In these
+cases the step checks only that the payments stay within the bounds of the agreement.
 """
 
 from __future__ import annotations
@@ -135,8 +135,8 @@ def _list_possible_evidence(parsed: ParsedReceipt, settlement: Settlement) -> It
 def _list_member_evidence(parsed: ParsedReceipt, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
     """Yield the votes that a provider may have posted to settle a job itself: those of its own round, `ballot`.
 
-    They include the revealed results of the providers that `settlement` names, once with and once without reports of a
-    failure, which it does not name. Nothing is yielded for a round that was not closed.
+    Each selection has the reveals of the providers that `settlement` names. A settlement does not name providers that
+    reported a failure, so yield one selection with them and one without. Yield nothing for an unclosed round.
     """
     if ballot.close is None:
         return
@@ -167,7 +167,7 @@ def _check_bounds(parsed: ParsedReceipt, settlement: Settlement) -> None:
     exceed the agreed prices.
     """
     terms = parsed.agreement
-    # Slashes come out of a member's stake and transfers out of a contract, so neither is paid from the escrow.
+    # Penalties come out of a member's stake and transfers out of a contract, so neither is paid from the escrow.
     paid_out_micro = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
     call = parsed.job.core.effective_call
     held_micro = spend_at_most(terms) + (call.deposit_micro if call else 0)

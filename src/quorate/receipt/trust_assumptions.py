@@ -1,7 +1,7 @@
-"""Lists what a reader of a receipt still has to trust, and which parts were simulated (protocol R11 to R15).
+"""Lists what a reader of a receipt still has to trust, and which parts were simulated (protocol rules R11 to R15).
 
-The lists follow from the signed parts. `receipt/verify.py` computes them again, so that nobody can leave a sentence
-out. A receipt carries them in the frozen wording. Reports and quotes show today's.
+The lists follow from the signed parts. `receipt/verify.py` recomputes them, so that nobody can omit a sentence. A
+receipt stores them in a wording that never changes (`CARRIED`); reports and quotes use the current wording (`SHOWN`).
 """
 
 from __future__ import annotations

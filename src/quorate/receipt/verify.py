@@ -73,7 +73,7 @@ from quorate.verify.methods import OWN, method_of
 Finding = Literal["valid", "valid_simulated", "unauthenticated", "invalid"]
 FORMAT = "quorate receipt 1"
 JSON_BYTES_MAX = 2 * Receipt.size_max
-"""Base64 is a third longer than its bytes. The rest is room for names and quotes."""
+"""The size limit of a receipt file. Base64 adds a third to the bytes, and the rest is room for the JSON syntax."""
 UNPINNED = "no network id was given: the receipt is consistent, but nothing confirms its ledger"
 
 
@@ -241,7 +241,7 @@ def _run_step(step: ReceiptStep, parsed: ParsedReceipt, pins: Pins) -> tuple[boo
     """
     try:
         return True, step(parsed, pins)
-    except UnsupportedMachine:  # a library that does not load says nothing about the receipt
+    except UnsupportedMachine:  # a library that fails to load does not make the receipt invalid
         raise
     except Refusal as refusal:
         return False, f"{refusal.status} {refusal.detail}".strip()
@@ -390,7 +390,8 @@ def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
         raise BadCommitment("this output is not the accepted result of the job", field="result")
 
 
-# The form in files
+# The file format
+# ----------------------------------------------------------------------------------------------------------------------
 # ----------------------------------------------------------------------------------------------------------------------
 
 
@@ -463,7 +464,7 @@ def _decode_file(data: bytes) -> Receipt:
 def _build_parse_error(data: bytes, fault: Exception) -> MalformedBytes:
     """Return the error for an unparsable file. It quotes the parser only if the file claims to be a receipt.
 
-    `data` is the file's content, and `fault` the parser's exception.
+    `data` is the file's content, and `error` the parser's exception.
     """
     start = data[:256]
     message = f"the file is damaged: {fault}" if read_format_name(data) == FORMAT else "the file is not a receipt"

@@ -1,8 +1,9 @@
-"""A claim has two parts: a signed commitment, and an opening that is checked against it (protocol R4).
+"""Builds and checks a provider's *claim* about its result: a signed commitment, and the opening that later reveals the
+result and is checked against it (rule R4 of docs/spec/protocol.md).
 
-commit = BLAKE3 under the domain `commit` over (network, assignment digest, member, canonical ClaimBody, nonce of 32
-bytes). The body is what members vote on and deliver. The nonce prevents others from guessing the body by trying likely
-ones.
+The commitment is the BLAKE3 hash, under the domain `commit`, of (network, assignment digest, member, canonical
+ClaimBody, nonce of 32 bytes). The body describes the result. The nonce keeps others from guessing it by trying likely
+bodies.
 """
 
 from __future__ import annotations
@@ -68,8 +69,8 @@ def needs_proof(body: ClaimBody, terms: Agreement) -> bool:
 def is_valid_opening(opening: Opening, commitment: bytes, terms: Agreement) -> bool:
     """Return whether a provider's revealed result matches `commitment`, the hash that it signed earlier.
 
-    It must also name evidence exactly if the agreement `terms` requires an enclave report or a proof for it. Nobody
-    would check any other evidence.
+    The opening must name evidence if and only if the agreement `terms` requires an enclave report or a proof for it,
+    because any other evidence would go unverified.
     """
     if bool(opening.body.evidence) != (terms.attested or needs_proof(opening.body, terms)):
         return False

@@ -1,4 +1,4 @@
-"""The odds that operators who work together get a wrong result accepted, or prevent any result."""
+"""Computes the odds that colluding operators get a wrong result accepted, or prevent any result."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ class Odds(NamedTuple):
 
 
 def odds(pool: int, colluders: int, size: int, needed: int, rounds: int, *, is_busy: bool = False) -> Odds:
-    """Return the odds that colluding operators get a wrong result accepted, and that no result is, in parts per 10^9.
+    """Return the odds that colluding operators get a wrong result accepted, and the odds that no result is accepted.
 
     `colluders` of the `pool` operators vote together. Each round draws `size` members, of which `needed` must agree. Up
     to `rounds` rounds are drawn without replacement. The computation uses exact fractions.
 
-    If the pool `is_busy`, every round is taken to close with only `needed` votes, and the colluders to be among them.
-    One colluder then suffices to get another round.
+    With `is_busy`, assume that every round closes after only `needed` votes, and that the drawn colluders are among
+    those voters. One colluder is then enough to force another round.
     """
     honest_needed = size if is_busy else needed
     wrong, stall = _compute_exact_odds(pool, colluders, size, needed, honest_needed, rounds)

@@ -1,8 +1,8 @@
-"""A proof method says who has to agree on a result, and what that is worth. Each one is a file in `verify/methods/`.
+"""The base class of the proof methods in `verify/methods/`, which define who must agree on a job's result.
 
-`Method` describes the plainest method: all members run the job, and all must agree. A method overrides what differs,
-and has its sentences in `model/sentences/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt ask this
-object. They never ask for its name.
+`Method` implements the simplest method: all members run the job, and all must agree. A subclass overrides what differs,
+and has its user-facing sentences in `model/sentences/frozen_sentences.py`. Matching, rounds, ledger, quote and receipt
+use this interface, and never branch on a method's name.
 """
 
 from __future__ import annotations
@@ -31,23 +31,22 @@ class Method:
     replicas: ClassVar[int] = 1
     """How many members run a job if the user does not choose."""
     needs_enclave: ClassVar[bool] = False
-    """Whether the method rests on the evidence of an enclave."""
+    """Whether the method relies on the attestation of an enclave."""
     one_in: ClassVar[int] = 10
-    """One job in so many is checked, if the method has that option and the user does not choose."""
+    """The default N for checking one job in N, if the method has that option."""
     is_checked_by_owner: ClassVar[bool] = False
     """Whether the client compares some results with answers that it knows (`client/submission/spot_checks.py`)."""
     is_proved: ClassVar[bool] = False
     """Whether a claim counts only with a proof of its run. Proving has its own timeout and price."""
     penalty: ClassVar[str] = ""
-    """What a wrong result costs, if the method and not the privacy tier decides that."""
+    """The sentence about the penalty for a wrong result. If it is empty, the privacy tier's sentence applies."""
     is_bought: ClassVar[bool] = True
-    """If not, the requester's node runs the job itself, and no agreement may name the method."""
+    """Whether providers run the job. If not, the requester's node runs it, and no agreement may name the method."""
 
     def __init__(self, proof: Proof) -> None:
-        """Keep `proof`, the parameters of how one job's result is verified, such as the number of providers."""
         self.proof = proof
 
-    # Terms
+    # Terms of the agreement
 
     def agreed(self, genesis: Genesis) -> Proof:
         """Return the job's verification parameters as its agreement states them, with the network's defaults."""
@@ -92,7 +91,7 @@ class Method:
         """
         return odds(pool, colluders, self.places, self.needed(self.places), rounds)
 
-    # What follows from the above. No method overrides it.
+    # Derived values, which no subclass overrides
 
     @property
     def least(self) -> int:
@@ -115,7 +114,7 @@ class Method:
         """
         return rounds + self.may_reexecute
 
-    # Words
+    # Sentences for users
 
     @property
     def rule(self) -> str:
