@@ -189,9 +189,9 @@ class _ParsedAnswer:
     def trust(self) -> str:
         """Check that the receipt lists exactly the assumptions that its reader must trust (step 5). Raises
         StepFailed."""
-        due = service_trust(self.receipt.genesis, self.receipt.seats, self.record)
-        require(self.receipt.trust == due, "the trust list is not what the receipt rests on")
-        return f"{len(due)} assumptions, all named"
+        expected = service_trust(self.receipt.genesis, self.receipt.seats, self.record)
+        require(self.receipt.trust == expected, "the trust list is not what the receipt rests on")
+        return f"{len(expected)} assumptions, all named"
 
 
 def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
@@ -251,8 +251,8 @@ def _run_step(step: Callable[[], str]) -> tuple[bool, str]:
     """Run one step of verifying a web service's receipt. Return whether it passed, and its summary or error message."""
     try:
         return True, step()
-    except (StepFailed, QuorateError) as fault:
-        return False, str(fault)
+    except (StepFailed, QuorateError) as error:
+        return False, str(error)
 
 
 class _ServiceFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -275,8 +275,8 @@ def decode_service_receipt(data: bytes) -> ServiceReceipt:
     data = readable_json(data)
     try:
         receipt = decode(encode(msgspec.json.decode(data, type=_ServiceFile).receipt), ServiceReceipt)
-    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
+    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:
         fix = "create one with quorate service receipt NAME NUMBER"
-        raise MalformedBytes(f"the file is damaged: {fault}", field="receipt", fix=fix) from None
+        raise MalformedBytes(f"the file is damaged: {error}", field="receipt", fix=fix) from None
     require_same_values(data, _encode_compact_json(receipt))
     return receipt

@@ -140,8 +140,8 @@ def simulated_list(receipt: Receipt) -> tuple[str, ...]:
     They come from the job's privacy tier and from the offers of its assigned providers.
     """
     parsed = ParsedReceipt(receipt)
-    asked = set(parsed.asked)
-    offered = {word for member, offer in parsed.offers.items() if member in asked for word in offer.simulated}
+    assigned = set(parsed.asked)
+    offered = {word for member, offer in parsed.offers.items() if member in assigned for word in offer.simulated}
     return tuple(sorted({*offered, *tier_of(parsed.job.core).simulated}))
 
 

@@ -245,8 +245,8 @@ def _run_step(step: ReceiptStep, parsed: ParsedReceipt, pins: Pins) -> tuple[boo
         raise
     except Refusal as refusal:
         return False, f"{refusal.status} {refusal.detail}".strip()
-    except (StepFailed, QuorateError) as fault:
-        return False, str(fault)
+    except (StepFailed, QuorateError) as error:
+        return False, str(error)
 
 
 def _report_invalid(
@@ -367,8 +367,10 @@ def _check_simulated(parsed: ParsedReceipt) -> str:
     """
     expected = simulated_list(parsed.receipt)
     named = ", ".join(parsed.receipt.simulated) or "nothing"
-    due = ", ".join(expected) or "nothing"
-    require(parsed.receipt.simulated == expected, f"the receipt names {named} as simulated, but its offers name {due}")
+    actual = ", ".join(expected) or "nothing"
+    require(
+        parsed.receipt.simulated == expected, f"the receipt names {named} as simulated, but its offers name {actual}"
+    )
     return f"simulated: {', '.join(expected)}" if expected else "nothing simulated"
 
 
@@ -456,18 +458,18 @@ def _decode_file(data: bytes) -> Receipt:
         require_same_values(data, _encode_compact_json(receipt))
     except MalformedBytes:
         raise
-    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
-        raise _build_parse_error(data, fault) from None
+    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:
+        raise _build_parse_error(data, error) from None
     return receipt
 
 
-def _build_parse_error(data: bytes, fault: Exception) -> MalformedBytes:
+def _build_parse_error(data: bytes, error: Exception) -> MalformedBytes:
     """Return the error for an unparsable file. It quotes the parser only if the file claims to be a receipt.
 
     `data` is the file's content, and `error` the parser's exception.
     """
     start = data[:256]
-    message = f"the file is damaged: {fault}" if read_format_name(data) == FORMAT else "the file is not a receipt"
+    message = f"the file is damaged: {error}" if read_format_name(data) == FORMAT else "the file is not a receipt"
     return MalformedBytes(message, field="receipt", fix="create one with quorate receipt JOB", evidence=start)
 
 
@@ -512,8 +514,8 @@ def check_json(
     """
     try:
         receipt = from_json(data)
-    except MalformedBytes as fault:
+    except MalformedBytes as error:
         return _report_invalid(
-            0, f"step 0, form: {fault}", (StepResult(number=0, name="form", holds=False, sentence=str(fault)),)
+            0, f"step 0, form: {error}", (StepResult(number=0, name="form", holds=False, sentence=str(error)),)
         )
     return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms, proof=proof, lock=lock)
