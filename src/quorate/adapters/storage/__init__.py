@@ -1,4 +1,4 @@
-"""Checks the rows for every Store. The stores are `memory` and `sqlite`; import them where they are needed."""
+"""Row validation for every Store. The implementations are in submodules, which this package does not import."""
 
 from __future__ import annotations
 
@@ -15,8 +15,7 @@ _ROW_BYTES = 64
 
 
 def check_rows(rows: Sequence[Row]) -> int:
-    """The approximate size of `rows` in bytes. Raises InvalidField or TooLarge for a bad row, before it reaches a
-    transaction."""
+    """Validate rows before a transaction, and return their approximate size. Raises InvalidField or TooLarge."""
     size = 0
     for kind, key, value in rows:
         if not isinstance(kind, str) or not 0 < len(kind) <= KIND_CHARS_MAX or not kind.isascii() or "\0" in kind:

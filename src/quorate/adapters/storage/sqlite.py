@@ -1,21 +1,20 @@
-"""Rows in one SQLite file: write-ahead log, `synchronous=FULL`, group commit (sqlite.org/wal.html).
+"""Stores rows in one SQLite file, with a write-ahead log, `synchronous=FULL` and group commit (sqlite.org/wal.html).
 
-One thread writes, and the thread of the event loop reads; each has its own connection. So no thread of this process
-waits for a lock, and only the writer runs checkpoints. A lock file keeps other processes out.
+One thread writes, and the event loop's thread reads; each has its own connection. So no thread of this process waits
+for a lock, and only the writer runs checkpoints. A lock file keeps other processes out.
 
-A reader sees every acknowledged save, and perhaps saves that are on disk but not yet acknowledged. It never sees a part
-of a save, or one that a power cut could undo, because SQLite shows a commit to readers only after its sync. It does not
-see a queued save, so await a save before you read it back.
+A reader sees every acknowledged save, and possibly saves that are on disk but not yet acknowledged. It never sees part
+of a save, or a save that a power cut could undo, because SQLite shows a commit to readers only after its sync. It does
+not see a queued save, so await a save before you read it back.
 
-Under a busy event loop each return from SQLite into Python costs up to one switch interval of the interpreter (5 ms),
-so a group is written with as few calls as possible: usually one statement, which is its own transaction and takes the
-write lock at its start, as BEGIN IMMEDIATE does for the larger groups.
+While the event loop is busy, each return from SQLite into Python can wait 5 ms for the GIL. A group is therefore
+written with as few calls as possible, usually as one statement. Larger groups use a BEGIN IMMEDIATE transaction.
 
-Rows are stored in the order in which they were first saved, with an index on their keys. So rows of jobs that run at
-the same time share pages. Keys are digests: if rows were sorted by key, almost every row would change another page.
-(Measured: a third fewer writes, a fifth of the reads, and 0.15 to 0.25 ms less processor time for each job and node.)
+Rows are stored in insertion order, with an index on their keys, so rows of concurrent jobs share pages. Keys are
+digests: if rows were sorted by key, almost every row would change a different page. (Measured: a third fewer writes, a
+fifth of the reads, and 0.15 to 0.25 ms less processor time for each job and node.)
 
-New rows take the pages of deleted ones. If many pages stay free, the writer gives them back to the file system.
+New rows reuse the pages of deleted rows. If many pages stay free, the writer returns them to the file system.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ from quorate.files.private import (
 from quorate.ports import Row
 
 SCHEMA_VERSION = 2
-APPLICATION_ID = 0x51554F52  # "QUOR", so that another program's database is not taken for ours
+APPLICATION_ID = 0x51554F52  # "QUOR" in ASCII, which distinguishes a store from other programs' databases
 SQLITE_VERSION_MIN = (3, 24)  # the first with ON CONFLICT DO UPDATE
 STATEMENT_ROWS_MAX = 256
 """A row binds three variables. Before 3.32, SQLite allows 999 in a statement."""
@@ -52,18 +51,18 @@ SCAN_BYTES_MAX = 1 << 20
 CHECKPOINT_BYTES = 8 << 20
 BUSY_MS_MAX = 5000
 READER_WAIT_MS = 50
-"""How long the writer waits for readers before it cuts the log: enough for one query, but not for a backup."""
+"""How long the writer waits for readers before truncating the log: enough for one query, but not for a backup."""
 FREE_PAGES_MAX = 256
-"""So many free pages may stay in the file. Running jobs free and take fewer, so they pay for no shrinking."""
+"""More free pages than this trigger a vacuum. Running jobs free and reuse fewer, so they never cause one."""
 
 _SETTINGS = (
     "PRAGMA synchronous=FULL",
-    "PRAGMA fullfsync=ON",  # macOS only: a plain fsync stops at the drive's cache there
+    "PRAGMA fullfsync=ON",  # macOS only: there, a plain fsync does not flush the drive's cache
     "PRAGMA checkpoint_fullfsync=ON",
     "PRAGMA foreign_keys=ON",
-    "PRAGMA temp_store=MEMORY",  # or a statement with many rows copies each page that it changes into a file in /tmp
+    "PRAGMA temp_store=MEMORY",  # otherwise a large statement copies each changed page to a file in /tmp
     f"PRAGMA busy_timeout={BUSY_MS_MAX}",
-    "PRAGMA wal_autocheckpoint=0",  # checkpoints run after the callers were told, see `_tidy`
+    "PRAGMA wal_autocheckpoint=0",  # `_tidy` runs checkpoints, after the saves are acknowledged
 )
 _SCHEMA = (
     f"PRAGMA application_id={APPLICATION_ID}",
@@ -83,7 +82,7 @@ class Cursor(Protocol):
 
 
 class SqlConnection(Protocol):
-    """The part of `sqlite3.Connection` that this file uses, so that a test can run it on its own disk."""
+    """The part of `sqlite3.Connection` that this module uses, so that a test can substitute a simulated disk."""
 
     @property
     def in_transaction(self) -> bool: ...
@@ -107,12 +106,11 @@ def connect_sqlite(path: Path) -> SqlConnection:
 
 
 class SqliteStore:
-    """A Store in one file of mode 0600. Opening it may take a while, because SQLite recovers its log. So open it before
-    the node starts to serve.
+    """A Store in one file of mode 0600. Open it before the node starts to serve, since log recovery may be slow.
 
-    Any event loop may await `save`. A cancelled save may still be stored. A scan returns rows in the order of their
-    keys, each once; rows that are saved or deleted during the scan may be missing. `store_bytes_max` limits the size of
-    the file: rows that do not fit are refused as on a full disk. 0 means no limit.
+    Any event loop may await `save`. A cancelled save may still be stored. A scan returns each row once, in key order;
+    rows that are saved or deleted during the scan may be missing. `store_bytes_max` limits the file's size: rows that
+    do not fit are refused as on a full disk. 0 means no limit.
     """
 
     def __init__(self, path: Path, *, store_bytes_max: int = 0, connect: Connect = connect_sqlite) -> None:
@@ -177,7 +175,7 @@ class SqliteStore:
         fault = self._try_commit(saves)
         if fault is None or len(saves) == 1:
             return [fault] * len(saves)
-        # A single save of the group may have failed, or be too large for the disk. Try the others without it.
+        # One save may have failed the whole group, for example by not fitting on the disk. Retry each alone.
         return [self._try_commit([save]) for save in saves]
 
     def _try_commit(self, saves: Sequence[Sequence[Row]]) -> QuorateError | None:
@@ -187,7 +185,7 @@ class SqliteStore:
         deletes = [name for name, value in final.items() if value is None]
         try:
             self._write_group(upserts, deletes)
-        except Exception as fault:  # not SQLite's alone: the driver has its own (MemoryError, OverflowError)
+        except Exception as fault:  # the driver can also raise MemoryError or OverflowError
             with contextlib.suppress(sqlite3.Error):  # SQLite may have rolled back by itself
                 if self._write.in_transaction:
                     self._write.execute("ROLLBACK")
@@ -201,8 +199,8 @@ class SqliteStore:
                 self._upsert(upserts)
             return
         self._write.execute("BEGIN IMMEDIATE")
-        # Deletes come first, so that the row of an ended job takes the pages of its live row. Otherwise each batch
-        # would leave so many pages free that the file is shrunk, only to grow again.
+        # Delete first, so that a finished job's row reuses the pages of the row that it had while running. Otherwise
+        # each batch would free so many pages that the file is vacuumed, only to grow again.
         for kind in sorted({kind for kind, _ in deletes}):
             keys = [key for of, key in deletes if of == kind]
             for start in range(0, len(keys), STATEMENT_ROWS_MAX):
@@ -212,8 +210,7 @@ class SqliteStore:
         self._write.execute("COMMIT")
 
     def _upsert(self, parameters: list[Any]) -> None:
-        # The number of rows is rounded up to a power of two by repeating the smallest row, so that a few prepared
-        # statements are enough.
+        # Pad the rows to a power of two by repeating the smallest, so that a few prepared statements suffice.
         count = len(parameters) // 3
         size = 1 << (count - 1).bit_length()
         sizes = list(map(len, parameters[2::3]))
@@ -228,7 +225,7 @@ class SqliteStore:
     def _tidy(self) -> None:
         has_deleted, self._has_deleted = self._has_deleted, False
         if has_deleted and self._write.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
-            # The statement frees one page with each step. Only a script takes all steps in one call.
+            # This pragma frees one page per step, and only `executescript` runs all steps in one call.
             self._write.executescript("PRAGMA incremental_vacuum")
             self._cut_log()
         elif self._must_cut_log:
@@ -238,7 +235,7 @@ class SqliteStore:
             self._write.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
 
     def _cut_log(self) -> None:
-        """Saves wait meanwhile. So if a reader holds the log, this is tried after each save, without waiting again."""
+        """Truncate the log. That blocks saves, so if a reader prevents it, the later retries do not wait."""
         self._write.execute(f"PRAGMA busy_timeout={0 if self._must_cut_log else READER_WAIT_MS}").close()
         try:
             self._must_cut_log = bool(self._write.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
@@ -259,8 +256,7 @@ class SqliteStore:
             after, limit = page[-1][0], limit - len(page)
 
     def _page(self, kind: str, after: bytes, count: int) -> list[tuple[bytes, bytes]]:
-        # Close the cursor before the caller gets a row. While a cursor is open, SQLite cannot merge its log into the
-        # file.
+        # Close the cursor before returning any row, because an open cursor prevents SQLite's checkpoints.
         page: list[tuple[bytes, bytes]] = []
         size = 0
         cursor = self._read.execute(_SCAN, (kind, after, count))
@@ -286,7 +282,7 @@ class SqliteStore:
             )
 
 
-_PAGE_BYTES = 4096  # a row dirties about one page; pages shared by rows make the estimate high, never low by much
+_PAGE_BYTES = 4096  # a row dirties about one page; if rows share pages, the estimate is merely too high
 
 
 def _upsert_statement(size: int) -> str:
@@ -299,7 +295,7 @@ _DELETES = {size: f"DELETE FROM rows WHERE kind = ? AND key IN ({', '.join('?' *
 
 
 def _claim(path: Path) -> ProcessLock:
-    """Creates folder and file with private modes, and takes the lock against other processes."""
+    """Create the directory and file with private modes, and take the lock against other processes."""
     try:
         make_private_folder(path.parent)
         lock = ProcessLock(path.with_name(path.name + ".lock"))
@@ -313,7 +309,7 @@ def _claim(path: Path) -> ProcessLock:
 
 
 def _prepare(connection: SqlConnection, path: Path) -> None:
-    """Checks that this is a store of Quorate before it changes anything, and then sets it up."""
+    """Set up the database, after first checking that it is empty or a Quorate store."""
     application = connection.execute("PRAGMA application_id").fetchone()[0]
     tables = {name for (name,) in connection.execute("SELECT name FROM sqlite_master WHERE type = 'table'")}
     if application != APPLICATION_ID and (application or tables):
@@ -337,7 +333,7 @@ def _prepare(connection: SqlConnection, path: Path) -> None:
 
 
 def copy_store(source: Path, target: Path) -> None:
-    """Copies a store, also while a node writes to it. Raises DiskFull or WorldError."""
+    """Copy a store, even while a node writes to it. Raises DiskFull or WorldError."""
     try:
         _copy_database(source, target)
     except sqlite3.Error as fault:
@@ -347,7 +343,7 @@ def copy_store(source: Path, target: Path) -> None:
 
 
 def _require_schema(connection: SqlConnection, path: Path) -> None:
-    """The migration of a home converts its stores (`node/deployment/migration.py`)."""
+    """Raise unless the schema is current. `node/deployment/migration.py` upgrades older stores."""
     found = connection.execute("SELECT max(version) FROM schema").fetchone()[0]
     if found != SCHEMA_VERSION:
         newer = isinstance(found, int) and found > SCHEMA_VERSION
@@ -360,7 +356,7 @@ def _require_schema(connection: SqlConnection, path: Path) -> None:
 
 
 def _named(fault: Exception, path: Path) -> WorldError:
-    code = getattr(fault, "sqlite_errorcode", 0) & 0xFF  # the high bits tell details
+    code = getattr(fault, "sqlite_errorcode", 0) & 0xFF  # the high bits hold the extended result code
     if code == sqlite3.SQLITE_FULL:
         return DiskFull(f"{path} cannot grow: {fault}", field="disk", fix="free some space, then try again")
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
@@ -369,8 +365,7 @@ def _named(fault: Exception, path: Path) -> WorldError:
 
 
 def _copy_database(source: Path, target: Path) -> None:
-    """Writes the state after one save into a file of mode 0600. Writers do not wait for it. `target` never has a part
-    of a copy. Raises OSError or sqlite3.Error."""
+    """Atomically write a consistent private copy, without blocking writers. Raises OSError or sqlite3.Error."""
     with (
         open_private_replacement(target) as file,
         contextlib.closing(sqlite3.connect(f"{source.absolute().as_uri()}?mode=rw", uri=True)) as read,

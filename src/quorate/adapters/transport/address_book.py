@@ -1,6 +1,6 @@
-"""The addresses that a node has learned, in a file. With them it finds its peers at a start while the founder is away.
+"""A file of learned peer addresses, with which a restarted node finds its peers while the network's founder is down.
 
-They only say where to dial: certificates decide who answers. So a file that is lost or damaged stops nothing.
+The addresses are only hints, because peers are authenticated on connecting. A lost or damaged file is not an error.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class AddressBook:
         return dict(self._saved)
 
     async def save(self, addresses: Mapping[NodeId, NodeAddress]) -> None:
-        """Writes only news. The settings of a local network name everybody, so it never writes."""
+        """Write the file if the learned addresses changed. Addresses that are already configured are omitted."""
         if self._writing:
             await asyncio.shield(self._writing)
         learned = {node: at for node, at in addresses.items() if not at.is_wildcard and str(at) not in self._given}

@@ -1,4 +1,4 @@
-"""Asks peers for ranges of blobs, and answers them. Questions and answers are messages, so their sender is proven."""
+"""Requests byte ranges of blobs from peers, and serves their requests. Both use authenticated messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.ports import BlobSource
 
 RANGE = struct.Struct(">32sQI")
 HEAD_BYTES = 9
-"""A kind, and a random nonce that the answer repeats."""
+"""The header has one byte for the message kind, and a random nonce that the response repeats."""
 _LOG = logging.getLogger(__name__)
 _ASK, _FOUND, _ABSENT, _FAILED, _BUSY, _GONE = (bytes([kind]) for kind in range(16, 22))
 _REASONS = {
@@ -48,7 +48,7 @@ class Ranges:
         raise WorldError(_REASONS[answer[:1]], field="peer", fix="try again or ask another peer")
 
     def receive(self, peer: NodeId, message: bytes, *, congested: bool) -> None:
-        """Raises ValueError for other bytes. `congested` says that the peer has not yet taken many earlier answers."""
+        """Handle a request or response, or raise ValueError. If the peer's stream is `congested`, refuse requests."""
         kind, nonce = message[:1], message[1:HEAD_BYTES]
         if kind in (_FOUND, _ABSENT, _FAILED, _BUSY):
             waiting = self._waiting.get((peer, nonce))
@@ -70,7 +70,7 @@ class Ranges:
     async def _serve(self, peer: NodeId, nonce: bytes, digest: Digest, offset: int, size: int) -> None:
         try:
             data = await self._blobs(peer, digest, offset, size)
-        except Exception as fault:  # the boundary between the world and the node
+        except Exception as fault:  # the peer must get a response, whatever fails
             _LOG.error("blob source failed: %s", type(fault).__name__)
             self._send(peer, _FAILED + nonce)
         else:

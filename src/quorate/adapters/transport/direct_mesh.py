@@ -1,9 +1,11 @@
-"""A mesh without hubs: each node has a link to every other, and a seal proves who sent a frame.
+"""A mesh without hubs: each node has a link to every other node.
 
-Under protocol 9 only Zenoh's access rules do, which go by the name in a certificate.
+Frames are sealed (encrypted and authenticated) to prove their sender. Under protocol 9, only Zenoh's access rules,
+which use the name in a certificate, prove it. A peer announces its presence with Zenoh liveliness *tokens*, which
+contain its *run* (a random id of its process) and its address.
 
-The session is opened again when members, certificate or address change, and after sleep. A node also remembers where
-its peers listen. Zenoh dials a peer that it knows from gossip only once, so a broken link would otherwise stay broken.
+The session is reopened when the members, certificate or address change, and after sleep. A node also remembers its
+peers' addresses: Zenoh dials a peer that it knows from gossip only once, so a broken link would otherwise stay broken.
 """
 
 from __future__ import annotations
@@ -41,24 +43,24 @@ from quorate.model.units import NodeId
 _LOG = logging.getLogger(__name__)
 _GATHER_S = 0.05
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
-"""A session stands at least this long, so that messages get through while many nodes join."""
+"""The minimum lifetime of a session, plus a share per member, so that messages get through while many nodes join."""
 _TOKENS_MAX = 8
 REDIAL_S = 600.0
-"""One member's absence reopens the session only once in this time. It can name a new address whenever it likes."""
+"""An absent member triggers at most one reopening in this time, since it can announce new addresses at will."""
 MEET_S = 30.0
-"""If a new member is not seen in this time, the one dial may have failed. One more session repeats it."""
+"""If a new member does not appear in this time, Zenoh's only dial may have failed, so the session is reopened once."""
 SPLIT_S = 10.0
-"""If a peer's tokens have gone and it is connected again for this long without any, the session is opened again."""
+"""The session is reopened if a peer has been reconnected for this long without any token (a *split*)."""
 SPLITS_MAX = 4
-"""So many splits with one member are repaired within `REDIAL_S`. Each outage of a laptop can cause one."""
+"""The most splits with one member that are repaired within `REDIAL_S`. Each outage of a laptop can cause one."""
 _SPLIT_POLL_S = 2.0
 _MACHINE_POLL_S = 2.0
 _SLEEP_S_MIN = 5.0
-"""No peer gives up its links during a shorter sleep."""
+"""A shorter sleep than this does not make peers drop their links."""
 
 
 class _LoopbackStream(PacedStream):
-    """Accepts pieces, but sends each message whole and at once, because the nodes of one machine sleep together."""
+    """Accepts messages in pieces, but sends each whole and unpaced, since the nodes of one machine sleep together."""
 
     def send(self, message: bytes) -> None:
         Stream.send(self, message)
@@ -75,7 +77,7 @@ class DirectRoutes(Routes):
         self._runs: dict[NodeId, str] = {}
         self._leaving: set[NodeId] = set()
         self._is_local = settings.listen.startswith(("127.", "[::1]"))
-        """Only the buffers of loopback are so large that the event loop may send by itself."""
+        """Whether the event loop may send directly. Only loopback buffers are large enough for that."""
         self._dialled: set[str] = set()
         self._missed_at: dict[NodeId, float] = {}
         self._redial_at: dict[NodeId, float] = {}
@@ -138,7 +140,7 @@ class DirectRoutes(Routes):
         elif word == PAUSE:
             self.attendance.excuse([node])
         elif word == BYE and self._seals.are_required and words:
-            self._leaving.add(node)  # it may be forged, so it counts only when the other tokens have gone
+            self._leaving.add(node)  # BYE may be forged, so it applies only once the other tokens are gone
         elif word == BYE:
             self.attendance.forget(node)
         elif len(words) < _TOKENS_MAX:
@@ -149,7 +151,7 @@ class DirectRoutes(Routes):
         if self._seals.has_key(node, run):
             self._seen(node, *self._seals.notes[node])
             if address != self._seals.notes[node][1].lower():
-                self._seals.want_key(node)  # it has moved, but only a signed address counts
+                self._seals.want_key(node)  # the peer may have moved, but only a signed address is trusted
         elif self._seals.are_required:
             self._seals.want_key(node)
         else:
@@ -166,7 +168,7 @@ class DirectRoutes(Routes):
         self._awaited.pop(node, None)
         if self._stale.is_set():
             self.attendance.excuse([node])
-        with contextlib.suppress(InvalidField):  # it only dials out
+        with contextlib.suppress(InvalidField):  # a peer that does not listen has no address
             self._addresses[node] = parse_endpoint(address.lower(), "listen")
             if self._addresses[node].is_wildcard:
                 self._vague.set()
@@ -198,9 +200,10 @@ class DirectRoutes(Routes):
                 self.renew()
 
     async def _watch_machine(self) -> None:
-        """Open the session again at a new address, and after sleep.
+        """Reopen the session when the machine's address changes, and after sleep.
 
-        The monotonic clock stands still during sleep, so Zenoh would trust links that all peers have given up."""
+        The monotonic clock stops during sleep, so Zenoh would keep links that all peers have already dropped.
+        """
         offset_s = time.time() - time.monotonic()
         while True:
             await asyncio.sleep(_MACHINE_POLL_S)
@@ -221,7 +224,7 @@ class DirectRoutes(Routes):
             self.renew()
 
     async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
-        """Announce the present address, which may have changed since the first attempt to reopen."""
+        """Open a session with the current address in its token, because `detail` may be outdated on a retry."""
         await super()._open(side, options, self.settings.listen.lower())
         self._sessions[side].drops_frames = not self._is_local
 
@@ -244,15 +247,16 @@ class DirectRoutes(Routes):
             await asyncio.sleep(_REST_S + _REST_S_A_MEMBER * len(self.settings.members))
 
     async def _repair_splits(self) -> None:
-        """Opens the session again if a peer has reconnected, but its tokens stay away.
+        """Reopen the session if a peer has reconnected, but its tokens do not reappear.
 
         Two nodes that dial each other have two connections. After an outage of about one lease, this node may have lost
-        both while the peer still trusts one. Zenoh then adds the next connection to the peer's old transport, so the
-        peer never declares its tokens and inboxes again (eclipse-zenoh/zenoh#2806). Only a new session ends that."""
+        both while the peer still keeps one. Zenoh then adds the next connection to the peer's old transport, so the
+        peer never redeclares its tokens and inboxes (eclipse-zenoh/zenoh#2806). Only a new session fixes that.
+        """
         linked_since: dict[NodeId, float] = {}
         while True:
             await asyncio.sleep(_SPLIT_POLL_S)
-            # Asking also prepares new sockets and cuts dead ones, which would otherwise block threads of Zenoh.
+            # `links` also configures new sockets and closes dead ones, which would otherwise block Zenoh's threads.
             links = await self._sessions[0].links() if self._sessions else {}
             now = time.monotonic()
             split = [node for node, words in self._tokens.items() if not words and node in links and self.admits(node)]
@@ -265,7 +269,7 @@ class DirectRoutes(Routes):
                     self.renew()
 
     async def _locate(self) -> None:
-        """A peer that listens on all of its addresses is remembered under the one that its link has."""
+        """Replace the wildcard host in a peer's announced address with the host that its link actually uses."""
         while await self._vague.wait():
             self._vague.clear()
             links = await self._sessions[0].links() if self._sessions else {}
@@ -276,12 +280,12 @@ class DirectRoutes(Routes):
 
 
 class DirectSeals:
-    """Binds direct links to identities, by the keys of pairs that hubs need too (docs/adr/networks.md).
+    """Seals the frames on direct links with pairwise keys, which are also used behind hubs (docs/adr/networks.md).
 
-    From protocol 10 on, seals are required: a node asks each peer for a key, and neither writes nor takes a plain
-    frame. Before, it seals only for a peer that has asked, because release 0.2.0 cannot. So a node that has not yet
-    heard of the upgrade is still told of it, and nothing that a peer says brings plain frames back. `carry` puts
-    bytes on the link. `proved` hears the run and the address that a peer has just signed.
+    From protocol 10 on, a node requests a key from each peer, and neither sends nor accepts plain frames. Under earlier
+    protocols, it seals only for a peer that has requested a key, because release 0.2.0 cannot seal. So a node that has
+    missed the upgrade can still be notified of it, and no peer can force a downgrade. `carry` sends bytes on the link.
+    `proved` is called with the run and the address that a peer has just signed.
     """
 
     def __init__(
@@ -299,7 +303,7 @@ class DirectSeals:
         self._carry, self._proved = carry, proved
         self._granted_at: dict[NodeId, float] = {}
         self._asking: dict[NodeId, tuple[float, float]] = {}
-        """When a peer was last asked, and how long it has to answer."""
+        """For each pending key request: when it was last sent, and the delay before it is retried."""
 
     def announce(self, run: str, listen: str) -> None:
         """Sign this address in all further handshakes."""
@@ -312,15 +316,15 @@ class DirectSeals:
             self._carry(peer, channel, frame)
 
     def open(self, peer: NodeId, channel: Channel, payload: bytes) -> bytes | None:
-        """The frame, or None for a part of a handshake. Raises QuorateError for bytes that may be of somebody else."""
+        """Return the unsealed frame, or None for a handshake message. Raises QuorateError if it may be forged."""
         kind = payload[:1]
         if kind == SEALED:
             return self._keys.open(peer, channel, payload)
         if kind == ASK:
             grant, note = self._grants.answer(peer, payload)
             self._carry(peer, Channel.MESSAGES, grant)
-            # A peer also asks when it hears nothing. It rejects this node's key once a second copy of this node has
-            # used a newer one, and only a new key ends that.
+            # A peer also requests a key when it receives nothing. It may be rejecting this node's key, because a second
+            # copy of this node has used a newer one. Only a new key fixes that.
             if not self.has_key(peer, read_note(note)[0]) or time.monotonic() > self._granted_at[peer] + FRESH_KEY_S:
                 self.want_key(peer)
         elif kind == GRANT:
@@ -351,7 +355,7 @@ class DirectSeals:
         self._carry(peer, Channel.MESSAGES, self._keys.ask(peer))
 
     def tick(self, silent: Iterable[NodeId]) -> None:
-        """A `silent` peer may have a new process, which the old key does not reach."""
+        """Retry key requests. A `silent` peer is asked too, because it may have restarted and lost the old key."""
         self._grants.tick()
         now = time.monotonic()
         for peer in silent:

@@ -1,5 +1,5 @@
-"""The links of a mesh with hubs. Hubs are Zenoh routers with links to each other. Every other node is a spoke: it has a
-link to two hubs, and does not listen. Nobody's session changes when a member joins."""
+"""The links of a mesh with hubs. Hubs are Zenoh routers that are linked to each other. Every other node is a *spoke*,
+which does not listen, and has a session (a *side*) with each of two hubs. No session changes when a member joins."""
 
 from __future__ import annotations
 
@@ -25,41 +25,41 @@ from quorate.model.units import NodeId
 _LOG = logging.getLogger(__name__)
 _POLL_S = 0.25
 _STRANGER_S = 3.0
-"""A newcomer may connect this long before the hub has heard of it. A removed node learns of its removal meanwhile."""
+"""How long a non-member may stay connected: it may have just joined, or need to learn of its removal."""
 _SETTLE_S = 2.0
-"""A link stands this long before the other one is given up."""
+"""A link must be up for this long before the other link is dropped."""
 _SHUN_S = 30.0
-"""A spoke does not give up a link for a hub that failed it within this time."""
+"""A spoke does not switch to a hub whose link failed within this time."""
 _REDIAL_S_MAX = 3.0
-"""Each dial opens a whole session, so a hub that stays away is dialled less and less often."""
+"""The longest delay between dials. Each dial opens a whole session, so dialling an absent hub backs off."""
 _ABSENT_S = 0.4
-"""Zenoh's routers can fail to send their declarations to a router that appears just after another one has left."""
+"""A pause before reopening: Zenoh routers can fail to send declarations to one that appears just after another left."""
 _CLOSING_S = 3.0
 """A hub waits this long for its old session to close. Otherwise that session would dial the new one."""
 _MUTE_S = 3.0
-"""How long a linked hub may show no token. It doubles with each repair, because a hub can hide its token on purpose."""
+"""How long a linked hub may lack a liveliness token. It doubles with each repair, as a hub can hide its token."""
 _INTERRUPTED_S = 6.0
-"""The same for a hub that has lost one of two connections. If the hub is gone, the other one ends within this time."""
+"""Like `_MUTE_S`, for a hub that lost one of its two connections. If the hub is down, the other ends within this
+time."""
 _EMPTY_LINK_S = 10.0
-"""A spoke gives up a link that shows no token of its hub for this long. It may lead to a session that has closed."""
+"""A spoke drops a link on which its hub's token is missing for this long, since the hub's session may have closed."""
 _REPAIR_MEMORY_S = 86_400.0
 FOLLOW_ALL_MAX = 16
-"""Among more members, a spoke has presence and keys only for the hubs and for the peers in use."""
+"""With more members than this, a spoke tracks presence and keys only for the hubs and for the peers that it uses."""
 IN_USE_S = 300.0
-"""A peer that was not used for this long is no longer looked for, once either side has lost its connections."""
+"""A peer that was unused for this long is no longer tracked after either node has lost its connections."""
 _TOKEN_WAIT_S = 3.0
 _FILES = 4 * MEMBERS_MAX
 
 
 def ranked_hubs(node: NodeId, hubs: Mapping[NodeId, str]) -> list[str]:
-    """The addresses in the order in which `node` prefers them. Rendezvous hashing spreads the spokes evenly, and a new
-    hub moves only its own share."""
+    """Rank the hubs' addresses for `node`. Rendezvous hashing spreads spokes evenly, and a new hub moves few."""
     return [hubs[hub] for hub in sorted(hubs, key=lambda hub: digest("hub rank", node, hub))]
 
 
 class HubRoutes(RelayedRoutes):
-    """A hub opens its session again only for a new certificate, to shut out a link of somebody who is no member, or to
-    repair the link to another hub."""
+    """A hub's links. It reopens its session only for a new certificate, to ban a non-member, or to repair a hub
+    link."""
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above)
@@ -90,7 +90,7 @@ class HubRoutes(RelayedRoutes):
         return hub_options(self.settings, self._dialable().values(), self._banned)
 
     def _check_hubs(self, links: Mapping[NodeId, str]) -> None:
-        """Ask for a new session if the declarations of a linked hub have not come, or some may have been lost."""
+        """Schedule a new session if a linked hub's declarations have not arrived, or some may have been lost."""
         now = time.monotonic()
         hubs = (node for node, address in links.items() if node in self._addresses or address in self.settings.connect)
         mute = {node: wait_s for node in hubs if self.admits(node) and (wait_s := self._repair_after_s(node)) < inf}
@@ -121,7 +121,7 @@ class HubRoutes(RelayedRoutes):
             self._check_hubs(links)
             linked = set(links)
             for node in linked - self.settings.members:
-                # Each hub waits for another time, so that spokes seldom lose both links at once.
+                # Each hub adds a random delay, so that spokes seldom lose both links at once.
                 self._strangers.setdefault(node, time.monotonic() + secrets.randbelow(8) * _POLL_S)
             if self._stale or linked & (self._overdue() - self._banned) or self._banned & self.settings.members:
                 await self._reopen(self._options, "0")
@@ -130,18 +130,18 @@ class HubRoutes(RelayedRoutes):
 
 
 class SpokeRoutes(RelayedRoutes):
-    """A spoke begins with the addresses of its settings, and moves to the hubs that it ranks first."""
+    """A spoke's links. It first dials the addresses in its settings, and then moves to the hubs that it ranks first."""
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above)
         self._dialer = HubDialer(settings, self.spawn)
         self._using: dict[int, str] = {}
         self._found: dict[str, NodeId] = {}
-        """Whose certificate an address showed. One hub may have several addresses."""
+        """The hub that authenticated at each address. One hub may have several addresses."""
         self._failed_at: dict[str, float] = {}
         self._failed_dials: Counter[str] = Counter()
         self._announced_at: dict[int, float] = {}
-        """When each side was opened, or last showed the token of its hub."""
+        """When each side was opened, or last had its hub's token."""
         self._empty_link_s = dict.fromkeys(SIDES, _EMPTY_LINK_S)
         self._changed_at = -inf
         self._stale: set[int] = set()
@@ -179,7 +179,7 @@ class SpokeRoutes(RelayedRoutes):
         return is_recent or node in self._addresses or len(self.settings.members) <= FOLLOW_ALL_MAX
 
     def _list_followed(self) -> list[NodeId]:
-        """Its own tokens show a second copy of this node."""
+        """Return the members in use, and this node itself, since tokens under its id reveal a second copy of it."""
         return [node for node in self.settings.members if node == self.settings.node or self._is_in_use(node)]
 
     async def start(self) -> None:
@@ -201,7 +201,7 @@ class SpokeRoutes(RelayedRoutes):
             del self._using[side]
 
     async def _use(self, side: int, address: str) -> bool:
-        """Keeps a link for as long as it is good. Returns whether this node gave it up by choice."""
+        """Connect to a hub and keep the link while it works. Return True if it was dropped by choice, not failure."""
         self._stale.discard(side)
         if not await self._dialer.dial(
             address, lambda at: self._open(side, spoke_options(self.settings, at), str(side))
@@ -237,20 +237,20 @@ class SpokeRoutes(RelayedRoutes):
             return False
         best = [self._found.get(hub) for hub in self._best()]
         is_outranked = len(best) == len(self._sessions) == len(SIDES) and self._found[address] not in best
-        # A hub may be present through others, and yet lie behind this node's firewall.
+        # A hub may be online, as seen through other hubs, and still be blocked by this node's firewall.
         free = (hub for hub in self._best() if not self._is_taken(side, hub))
         return side in self._stale or (is_outranked and any(map(self._dialer.is_reachable, free)))
 
     def _best(self) -> list[str]:
         now = time.monotonic()
         alive = {node: address for node, address in self._dialable().items() if node in self.attendance}
-        # A hub that listens on all of its addresses is known only by the one under which it was dialled.
+        # A hub that listens on a wildcard address is known only by the address at which it was dialled.
         alive |= {node: address for address, node in self._found.items() if node in self.attendance}
         usable = {node: hub for node, hub in alive.items() if now > self._failed_at.get(hub, -inf) + _SHUN_S}
         return ranked_hubs(self.settings.node, usable)[: len(SIDES)]
 
     def _next_address(self, side: int) -> str | None:
-        """The best free hub, or else the address that has not failed for the longest time."""
+        """Return the best hub that the other side is not using, or else the address that failed least recently."""
         known = [*ranked_hubs(self.settings.node, self._dialable()), *self.settings.connect]
         known.sort(key=lambda address: self._failed_at.get(address, -inf))
         return next(

@@ -1,11 +1,11 @@
-"""The names of keys in Zenoh.
+"""The Zenoh key expressions that nodes use.
 
-q/NETWORK/NODE/in/BOX/SENDER    frames for a node; BOX is its side and a channel
-q/NETWORK/NODE/up/WORD          a liveliness token: it stands as long as the session of the node can be reached
-q/NETWORK/find/TOPIC/NODE       what a node answers; a topic has four words
+q/NETWORK/NODE/in/BOX/SENDER    frames for a node; BOX consists of its side and a channel
+q/NETWORK/NODE/up/WORD          a liveliness token, which exists while the node's session is reachable
+q/NETWORK/find/TOPIC/NODE       a node's reply to discovery queries; a topic has four segments
 
-A node with links to two hubs has a session for each, its sides 0 and 1. Every other node has only side 0.
-Behind hubs, SENDER is `*` and the sender is in an attachment, unless the receiver runs a release before 0.6.0.
+A node with links to two hubs has a session for each, called its sides 0 and 1. Every other node has only side 0. Behind
+hubs, SENDER is `*` and the sender is in an attachment, unless the receiver runs a release before 0.6.0.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ _NETWORK_BYTES = 8
 _NODE = re.compile(r"[0-9a-f]{64}")
 _WORD = re.compile(r"[0-9a-z.:\[\]_-]{1,320}")
 PAUSE, BYE = "pause", "bye"
-"""The last token of a session: another session follows, or none."""
+"""The last token that a session declares: PAUSE if another session will follow, and BYE if none will."""
 TAKES_PIECES = "p"
-"""Ends the name of a run that accepts pieces and attachments. Earlier releases only compare such names."""
+"""A suffix of a process's run id: it accepts split messages and attachments. Earlier releases treat the id as
+opaque."""
 
 
 class Channel(IntEnum):
-    """Messages overtake blobs, and the frames that the parties of a shares job exchange."""
+    """Separate channels, so that messages can overtake blobs and the frames of jobs on secret shares."""
 
     MESSAGES = 0
     BLOBS = 1
@@ -55,14 +56,14 @@ class KeyNames:
         return cls(f"q/{network[:_NETWORK_BYTES].hex()}")
 
     def inbox(self, node: NodeId, side: int, channel: Channel, sender: NodeId | None = None) -> str:
-        """The key for frames from `sender` to `node`. Without a sender, the pattern for all senders."""
+        """Return the key for frames from `sender` to `node`, or the pattern for all senders if `sender` is None."""
         return f"{self.prefix}/{node.hex()}/in/{side}{channel:d}/{sender.hex() if sender is not None else '*'}"
 
     def up(self, node: NodeId, word: str) -> str:
         return f"{self.prefix}/{node.hex()}/up/{word}"
 
     def find(self, topic: str = "*/*/*/*", node: NodeId | None = None) -> str:
-        """Without a node, the pattern for all nodes."""
+        """Return the key of a node's reply on `topic`, or the pattern for all nodes if `node` is None."""
         return f"{self.prefix}/find/{topic}/{node.hex() if node is not None else '*'}"
 
     def all_up(self, node: NodeId | None = None) -> str:
@@ -70,7 +71,7 @@ class KeyNames:
         return f"{self.prefix}/{node.hex() if node is not None else '*'}/up/*"
 
     def node_up(self, key: str) -> tuple[NodeId, str] | None:
-        """Decodes an `up` key. None for other keys."""
+        """Parse an `up` key into its node and word. Return None for any other key."""
         parts = key.split("/")
         if len(parts) != 5 or "/".join(parts[:2]) != self.prefix or parts[3] != "up" or not _WORD.fullmatch(parts[4]):
             return None

@@ -1,4 +1,4 @@
-"""Size limits of all transports, and their checks. A message that is too large is refused, never cut."""
+"""The size limits of all transports, and their checks. An oversized message is refused, never truncated."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from quorate.model.units import DIGEST_BYTES, MIB, Digest, Millis, NodeId
 
 MESSAGE_BYTES_MAX = 16 * MIB
 BLOB_RANGE_BYTES_MAX = 4 * MIB
-"""The largest answer to `fetch`. Larger blobs are fetched in ranges, so that a lost connection costs only one range."""
+"""The largest response to `fetch`. Larger blobs are fetched in ranges, so a lost connection costs only one range."""
 BLOB_OFFSET_MAX = 2**63 - 1
 INBOX_BYTES_MAX = 64 * MIB
-"""The most bytes of waiting messages. If the inbox is full, the senders have to wait."""
+"""The most bytes of received messages that may be queued. If the inbox is full, the senders have to wait."""
 
 
 def check_room(members_now: int, hubs: bool) -> None:
-    """Raises PolicyRefused if the network cannot take one more member."""
+    """Raise PolicyRefused if the network cannot take one more member."""
     if members_now < (MEMBERS_MAX if hubs else DIRECT_MEMBERS_MAX):
         return
     limit, fix = f"{MEMBERS_MAX} members", "remove a member with quorate network remove"
@@ -28,7 +28,7 @@ def check_room(members_now: int, hubs: bool) -> None:
 
 
 def check_node(node: NodeId, field: str = "peer") -> None:
-    """Checks the size of a node id. Another size could give the key of something else."""
+    """Check the length of a node id. An id of another length could produce an unrelated Zenoh key."""
     if len(node) != DIGEST_BYTES:
         raise InvalidField(
             f"the node id has the wrong length ({len(node)} bytes)",
@@ -39,7 +39,7 @@ def check_node(node: NodeId, field: str = "peer") -> None:
 
 
 def check_message(peer: NodeId, message: bytes) -> None:
-    """Checks the arguments of `send`."""
+    """Validate the arguments of `Transport.send`."""
     check_node(peer)
     if len(message) > MESSAGE_BYTES_MAX:
         raise TooLarge(
@@ -51,7 +51,7 @@ def check_message(peer: NodeId, message: bytes) -> None:
 
 
 def check_range(peer: NodeId, digest: Digest, offset: int, size: int, timeout_ms: Millis) -> None:
-    """Checks the arguments of `fetch`."""
+    """Validate the arguments of `Transport.fetch`."""
     check_node(peer)
     if len(digest) != DIGEST_BYTES:
         raise InvalidField(

@@ -1,4 +1,4 @@
-"""The base of both shapes of a mesh: direct links between all nodes, or links to `hubs`."""
+"""The base class of both mesh topologies (`direct_mesh` and `hubs`), and the detection of a second copy of a node."""
 
 from __future__ import annotations
 
@@ -34,14 +34,15 @@ _SAVE_S = 1.0
 
 CHALLENGE_EVERY_S = 2.0
 PROOF_VALID_S = 15.0
-"""A copy counts for this long after its last proof, so that it still counts while it reopens its session."""
+"""A second copy counts as detected for this long after its last proof, which covers the reopening of its session."""
 _TOKENS_MAX = 8
 _FRAMES_PER_TICK = 8
-"""Bounds the signatures that forged frames can cost."""
+"""Limits how many signature operations forged frames can cause."""
 
 
 class Above(NamedTuple):
-    """What routes need of their transport. `frame` gets only frames of members, with their proven sender."""
+    """The callbacks from `Routes` to its transport. `frame` gets only members' frames, with the authenticated
+    sender."""
 
     frame: Callable[[NodeId, Channel, bytes], None]
     reached: Callable[[NodeId], None]
@@ -50,7 +51,7 @@ class Above(NamedTuple):
 
 
 class Routes(ABC):
-    """Takes frames to members, or loses them, and knows who is there."""
+    """Delivers frames to members on a best-effort basis, and tracks their presence through Zenoh liveliness tokens."""
 
     def __init__(self, settings: MeshSettings, above: Above, linger_s: float) -> None:
         self.settings, self._above = settings, above
@@ -63,7 +64,7 @@ class Routes(ABC):
         self._tasks: list[asyncio.Task[None]] = []
         self._book = AddressBook(settings)
         self._addresses = {node: address for node, address in self._book.load().items() if self.admits(node)}
-        """Where members listen. In a mesh with hubs, only hubs do."""
+        """The addresses at which members listen. In a mesh with hubs, only hubs listen."""
 
     @abstractmethod
     async def start(self) -> None: ...
@@ -82,15 +83,15 @@ class Routes(ABC):
 
     @abstractmethod
     def renew(self) -> None:
-        """Replaces all sessions soon."""
+        """Schedule the replacement of all sessions."""
 
     @abstractmethod
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
-        """`silent_s` says which peers have not acknowledged messages, and for how long."""
+        """Do periodic work. `silent_s` maps peers to the time for which they have not acknowledged messages."""
 
     @abstractmethod
     def _ended(self, session: Session) -> None:
-        """Forgets the tokens that `session` saw."""
+        """Forget the tokens that were received through `session`."""
 
     def set_members(self, members: frozenset[NodeId]) -> None:
         before, self.settings = self.settings.members, dataclasses.replace(self.settings, members=members)
@@ -103,14 +104,14 @@ class Routes(ABC):
         return Stream(os.urandom(NAME_BYTES), partial(self.put, peer, channel))
 
     def use(self, peer: NodeId) -> None:  # noqa: B027
-        """Follow the presence of the peer for a while. Only a spoke does not follow everybody anyway."""
+        """Track the peer's presence for a while. Only spokes need this; other nodes always track all members."""
 
     def is_awaited(self, peer: NodeId) -> bool:
-        """Return whether the peer has been followed too briefly to say that it is absent."""
+        """Return whether the peer has been tracked too briefly to conclude that it is absent."""
         return False
 
     def _list_followed(self) -> Sequence[NodeId | None]:
-        """Return the nodes whose tokens a new session subscribes to. None stands for all."""
+        """Return the nodes whose tokens a new session subscribes to. None means all nodes."""
         return [None]
 
     def record_own_token(self, session: Session, word: str, is_up: bool) -> None:
@@ -131,7 +132,7 @@ class Routes(ABC):
             session.answer(replies)
 
     async def ask(self, pattern: str, hear: ReplyHandler, wait_s: float) -> None:
-        """Asks through each link to a hub, so that no hub can hide a member."""
+        """Send a discovery query through every session, so that no single hub can hide a member."""
         is_open = True
 
         def replied(node: NodeId, data: bytes) -> None:
@@ -176,7 +177,7 @@ class Routes(ABC):
         await asyncio.gather(*self._tasks, *closing, self._book.save(self._addresses), return_exceptions=True)
 
     async def _open(self, side: int, options: Mapping[str, str], detail: str) -> None:
-        """The token has the run, a number that tells the sessions of one run apart, and `detail`."""
+        """Open a session, and declare a token made of this process's run id, a session counter and `detail`."""
         opened = await open_zenoh(options, self.settings.listen)
         self.opened += 1
         keys = KeyNames.of(self.settings.network)
@@ -191,7 +192,7 @@ class Routes(ABC):
         await session.close(PAUSE, patience_s)
 
     async def _reopen(self, options: Callable[[], Mapping[str, str]], detail: str) -> None:
-        """Replaces a session that listens. Zenoh fixes rules and addresses when a session opens."""
+        """Replace the listening session, because Zenoh cannot change the rules or addresses of an open session."""
         former = self._sessions[0]
         await self._pause(0)
         wait_s = _RETRY_S_MIN
@@ -206,17 +207,16 @@ class Routes(ABC):
                     await asyncio.Future()  # until `close` cancels this task
                 await asyncio.sleep(wait_s)
                 wait_s = min(2 * wait_s, _RETRY_S_MAX)
-        self.attendance.excuse(self.settings.members)  # the others reopen at about the same time
+        self.attendance.excuse(self.settings.members)  # the other nodes reopen at about the same time
 
 
 class SecondCopyDetector:
-    """Detects another live process with this node's keys, such as a cloned machine.
+    """Detects another live process with this node's keys, such as one on a cloned machine.
 
-    A token under the node's own id with another run is only a hint: it outlives a killed process for some seconds,
-    and behind a hub any member can declare it. So the node sends the usual request for a pair key to its own inbox.
-    Only a running process with the same private key can sign the grant for a new request. The granted key is never
-    used. Challenges other processes that announce this node's id. `run` identifies this process, and `send` puts a
-    frame into the node's inbox at all other processes.
+    A token with this node's id and another run id is only a hint: it outlives a killed process for some seconds, and
+    behind a hub any member can declare it. So the node sends an ordinary request for a pairwise key to its own inbox,
+    as a challenge. Only a running process with the same private key can sign the response. The key itself is never
+    used. `run` identifies this process, and `send` puts a frame into this node's inbox at all other processes.
     """
 
     def __init__(self, settings: MeshSettings, run: str, send: Callable[[bytes], None]) -> None:
