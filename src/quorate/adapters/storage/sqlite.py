@@ -123,7 +123,7 @@ class SqliteStore:
             raise
         self._log_bytes = 0
         self._has_deleted = False
-        self._must_cut_log = False
+        self._must_truncate = False
         self._closed = False
         self._writer: GroupWriter[Sequence[Row], None] = GroupWriter("store", self._commit, self._tidy)
 
@@ -163,18 +163,18 @@ class SqliteStore:
             opened.append(connect(self._path))
             for setting in (*_SETTINGS, "PRAGMA query_only=ON"):
                 opened[1].execute(setting).close()
-        except BaseException as fault:
+        except BaseException as error:
             for connection in opened:
                 connection.close()
-            if isinstance(fault, sqlite3.Error):
-                raise _named(fault, self._path) from None
+            if isinstance(error, sqlite3.Error):
+                raise _map_error(error, self._path) from None
             raise
         return opened[0], opened[1]
 
     def _commit(self, saves: list[Sequence[Row]]) -> Sequence[QuorateError | None]:
-        fault = self._try_commit(saves)
-        if fault is None or len(saves) == 1:
-            return [fault] * len(saves)
+        error = self._try_commit(saves)
+        if error is None or len(saves) == 1:
+            return [error] * len(saves)
         # One save may have failed the whole group, for example by not fitting on the disk. Retry each alone.
         return [self._try_commit([save]) for save in saves]
 
@@ -185,11 +185,11 @@ class SqliteStore:
         deletes = [name for name, value in final.items() if value is None]
         try:
             self._write_group(upserts, deletes)
-        except Exception as fault:  # the driver can also raise MemoryError or OverflowError
+        except Exception as error:  # the driver can also raise MemoryError or OverflowError
             with contextlib.suppress(sqlite3.Error):  # SQLite may have rolled back by itself
                 if self._write.in_transaction:
                     self._write.execute("ROLLBACK")
-            return _named(fault, self._path)
+            return _map_error(error, self._path)
         self._log_bytes += len(final) * _PAGE_BYTES + sum(len(value) for value in upserts[2::3])
         return None
 
@@ -227,18 +227,18 @@ class SqliteStore:
         if has_deleted and self._write.execute("PRAGMA freelist_count").fetchone()[0] > FREE_PAGES_MAX:
             # This pragma frees one page per step, and only `executescript` runs all steps in one call.
             self._write.executescript("PRAGMA incremental_vacuum")
-            self._cut_log()
-        elif self._must_cut_log:
-            self._cut_log()
+            self._truncate_log()
+        elif self._must_truncate:
+            self._truncate_log()
         elif self._log_bytes >= CHECKPOINT_BYTES:
             self._log_bytes = 0
             self._write.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
 
-    def _cut_log(self) -> None:
+    def _truncate_log(self) -> None:
         """Truncate the log. That blocks saves, so if a reader prevents it, the later retries do not wait."""
-        self._write.execute(f"PRAGMA busy_timeout={0 if self._must_cut_log else READER_WAIT_MS}").close()
+        self._write.execute(f"PRAGMA busy_timeout={0 if self._must_truncate else READER_WAIT_MS}").close()
         try:
-            self._must_cut_log = bool(self._write.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
+            self._must_truncate = bool(self._write.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0])
         finally:
             self._write.execute(f"PRAGMA busy_timeout={BUSY_MS_MAX}").close()
         self._log_bytes = 0
@@ -272,8 +272,8 @@ class SqliteStore:
         self._refuse_closed()
         try:
             return read()
-        except sqlite3.Error as fault:
-            raise _named(fault, self._path) from None
+        except sqlite3.Error as error:
+            raise _map_error(error, self._path) from None
 
     def _refuse_closed(self) -> None:
         if self._closed:
@@ -303,8 +303,8 @@ def _claim(path: Path) -> ProcessLock:
             os.close(create_private_file(path))
             sync_folder(path.parent)
         path.chmod(FILE_MODE)  # SQLite gives its log the mode of the file
-    except OSError as fault:
-        raise world_error(fault, path, "opening") from None
+    except OSError as error:
+        raise world_error(error, path, "opening") from None
     return lock
 
 
@@ -336,10 +336,10 @@ def copy_store(source: Path, target: Path) -> None:
     """Copy a store, even while a node writes to it. Raises DiskFull or WorldError."""
     try:
         _copy_database(source, target)
-    except sqlite3.Error as fault:
-        raise _named(fault, target if fault.sqlite_errorcode == sqlite3.SQLITE_FULL else source) from None
-    except OSError as fault:
-        raise world_error(fault, target, "writing") from None
+    except sqlite3.Error as error:
+        raise _map_error(error, target if error.sqlite_errorcode == sqlite3.SQLITE_FULL else source) from None
+    except OSError as error:
+        raise world_error(error, target, "writing") from None
 
 
 def _require_schema(connection: SqlConnection, path: Path) -> None:
@@ -355,13 +355,13 @@ def _require_schema(connection: SqlConnection, path: Path) -> None:
         )
 
 
-def _named(fault: Exception, path: Path) -> WorldError:
-    code = getattr(fault, "sqlite_errorcode", 0) & 0xFF  # the high bits hold the extended result code
+def _map_error(error: Exception, path: Path) -> WorldError:
+    code = getattr(error, "sqlite_errorcode", 0) & 0xFF  # the high bits hold the extended result code
     if code == sqlite3.SQLITE_FULL:
-        return DiskFull(f"{path} cannot grow: {fault}", field="disk", fix="free some space, then try again")
+        return DiskFull(f"{path} cannot grow: {error}", field="disk", fix="free some space, then try again")
     if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB):
-        return WorldError(f"{path} is damaged: {fault}", field="store", fix="run quorate node restore BACKUP")
-    return WorldError(f"{path}: {fault}", field="store")
+        return WorldError(f"{path} is damaged: {error}", field="store", fix="run quorate node restore BACKUP")
+    return WorldError(f"{path}: {error}", field="store")
 
 
 def _copy_database(source: Path, target: Path) -> None:

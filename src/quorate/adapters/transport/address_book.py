@@ -33,8 +33,8 @@ class AddressBook:
             if self._path and self._path.exists():
                 rows = msgspec.json.decode(self._path.read_bytes(), type=dict[str, str]).items()
                 self._saved = {node: parse_endpoint(at, "address") for name, at in rows if (node := node_named(name))}
-        except (OSError, ValueError, msgspec.MsgspecError, QuorateError) as fault:
-            _LOG.warning("%s is ignored: %s", self._path, fault)
+        except (OSError, ValueError, msgspec.MsgspecError, QuorateError) as error:
+            _LOG.warning("%s is ignored: %s", self._path, error)
         return dict(self._saved)
 
     async def save(self, addresses: Mapping[NodeId, NodeAddress]) -> None:
@@ -52,7 +52,7 @@ class AddressBook:
             replace_file(self._path, msgspec.json.encode({node.hex(): str(at) for node, at in learned.items()}))
             self._saved = learned
             self._has_failed = False
-        except QuorateError as fault:
+        except QuorateError as error:
             if not self._has_failed:
-                _LOG.warning("the addresses of peers are not saved yet: %s", fault)
+                _LOG.warning("the addresses of peers are not saved yet: %s", error)
             self._has_failed = True

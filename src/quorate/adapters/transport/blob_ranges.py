@@ -38,14 +38,14 @@ class Ranges:
         waiting = self._waiting[peer, nonce] = asyncio.get_running_loop().create_future()
         try:
             self._send(peer, _ASK + nonce + RANGE.pack(digest, offset, size))
-            answer: bytes = await waiting
+            response: bytes = await waiting
         finally:
             del self._waiting[peer, nonce]
-        if answer[:1] == _FOUND and len(answer) <= HEAD_BYTES + size:
-            return answer[HEAD_BYTES:]
-        if answer[:1] == _ABSENT:
+        if response[:1] == _FOUND and len(response) <= HEAD_BYTES + size:
+            return response[HEAD_BYTES:]
+        if response[:1] == _ABSENT:
             return None
-        raise WorldError(_REASONS[answer[:1]], field="peer", fix="try again or ask another peer")
+        raise WorldError(_REASONS[response[:1]], field="peer", fix="try again or ask another peer")
 
     def receive(self, peer: NodeId, message: bytes, *, congested: bool) -> None:
         """Handle a request or response, or raise ValueError. If the peer's stream is `congested`, refuse requests."""
@@ -70,8 +70,8 @@ class Ranges:
     async def _serve(self, peer: NodeId, nonce: bytes, digest: Digest, offset: int, size: int) -> None:
         try:
             data = await self._blobs(peer, digest, offset, size)
-        except Exception as fault:  # the peer must get a response, whatever fails
-            _LOG.error("blob source failed: %s", type(fault).__name__)
+        except Exception as error:  # the peer must get a response, whatever fails
+            _LOG.error("blob source failed: %s", type(error).__name__)
             self._send(peer, _FAILED + nonce)
         else:
             self._send(peer, _ABSENT + nonce if data is None else _FOUND + nonce + data)

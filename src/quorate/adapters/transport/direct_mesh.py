@@ -83,7 +83,7 @@ class DirectRoutes(Routes):
         self._redial_at: dict[NodeId, float] = {}
         self._repaired_at: dict[NodeId, list[float]] = {}
         self._awaited: dict[NodeId, float] = {}
-        self._stale, self._vague = asyncio.Event(), asyncio.Event()
+        self._stale, self._has_wildcard = asyncio.Event(), asyncio.Event()
 
     async def start(self) -> None:
         await self._follow_address()
@@ -171,7 +171,7 @@ class DirectRoutes(Routes):
         with contextlib.suppress(InvalidField):  # a peer that does not listen has no address
             self._addresses[node] = parse_endpoint(address.lower(), "listen")
             if self._addresses[node].is_wildcard:
-                self._vague.set()
+                self._has_wildcard.set()
         self._above.reached(node)
 
     def set_members(self, members: frozenset[NodeId]) -> None:
@@ -270,8 +270,8 @@ class DirectRoutes(Routes):
 
     async def _locate(self) -> None:
         """Replace the wildcard host in a peer's announced address with the host that its link actually uses."""
-        while await self._vague.wait():
-            self._vague.clear()
+        while await self._has_wildcard.wait():
+            self._has_wildcard.clear()
             links = await self._sessions[0].links() if self._sessions else {}
             for node in [node for node, known in self._addresses.items() if known.is_wildcard and node in links]:
                 with contextlib.suppress(InvalidField):

@@ -199,9 +199,9 @@ class Routes(ABC):
         while 0 not in self._sessions:
             try:
                 await self._open(0, options(), detail)
-            except QuorateError as fault:
-                _LOG.warning("the connections to peers could not be reopened yet: %s", fault)
-                if isinstance(fault, PortTaken) and former.failed_to_close:
+            except QuorateError as error:
+                _LOG.warning("the connections to peers could not be reopened yet: %s", error)
+                if isinstance(error, PortTaken) and former.failed_to_close:
                     _LOG.error("this process must exit to free the port; its supervisor will restart it")
                     signal.raise_signal(signal.SIGTERM)
                     await asyncio.Future()  # until `close` cancels this task
