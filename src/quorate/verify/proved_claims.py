@@ -1,8 +1,8 @@
-"""Ties the claim of a job to a proof. Member, requester, ledger and the reader of a receipt all use this code.
+"""Binds a provider's claimed result to a STARK proof, for provider, requester, ledger and receipt verifier alike.
 
-The statement names the job's program, function, arguments and fuel. Its purpose is the job and its nonce the member, so
-a proof serves one claim only. The vote follows from the statement alone. The claim that a run is too long has no proof:
-it is checked by tracing the run. Such a claim delivers no result (docs/adr/proofs.md).
+A proof's statement names the job's program, function, arguments and fuel. Its `purpose` field is the job's id and its
+`nonce` identifies the provider, so a proof fits only one claim. The vote follows from the statement alone. A claim that
+the run is too long to prove has no proof and no result, and is checked by rerunning the program (docs/adr/proofs.md).
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ def _is_input(values: tuple[int | bytes, ...], job: Job) -> bool:
     """Return whether `values`, the function arguments in a proof, have the digest of the job's input."""
     try:
         return blob_digest(encode(arguments_value(values))) == job.input_digest
-    except MalformedBytes:  # more bytes than any input has
+    except MalformedBytes:  # the values are larger than any valid input
         return False
 
 
@@ -122,7 +122,7 @@ def _require_claimed(execution: Execution, body: ClaimBody) -> RunResult:
 
 
 def _copy_result_fields(due: ClaimBody, body: ClaimBody) -> ClaimBody:
-    """Return the provider's claim `body` with the vote, the result and the log of the correct claim `due`.
+    """Return the provider's claim `body` with the vote, the result and the log of the `expected` claim.
 
     Its other fields describe the provider's machine, and cannot be verified.
     """
@@ -191,12 +191,12 @@ def _require_too_long(system: ProofSystem, files: ProofFiles, body: ClaimBody) -
     call = _build_call(files)
     try:
         run = system.run(files.program, call, fuel=CHECK_FUEL)
-    except ProofTooLong:  # the tracer has given up, so only the job's limit bounds the bill
+    except ProofTooLong:  # the rerun was aborted, so only the job's limit bounds the bill
         cycles = min(body.vote.fuel_bucket, bucket(call.cycles_max, FUEL_BUCKET_MIN))
     except WorldError as fault:
-        if isinstance(fault, UnsupportedMachine) and not fault.limit:  # this machine lacks what the limit allows
+        if isinstance(fault, UnsupportedMachine) and not fault.limit:  # this machine has too little memory
             raise
-        # This fails alike on every machine, so it must reject the claim and not stop the ledger.
+        # This failure is the same on every machine, so it must reject the claim instead of stopping the ledger.
         raise BadProof(
             "the tracer fails on this run, so the provider's claim that the run is too long to prove cannot be "
             "confirmed",
@@ -231,11 +231,9 @@ def prove_claim(
 ) -> ProvedClaim:
     """Generate the STARK proof of a provider's run of a job, and return its final claim with the proof and the result.
 
-    `files` has the job, its program and its input. `ran` is the claim of the provider `member` before proving. A run
-    that is too long to prove gives a claim that says so, without a proof.
-
-    The new claim is checked as the ledger would check it, so an honest member never loses its bond. Raises BadProof if
-    it is invalid, and otherwise like `ProofSystem.prove`.
+    `files` has the job, its program and its input. `ran` is the claim of the provider `member` before proving. If the
+    run is too long to prove, the claim states that and has no proof. The new claim is checked as the ledger would check
+    it, so an honest member never loses its bond. Raises BadProof if it is invalid, or an error of `ProofSystem.prove`.
     """
     from quorate.verify.stark.system import ProofTerms
 

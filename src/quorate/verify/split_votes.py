@@ -1,6 +1,6 @@
-"""The rules for a vote that honest members can split: who is paid for it, and when no further round can help.
+"""Rules for a *split vote*, in which honest providers return different results: who is paid, and when to stop retrying.
 
-The requester can read the differing results. So if no round is accepted, the last split round is paid for.
+The requester can read the differing results. So if no round reaches a quorum, the last split round is paid for.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.verify.methods import method_of
 from quorate.verify.verdicts import vote_of
 
 SCATTERED_VOTES_MIN = 3
-"""Two different votes take only one liar."""
+"""The fewest all-different votes that suggest a nondeterministic program. Two could be caused by a single cheater."""
 
 
 def list_split_voters(terms: Agreement, openings: Iterable[Opening]) -> list[Opening]:

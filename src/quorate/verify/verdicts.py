@@ -1,9 +1,8 @@
-"""Computes the verdict from the openings. The requester, the members, the ledger and readers of a receipt all use this
-code.
+"""Computes a job's verdict from the revealed votes (openings), for requester, members, ledger and receipts alike.
 
-A vote counts only if its status is votable (R5). The members of a round are those in its RoundClose. The proof
-method says how wide a round is, and how many of its members must agree. This threshold stays the same if members
-are missing. An outcome below it never wins, even if it has the most votes (protocol message 9, R7).
+A report of a failure is no vote (rule R5 of docs/spec/protocol.md). The members of a round are those in its RoundClose.
+The proof method sets a round's size, and how many of its members must agree. This threshold stays the same if members
+are missing. An outcome below it never wins, even if it has the most votes (message 9, rule R7).
 """
 
 from __future__ import annotations
@@ -132,7 +131,7 @@ def build_verdict(
     a check. `openings` are the revealed results of all rounds.
     """
     if agreement.clears_honest_votes:
-        # A round without a quorum lists all of its voters as dissenting. The accepted vote shows who of them was right.
+        # A round without a quorum lists all its voters as dissenting. Clear those who voted for the accepted result.
         right = {opening.member for opening in openings if opening.body.vote == vote}
         tallies = [
             replace(tally, dissented=tuple(member for member in tally.dissented if member not in right))
