@@ -121,13 +121,13 @@ def _require_claimed(execution: Execution, body: ClaimBody) -> RunResult:
     return result
 
 
-def _copy_result_fields(due: ClaimBody, body: ClaimBody) -> ClaimBody:
+def _copy_result_fields(expected: ClaimBody, body: ClaimBody) -> ClaimBody:
     """Return the provider's claim `body` with the vote, the result and the log of the `expected` claim.
 
     Its other fields describe the provider's machine, and cannot be verified.
     """
     names = ("vote", "result_digest", "result_bytes", "log_digest", "log_bytes")
-    return msgspec.structs.replace(body, **{name: getattr(due, name) for name in names})
+    return msgspec.structs.replace(body, **{name: getattr(expected, name) for name in names})
 
 
 def decode_proof(file: bytes) -> StarkProof:
@@ -140,8 +140,8 @@ def decode_proof(file: bytes) -> StarkProof:
         )
     try:
         return decode(file, StarkProof)
-    except MalformedBytes as fault:
-        raise BadProof(f"the file is not a proof: {fault.message}", field="proof") from None
+    except MalformedBytes as error:
+        raise BadProof(f"the file is not a proof: {error.message}", field="proof") from None
 
 
 def are_files_of(files: ProofFiles, job_id: bytes, body: ClaimBody) -> bool:
@@ -172,8 +172,8 @@ def check_proved_claim(system: ProofSystem, files: ProofFiles, member: NodeId, b
         proof = decode_proof(files.proof)
         result = require_tied(proof.statement, files.job, member, body)
         system.verify(files.program, proof, CHECK_FUEL)
-    except (PeerError, UserError) as fault:
-        return f"{fault.field}: {fault.message}"[:200]
+    except (PeerError, UserError) as error:
+        return f"{error.field}: {error.message}"[:200]
     return result
 
 
@@ -193,8 +193,8 @@ def _require_too_long(system: ProofSystem, files: ProofFiles, body: ClaimBody) -
         run = system.run(files.program, call, fuel=CHECK_FUEL)
     except ProofTooLong:  # the rerun was aborted, so only the job's limit bounds the bill
         cycles = min(body.vote.fuel_bucket, bucket(call.cycles_max, FUEL_BUCKET_MIN))
-    except WorldError as fault:
-        if isinstance(fault, UnsupportedMachine) and not fault.limit:  # this machine has too little memory
+    except WorldError as error:
+        if isinstance(error, UnsupportedMachine) and not error.limit:  # this machine has too little memory
             raise
         # This failure is the same on every machine, so it must reject the claim instead of stopping the ledger.
         raise BadProof(
