@@ -452,39 +452,25 @@ def _on_message(state: JobState, event: JobEvent, now: Millis) -> JobStep:
 
 
 def _on_proof_verified(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Count a provider's result, because the cryptographic proof of its run is valid. `event` is a ProofHeld.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
-    """
+    """Count a provider's result, because the cryptographic proof of its run is valid."""
     assert isinstance(event, ProofHeld)
     return proofs.on_proof_verified(state, event, now)
 
 
 def _on_proof_refuted(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Report a provider to the ledger, because the cryptographic proof of its run is invalid. `event` is a
-    ProofRefuted.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
-    """
+    """Report a provider to the ledger, because the cryptographic proof of its run is invalid."""
     assert isinstance(event, ProofRefuted)
     return proofs.on_proof_refuted(state, event, now)
 
 
 def _on_blobs_stored(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Record that providers' results are now stored on this node, and complete the job if they are enough. `event` is a
-    Stored.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
-    """
+    """Record that providers' results are now stored on this node, and complete the job if they are enough."""
     assert isinstance(event, Stored)
     return endings.on_blobs_stored(state, event, now)
 
 
 def _on_cancel(state: JobState, event: JobEvent, now: Millis) -> JobStep:
-    """Cancel the job at its user's request: stop its providers, and release its money.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
-    """
+    """Cancel the job at its user's request: stop its providers, and release its money."""
     return endings.cancel(state, now)
 
 
