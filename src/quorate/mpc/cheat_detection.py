@@ -31,7 +31,10 @@ class _Claim(NamedTuple):
 
 
 def check(peers: Peers, shares: Sequence[PendingShare]) -> list[CheckedShare]:
-    """Verify every product since the last check, or raise Abort. If there are none, send nothing."""
+    """Verify every product since the last check, or raise Abort (rule 1 of docs/adr/secret-shares.md).
+
+    If there are no such products, nothing is sent.
+    """
     if peers.unchecked:
         claim = _one_claim(peers.unchecked, peers.coin())
         while claim.x.shape[1] > UNFOLDED_MAX:

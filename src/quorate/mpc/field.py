@@ -1,7 +1,7 @@
-"""Arrays of numbers modulo one 61-bit prime, or modulo the product of two.
+"""Arithmetic on arrays of numbers modulo one 61-bit prime, or modulo the product of two.
 
-The first axis of an array is its lane: lane 0 holds the residues of the first prime, lane 1 those of the second.
-Factors are Python integers, which stand for the same number in every lane.
+The first axis of an array selects the prime, and is called its lane: lane 0 holds the residues modulo the first prime,
+and lane 1 those modulo the second. Scalar factors are Python integers, which apply to every lane.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _kernels: ModuleType = numpy_kernels
 
 
 def accelerate() -> bool:
-    """Lets this process compute with numba, and says whether it is installed. All results stay the same.
+    """Switch this process to the numba kernels, which give the same results, and return whether numba is installed.
 
     Loading takes about a second and reads files, so a worker calls this before it enters the jail.
     """
@@ -44,7 +44,7 @@ def ratio(above: int, below: int) -> int:
 
 
 def combine(*terms: tuple[int, Residues], plus: int = 0) -> Residues:
-    """The sum of one to four arrays, each times its factor. Shapes broadcast."""
+    """Return `plus` plus the sum of one to four arrays, each multiplied by its factor. Shapes broadcast."""
     arrays = _broadcast(*(x for _, x in terms))
     out = np.empty(arrays[0].shape, np.uint64)
     for lane, prime in enumerate(PRIMES[: len(out)]):
@@ -54,7 +54,7 @@ def combine(*terms: tuple[int, Residues], plus: int = 0) -> Residues:
 
 
 def times(x: Residues, y: Residues, out: Residues | None = None) -> Residues:
-    """Multiplies element by element. Shapes broadcast. Each lane of `out` must be contiguous."""
+    """Multiply element by element. Shapes broadcast. Each lane of `out` must be contiguous."""
     x, y = _broadcast(x, y)
     out = np.empty(x.shape, np.uint64) if out is None else out
     for lane, prime in enumerate(PRIMES[: len(out)]):
@@ -70,7 +70,6 @@ def _broadcast(*arrays: Residues) -> list[Residues]:
 
 
 def matmul(x: Residues, y: Residues) -> Residues:
-    """The product of two matrices."""
     if len(x) != len(y) or x.shape[2] != y.shape[1]:  # a compiled kernel would read beyond the end
         raise ValueError(f"matrices of {x.shape} and {y.shape} have no product")
     out = np.empty((len(x), x.shape[1], y.shape[2]), np.uint64)
@@ -80,14 +79,14 @@ def matmul(x: Residues, y: Residues) -> Residues:
 
 
 def dot(x: Residues, y: Residues) -> Residues:
-    """The inner product of two vectors, as a vector of one element."""
-    if _kernels is numpy_kernels and x.shape[1] > numpy_kernels.PRODUCTS_FEW:  # limbs pay only for matrices
+    """Return the inner product of two vectors, as a vector of one element."""
+    if _kernels is numpy_kernels and x.shape[1] > numpy_kernels.PRODUCTS_FEW:  # matmul pays off only for matrices
         return total(times(x, y), 1)[:, None]
     return matmul(x[:, None], y[:, :, None])[:, 0]
 
 
 def dots(x: Residues, weights: Residues) -> Residues:
-    """Cuts a vector into blocks as long as `weights`, and returns the inner product of each block with them."""
+    """Cut `x` into blocks as long as `weights`, and return the inner product of each block with `weights`."""
     width = weights.shape[1]
     rest = x.shape[1] % width
     whole = matmul(x[:, : x.shape[1] - rest].reshape(len(x), -1, width), weights[:, :, None])[:, :, 0]
@@ -95,8 +94,8 @@ def dots(x: Residues, weights: Residues) -> Residues:
 
 
 def total(x: Residues, axis: int, *, running: bool = False) -> Residues:
-    """Sums of up to 2^29 elements each, or all their partial sums. Axis 0 is the lane."""
-    if axis == 1 and x.ndim == 3 and x.shape[2] >= numpy_kernels.PIECE and not running:  # the vectors of owners
+    """Sum up to 2^29 elements along `axis`, where 0 is the lane. With `running`, return the cumulative sums."""
+    if axis == 1 and x.ndim == 3 and x.shape[2] >= numpy_kernels.PIECE and not running:  # fast path for long rows
         out = np.empty((len(x), x.shape[2]), np.uint64)
         for lane, prime in enumerate(PRIMES[: len(x)]):
             numpy_kernels.rows_added(x[lane], out[lane], prime)
@@ -106,13 +105,13 @@ def total(x: Residues, axis: int, *, running: bool = False) -> Residues:
 
 
 def joined(arrays: list[Residues]) -> Residues:
-    """All elements as one vector."""
+    """Flatten the arrays and concatenate them into one vector."""
     flat = [x.reshape(len(x), -1) for x in arrays]
     return flat[0] if len(flat) == 1 else np.concatenate(flat, axis=1)
 
 
 def cut(vector: Residues, shapes: list[tuple[int, ...]]) -> list[Residues]:
-    """Undoes `joined`. The shapes do not include the lane."""
+    """Split a vector into arrays of these shapes, which exclude the lane. This is the inverse of `joined`."""
     pieces, start = [], 0
     for shape in shapes:
         pieces.append(vector[:, start : start + prod(shape)].reshape(len(vector), *shape))
@@ -121,18 +120,18 @@ def cut(vector: Residues, shapes: list[tuple[int, ...]]) -> list[Residues]:
 
 
 def padded(vector: Residues, width: int) -> Residues:
-    """The vector with zeros at its end, up to a multiple of `width`."""
+    """Return the vector padded with zeros to a multiple of `width`."""
     missing = -vector.shape[1] % width
     return joined([vector, np.zeros((len(vector), missing), np.uint64)]) if missing else vector
 
 
 def of_integers(integers: np.ndarray, lanes: int) -> Residues:
-    """Takes an array of int64 or of Python integers."""
+    """Return the residues of an array of int64 or of Python integers."""
     return np.array([integers % prime for prime in PRIMES[:lanes]], np.uint64)
 
 
 def to_naturals(vector: Residues) -> np.ndarray:
-    """Python integers from 0 up to the modulus, by the Chinese remainder theorem."""
+    """Return a vector's values as Python integers from 0 up to the modulus, by the Chinese remainder theorem."""
     if len(vector) == 1:
         return vector[0].astype(object)
     first, second = PRIMES
@@ -142,7 +141,7 @@ def to_naturals(vector: Residues) -> np.ndarray:
 
 
 def to_integers(vector: Residues) -> np.ndarray:
-    """The integers nearest to zero: int64 if all fit, else Python integers."""
+    """Return a vector's values as the signed integers nearest to zero: int64 if all fit, or else Python integers."""
     small = vector[0].astype(np.int64)
     small -= (small > PRIMES[0] // 2) * PRIMES[0]
     if len(vector) == 1 or np.array_equal(of_integers(small, 2), vector):
@@ -152,12 +151,12 @@ def to_integers(vector: Residues) -> np.ndarray:
 
 
 def to_bytes(*arrays: Residues) -> bytes:
-    """The bytes of the joined arrays, lane by lane."""
+    """Encode the concatenated arrays, lane by lane."""
     return b"".join(np.ascontiguousarray(x[lane], WORD) for lane in range(len(arrays[0])) for x in arrays)
 
 
 def of_bytes(data: bytes, lanes: int, count: int) -> Residues | None:
-    """Reads a vector. Returns None if the size is wrong or a number is not below its prime."""
+    """Decode a vector, or return None if the size is wrong or a number is not below its prime."""
     if len(data) != lanes * count * WORD.itemsize:
         return None
     x = np.frombuffer(data, WORD).astype(np.uint64, copy=False).reshape(lanes, count)

@@ -1,7 +1,7 @@
-"""The frames between two parties, and the keys of an attempt (docs/adr/secret-shares.md).
+"""Authenticates and encrypts the frames between two parties of a job on shares (docs/adr/secret-shares.md).
 
-A frame is a head, a body and 16 bytes that prove both. The keys grow from the pair seed, which only the two parties and
-the client have. So neither a hub nor the transport has to be trusted.
+A frame has a header, a body and a 16-byte authentication tag. The keys are derived from a seed that only the two
+parties and the client have, so neither a relaying hub nor the transport has to be trusted.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.model.shares.mpc_session import MARK_BYTES, MARKED_ROUNDS_MAX, Gree
 from quorate.model.units import MIB, Digest, NodeId
 
 PIECE_BYTES = MIB
-"""A larger message is cut. Two pieces of each session must fit into what the transport keeps for a peer."""
+"""Larger messages are split into pieces. Two pieces of each session must fit into the transport's buffer for a peer."""
 GREETING, PIECE, LAST_PIECE = range(3)
 HEAD = struct.Struct(">32sBBQ")
 TAG_BYTES = 16
@@ -30,7 +30,7 @@ OVERHEAD_BYTES = HEAD.size + TAG_BYTES
 
 
 class FrameHead(NamedTuple):
-    """`number` counts the pieces of one attempt in one direction."""
+    """A frame's header. `number` counts the pieces of one attempt in one direction."""
 
     agreement: bytes
     kind: int
@@ -39,13 +39,14 @@ class FrameHead(NamedTuple):
 
 
 def head_of(frame: bytes) -> FrameHead | None:
-    """Nothing in it is proven yet. None if no frame has this size."""
+    """Parse a frame's header without authenticating it, or return None if the frame's size is invalid."""
     return FrameHead(*HEAD.unpack_from(frame)) if 0 <= len(frame) - OVERHEAD_BYTES <= PIECE_BYTES else None
 
 
 @dataclass(frozen=True)
 class Trio:
-    """The members of an agreement as the one at `place` knows them. `seeds` has its pair seed with each other place."""
+    """The three members of a job, as seen by party number `place`. `seeds` has the seed that it shares with each
+    peer."""
 
     agreement: Digest
     members: tuple[NodeId, ...]
@@ -57,11 +58,11 @@ class Trio:
         return tuple(sorted(self.seeds))
 
     def key(self, peer: int, nonces: Sequence[bytes], use: str) -> bytes:
-        """A key of one pair in one attempt. It is new if only one of the three nonces is."""
+        """Derive a key that is shared with `peer` in one attempt. It changes if any of the three nonces changes."""
         return hkdf(keyed(self.seeds[peer], "session attempt", self.agreement, *self.members, *nonces), use)
 
     def masks(self, nonces: Sequence[bytes]) -> dict[int, bytes]:
-        """The secrets from which the party's masks and coins grow."""
+        """Return the secret shared with each peer, from which the party derives its masks and joint random values."""
         return {peer: self.key(peer, nonces, "session masks") for peer in self.peers}
 
     def greet(self, peer: int, greeting: Greeting) -> bytes:
@@ -69,7 +70,7 @@ class Trio:
         return said + self._tag(peer, self.place, said)
 
     def greeting_in(self, peer: int, frame: bytes) -> Greeting:
-        """Raises a PeerError."""
+        """Authenticate and decode a greeting from `peer`. Raises a PeerError."""
         said = frame[:-TAG_BYTES]
         if not compare_digest(frame[-TAG_BYTES:], self._tag(peer, peer, said)):
             raise BadSeal(
@@ -87,7 +88,7 @@ def mark_of(message: bytes) -> bytes:
 
 
 class SealedLine:
-    """One attempt between this party and one peer: AES-256-GCM with a key and a counter for each direction."""
+    """The encrypted connection to one peer in one attempt: AES-256-GCM with a key and a counter for each direction."""
 
     def __init__(self, trio: Trio, peer: int, attempt: int, nonces: Sequence[bytes]) -> None:
         self._agreement, self._attempt = trio.agreement, attempt
@@ -95,17 +96,18 @@ class SealedLine:
         self.sealed = self._opened = 0
         self.sent: list[bytes] = []
         self.received: list[bytes] = []
-        """The marks of whole messages."""
+        """The digests (marks) of the complete messages that were sent and received."""
 
     def seal(self, message: bytes, start: int) -> bytes:
-        """The frame with the piece of `message` that begins at `start`. It is empty after the end."""
+        """Return the frame with the piece of `message` that begins at `start`. Past the end, that piece is empty."""
         kind = PIECE if start + PIECE_BYTES < len(message) else LAST_PIECE
         head, counter = HEAD.pack(self._agreement, kind, self._attempt, self.sealed), self.sealed.to_bytes(12)
         self.sealed += 1
         return head + self._out.encrypt(counter, memoryview(message)[start : start + PIECE_BYTES], head)
 
     def open(self, frame: bytes) -> tuple[bytes, bool]:
-        """The next piece, and whether it is the last of its message. Raises BadSeal for any other frame."""
+        """Decrypt the next piece, and return it with whether it ends its message. Raises BadSeal for any other
+        frame."""
         head = frame[: HEAD.size]
         try:
             piece = self._in.decrypt(self._opened.to_bytes(12), memoryview(frame)[HEAD.size :], head)

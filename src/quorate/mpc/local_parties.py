@@ -1,4 +1,4 @@
-"""Three parties in one process. The client replays a session this way, and so do tests."""
+"""Runs all three parties in one process, for tests and for the client's replay of a session."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ def run_three(
     secrets: Mapping[tuple[int, int], bytes],
     wrap: Callable[[int, Exchange], Exchange] | None = None,
 ) -> dict[int, party.Finished | Abort]:
-    """How each place ends. `secrets` has the keys (1, 2), (1, 3) and (2, 3). `wrap` sees or changes the messages."""
+    """Run a plan, and return each party's result or error, by party number.
+
+    `secrets` has a seed for each of the pairs (1, 2), (1, 3) and (2, 3). `wrap` can observe or alter the messages.
+    """
     lines: _Lines = {pair: SimpleQueue() for pair in permutations(PLACES, 2)}
     ends: dict[int, party.Finished | Abort] = {}
     errors: list[Exception] = []

@@ -17,7 +17,7 @@ from numba import njit, types, uint64
 from numba.extending import intrinsic
 
 TERMS_MAX = 64
-"""So many products and one more element fit into 128 bits."""
+"""The number of products that, together with one more element, can be summed in 128 bits."""
 _VECTOR = types.Array(uint64, 1, "C", readonly=True)
 _MATRIX = types.Array(uint64, 2, "C", readonly=True)
 
@@ -26,7 +26,7 @@ def _kernel(signature: Any) -> Callable[[Any], Any]:
     def compiled(function: Any) -> Any:
         try:
             return njit(signature, cache=True)(function)
-        except (RuntimeError, OSError):  # no folder can hold the cache
+        except (RuntimeError, OSError):  # no writable directory for the cache
             return njit(signature)(function)
 
     return compiled
@@ -34,7 +34,7 @@ def _kernel(signature: Any) -> Callable[[Any], Any]:
 
 @intrinsic
 def _add_product(_: Any, high: Any, low: Any, x: Any, y: Any) -> Any:
-    """Returns the two halves of high * 2^64 + low + x * y. numba passes the first argument itself."""
+    """Return the two halves of high * 2^64 + low + x * y. numba passes the first argument itself."""
 
     def emit(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         wide, word = ir.IntType(128), ir.IntType(64)
@@ -73,7 +73,7 @@ def _combine(vectors: Any, factors: Any, out: Any, prime: Any) -> None:
 def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray, prime: int) -> None:
     factors, vectors = zip(*[(factor, x.view()) for factor, x in terms], strict=True)
     for vector in vectors:
-        vector.setflags(False)  # read-only, so that all have one type
+        vector.setflags(False)  # read-only, so that all have the same numba type
     _combine(vectors, np.array((*factors, plus), np.uint64), out, prime)
 
 
@@ -89,7 +89,7 @@ def _gram(x: Any, y: Any, out: Any, prime: Any) -> None:
 
 @_kernel(types.void(_VECTOR, _MATRIX, uint64[::1], uint64))
 def _mix(weights: Any, rows: Any, out: Any, prime: Any) -> None:
-    """The weighted sum of the rows, eight at a time."""
+    """Write the weighted sum of the rows to `out`, processing eight rows at a time."""
     whole = len(rows) // 8 * 8
     for at in range(len(out)):
         high, low = uint64(0), uint64(0)
@@ -106,7 +106,7 @@ def _mix(weights: Any, rows: Any, out: Any, prime: Any) -> None:
 
 def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
     one, many = (x, y) if len(x) == 1 else (y, x)
-    if len(one) == 1 and not many.flags.c_contiguous:  # the columns lie side by side, and a copy would not pay
+    if len(one) == 1 and not many.flags.c_contiguous:  # use the transpose, to avoid copying the matrix
         _mix(one.ravel(), np.ascontiguousarray(many.T), out.ravel(), prime)
     else:
         _gram(np.ascontiguousarray(x), np.ascontiguousarray(y), out, prime)

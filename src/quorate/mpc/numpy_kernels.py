@@ -14,22 +14,23 @@ import numpy as np
 PIECE = 8192
 """Temporary arrays of this length stay in the processor's cache."""
 SHORT = 64
-"""Up to this length Python's integers are faster, because a product takes numpy some twenty calls."""
+"""Up to this length, Python's integers are faster than numpy, which needs about twenty calls for a product."""
 PRODUCTS_FEW = 1024
-"""The same for all products of two matrices."""
+"""A matrix product with at most this many multiplications is likewise faster with Python's integers."""
 LIMB_BITS = 21
 TERMS_EXACT = 2048
-"""So many products of two limbs add up to less than 2^53. Floats hold that exactly, so every BLAS gives the same."""
+"""This many products of 21-bit limbs sum to less than 2^53. Floats hold that exactly, so every BLAS gives the same
+sum."""
 _LOW_30, _LOW_31, _LOW_61 = (1 << 30) - 1, (1 << 31) - 1, (1 << 61) - 1
 
 
 def _reduced(x: np.ndarray, prime: int) -> np.ndarray:
     x = (x & _LOW_61) + (x >> 61) * ((1 << 61) - prime)
-    return np.minimum(x, x - prime)  # below the prime, the difference wraps around
+    return np.minimum(x, x - prime)  # if x < prime, the difference wraps around and is larger
 
 
 def _product(x: np.ndarray, y: np.ndarray | int, prime: int) -> np.ndarray:
-    """A number below 6 * 2^61 that is congruent to x * y."""
+    """Return a number below 6 * 2^61 that is congruent to x * y."""
     gap = (1 << 61) - prime
     x1, x0, y1, y0 = x >> 31, x & _LOW_31, y >> 31, y & _LOW_31
     middle = x1 * y0 + x0 * y1
@@ -41,7 +42,7 @@ def _product(x: np.ndarray, y: np.ndarray | int, prime: int) -> np.ndarray:
 
 
 def _scaled(x: np.ndarray, factor: int, prime: int) -> np.ndarray:
-    """Like `_product`. Most factors of the protocol are small, and those are cheaper."""
+    """Like `_product`, but faster for a factor near zero, which most factors of the protocol are."""
     if factor <= 6:
         return x * factor
     if prime - factor <= 6:
@@ -73,7 +74,7 @@ def combine(terms: Sequence[tuple[int, np.ndarray]], plus: int, out: np.ndarray,
 
 
 def rows_added(rows: np.ndarray, out: np.ndarray, prime: int) -> None:
-    """Eight numbers fit into a word, so only each seventh row needs a reduction."""
+    """Write the sum of the rows to `out`. Eight numbers fit into 64 bits, so it reduces only every seventh row."""
     for start in range(0, len(out), 4 * PIECE):
         piece = rows[:, start : start + 4 * PIECE]
         total = piece[0].copy()
@@ -85,7 +86,7 @@ def rows_added(rows: np.ndarray, out: np.ndarray, prime: int) -> None:
 
 
 def _limbs(x: np.ndarray) -> np.ndarray:
-    """The rows of the lowest limbs, then those of the middle and the highest."""
+    """Split each number into three 21-bit limbs as floats, and stack the low, middle and high limbs as rows."""
     signed, limbs = x.view(np.int64), np.empty((3, *x.shape))
     for index in range(3):
         limbs[index] = (signed >> LIMB_BITS * index) & ((1 << LIMB_BITS) - 1)
@@ -107,7 +108,7 @@ def _tile(x: np.ndarray, y: np.ndarray, prime: int) -> np.ndarray:
 
 
 def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
-    """The inner product of each row of x with each row of y."""
+    """Write the inner product of each row of x with each row of y to `out`."""
     if out.size and out.size * x.shape[1] <= PRODUCTS_FEW:
         others = y.tolist()
         out[:] = [[sum(map(mul, one, other)) % prime for other in others] for one in x.tolist()]

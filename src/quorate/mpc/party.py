@@ -1,4 +1,4 @@
-"""One of the three parties: it runs a plan on its shares. It has no IO, and its arguments decide every byte."""
+"""Runs a plan on secret shares as one of the three parties. It performs no I/O, and is deterministic."""
 
 from __future__ import annotations
 
@@ -23,7 +23,8 @@ from quorate.mpc.sharing import Noise
 
 
 class Finished(NamedTuple):
-    """`result` is this party's share. `opened` is a digest of all opened values, which honest parties agree on."""
+    """A party's outcome. `result` is its share, and `opened` a digest of all revealed values, equal if all are
+    honest."""
 
     result: bytes
     opened: Digest
@@ -32,7 +33,7 @@ class Finished(NamedTuple):
 
 
 def warm_up() -> None:
-    """Loads what the libraries load at their first use. After this, `run` opens no file."""
+    """Trigger the lazy initialization of libraries, so that `run` opens no file."""
     square = Noise(bytes(32), "warm up").residues(1, 4).reshape(1, 2, 2)
     field.matmul(square, square)
 
@@ -45,11 +46,12 @@ def run(
     exchange: Exchange,
     keep: Callable[[bytes], None] = lambda unchecked: None,
 ) -> Finished:
-    """Raises Abort if a check fails. `secrets` has 32 bytes for each peer, which must be new for every attempt.
+    """Run `plan` as party number `place` on its input shares `part`. Raises Abort if a check fails.
 
-    `keep` gets the share of the result before the last check. It is right if any honest party passes that check.
+    `secrets` has 32 bytes for each peer, which must be new for every attempt. `keep` receives the share of the result
+    before the last check. That share is correct if any honest party passes the check.
     """
-    circuit = checker.check(plan)  # rule 4: the widths of all masks come from here
+    circuit = checker.check(plan)  # proves the ranges that set all mask widths (rule 4, see rounds.py)
     order = order_of(circuit)
     lanes = circuit.primes
     peers = Peers(place, secrets, exchange)
@@ -69,9 +71,9 @@ def run(
 
 
 class _Evaluation:
-    """One pass through a circuit. A public value is its own share.
+    """One evaluation of a circuit. A public value serves as its own share.
 
-    With `key`, the circuit is linear, and every secret value is the key times the true one.
+    With `key`, the circuit must be linear, and every secret value is scaled by the key, which yields the result's tags.
     """
 
     def __init__(self, circuit: Circuit, peers: Peers, inputs: Residues, key: Residues | None = None) -> None:
@@ -101,7 +103,7 @@ class _Evaluation:
             joins_secret = gate.secret and gate.kind in ("add", "subtract", "concatenate")
             if self._key is not None and joins_secret and not self._circuit.gates[at].secret:
                 x = field.times(field.joined([x]), self._key).reshape(x.shape)
-            if gate.kind in ("add", "subtract", "multiply"):  # numpy would put the missing axes before the lane
+            if gate.kind in ("add", "subtract", "multiply"):  # broadcasting would insert axes before the primes' axis
                 x = x.reshape(len(x), *[1] * (len(gate.shape) + 1 - x.ndim), *x.shape[1:])
             operands.append(x)
         return operands

@@ -1,5 +1,7 @@
-"""The rounds between a party and its peers: products, openings and coins. docs/adr/secret-shares.md states the four
-rules."""
+"""The communication rounds of one party: multiplication, opening (revealing) values, and joint random coins.
+
+docs/adr/secret-shares.md states the four numbered rules that keep a cheating party from learning anything.
+"""
 
 from __future__ import annotations
 
@@ -19,13 +21,13 @@ from quorate.mpc.plans.schedule import COIN_ELEMENTS
 from quorate.mpc.sharing import Noise, fits, value_at, weight
 
 Exchange = Callable[[Mapping[int, bytes]], Mapping[int, bytes]]
-"""Sends one message to each peer and returns one of each. It must wait for both, even if they are empty."""
+"""Sends one message to each peer and returns one from each. It must wait for both, even if they are empty."""
 
 
 @final
 @dataclass(frozen=True)
 class PendingShare:
-    """A share that may depend on a product with a lie in it. It cannot be opened."""
+    """A share that may depend on an unverified product, and therefore must not be opened."""
 
     residues: Residues
 
@@ -33,20 +35,20 @@ class PendingShare:
 @final
 @dataclass(frozen=True)
 class CheckedShare:
-    """A share that may be opened. Only `check` makes one of a PendingShare."""
+    """A share that may be opened. Only `cheat_detection.check` converts a PendingShare to this type."""
 
     residues: Residues
 
 
 class Factors(NamedTuple):
-    """`kind` is multiply, dot or matmul, as in a circuit. Both sides have the same number of axes."""
+    """The operands of a product of the `kind` multiply, dot or matmul. Both have the same number of axes."""
 
     kind: str
     x: Residues
     y: Residues
 
     def local(self) -> Residues:
-        """The product of this party's numbers. If both are shares, it lies on a polynomial of degree 2."""
+        """Multiply this party's numbers. The product of two shares is a point on a polynomial of degree 2."""
         if self.kind == "matmul":
             return field.matmul(self.x, self.y)
         each = field.times(self.x, self.y)
@@ -54,7 +56,7 @@ class Factors(NamedTuple):
 
 
 class MaskedValue(NamedTuple):
-    """`opened` is x + 2^(bits-1) + three parts. This party knows one part together with each peer."""
+    """A masked secret x. `opened` is x + 2^(bits-1) plus three mask parts, of which `parts` has one for each peer."""
 
     bits: int
     opened: np.ndarray
@@ -62,7 +64,7 @@ class MaskedValue(NamedTuple):
 
 
 class Peers:
-    """One party's side of a session. `following` and `previous` are its peers in the circle 1, 2, 3."""
+    """The side of party number `place` in a session. `following` and `previous` are its peers in the cycle 1, 2, 3."""
 
     def __init__(self, place: int, secrets: Mapping[int, bytes], exchange: Exchange) -> None:
         self.place, self.following, self.previous = place, place % 3 + 1, (place + 1) % 3 + 1
@@ -81,22 +83,22 @@ class Peers:
         return heard
 
     def pair_weight(self, peer: int) -> int:
-        """A number that this party and `peer` know, times this, is a share of it. The third party's share is 0."""
+        """Return the factor that turns a number known to this party and `peer` into a share. The third share is 0."""
         return weight(0, (0, sum(PLACES) - self.place - peer), self.place)
 
     def sum_of_parts(self, parts: Mapping[int, Residues]) -> Residues:
-        """A share of the sum of three parts, each of which one pair knows."""
+        """Return a share of the sum of three parts, each of which is known to one pair of parties."""
         return field.combine(*((self.pair_weight(peer), part) for peer, part in parts.items()))
 
     def random(self, lanes: int, count: int) -> Residues:
-        """Shares of uniform numbers that nobody knows. They cost no message."""
+        """Return shares of uniform numbers that no party knows, without sending a message."""
         return self.sum_of_parts({peer: noise.residues(lanes, count) for peer, noise in self._noise.items()})
 
     def reshare(self, local: Residues) -> PendingShare:
-        """Turns a vector of degree 2 into degree 1, in one round. All that a liar can do is add an error.
+        """Convert shares of degree 2 to degree 1, in one round. A cheater can only add an error to the value.
 
-        Each party shares its term of the sum. The share of the following party is their common noise, so only the
-        previous party needs a message.
+        Each party shares its term of the interpolation sum. The following party derives its share from their common
+        noise, so only the previous party needs a message.
         """
         term, line = weight(self.place, PLACES, 0), (0, self.following)
         given = self._noise[self.following].residues(*local.shape)
@@ -109,7 +111,7 @@ class Peers:
         return PendingShare(field.combine(*share_of(self.place), *((1, share) for share in others)))
 
     def multiply(self, products: Sequence[Factors]) -> list[PendingShare]:
-        """Any number of products in one round. They are remembered for the next check."""
+        """Compute any number of products in one round, and record them for the next check."""
         local = [product.local() for product in products]
         shapes = [each.shape[1:] for each in local]
         local = [field.joined(local)]
@@ -118,7 +120,7 @@ class Peers:
         return [PendingShare(share) for share in shares]
 
     def open(self, share: CheckedShare, reason: AbortReason = "opening") -> Residues:
-        """Rule 2: both peers get this vector, and each party tests that the three shares lie on a line."""
+        """Reveal a value: exchange shares with both peers, and abort unless the three are on one line (rule 2)."""
         message = field.to_bytes(share.residues)
         heard = self._talk(message, message)
         line = {self.place: share.residues, self.following: _read(heard[self.following], share.residues)}
@@ -129,17 +131,17 @@ class Peers:
         return value
 
     def coin(self) -> Noise:
-        """Common randomness that nobody knew while it could still choose an earlier message.
+        """Return common randomness that no party could know while it could still choose an earlier message.
 
-        A product goes to one peer only. A liar could hold it back, get the other peer's share of the coin, and then
-        choose errors that cancel. The empty round tells each party that both peers have all earlier messages.
+        A product's message goes to one peer only. A cheater could delay it, get the other peer's share of the coin, and
+        then choose errors that cancel. The empty round confirms that both peers have received all earlier messages.
         """
         if self.rounds:
             self._talk(b"", b"")
         return Noise(field.to_bytes(self.open(CheckedShare(self.random(1, COIN_ELEMENTS)))), "coin")
 
     def open_masked(self, shares: Sequence[CheckedShare], widths: Sequence[int]) -> list[MaskedValue]:
-        """Opens signed values of proven widths in one round. Rule 3: each gets a new mask from the pairs' noise."""
+        """Open signed values of proven widths in one round, each under a fresh mask from the pairs' noise (rule 3)."""
         hidden, masks = [], []
         for share, bits in zip(shares, widths, strict=True):
             x = field.joined([share.residues])
@@ -166,10 +168,11 @@ def _read(message: bytes, like: Residues) -> Residues:
 
 
 def shifted(peers: Peers, masked: MaskedValue, dropped: int, lanes: int) -> PendingShare:
-    """Truncation, which keeps fixed-point numbers small. A share of the masked value without its lowest bits, in any
-    number of lanes. It costs no message.
+    """Return a share of the masked value without its lowest `dropped` bits, modulo `lanes` primes, without messages.
 
-    The dropped bits of the mask's parts carry 0 to 3 into the result. If no bit is dropped, the result is exact."""
+    This truncation keeps fixed-point numbers small. Carries from the mask's parts add 0 to 3 to the result, which is
+    exact only if no bit is dropped.
+    """
     parts = {peer: field.of_integers(part >> dropped, lanes) for peer, part in masked.parts.items()}
     opened, offset = field.of_integers(masked.opened >> dropped, lanes), 1 << masked.bits - 1 - dropped
     return PendingShare(field.combine((1, opened), (-1, peers.sum_of_parts(parts)), plus=-offset))

@@ -1,11 +1,11 @@
-"""One party's side of a session: when the three begin, begin again, and give up (docs/adr/secret-shares.md).
+"""The state machine that starts, restarts and ends one party's session on shares (docs/adr/secret-shares.md).
 
-    greeting ──all three are ready──▶ working ──Worked──▶ ended
-        ▲───── a lost frame, a restart ──┘
+A party exchanges greetings with its peers (stage `greeting`), computes once all three are ready (`working`), and ends
+on `Worked` (`ended`). A lost frame or a peer's restart returns it to `greeting`, for a new attempt.
 
-The frames of the computation pass beside this machine. It is never saved: a party that restarts begins with a new
-`seed`, and so with new nonces. A party asks for its slot only when the peers `ahead` of it have theirs. All providers
-use one order for that, so two sessions never wait for each other's slots.
+The computation's own frames bypass this machine. Its state is never saved: a party that restarts gets a new `seed`, and
+so new nonces. A party requests an execution slot only when the peers `ahead` of it have theirs. All providers use the
+same order, so two sessions cannot deadlock on slots.
 """
 
 from __future__ import annotations
@@ -22,13 +22,14 @@ from quorate.model.units import Digest
 ATTEMPTS_MAX = 3
 TICK_MS = 1_000
 SILENT_TICKS_MAX = 5
-"""Silence is counted in ticks, so that a node that was held up itself does not blame its peers."""
+"""The timeout for a silent peer. It counts ticks and not time, so that a stalled node does not blame its peers."""
 LEFT_TICKS_MAX = 2
-"""A party works on this long after a peer has given up. It may find the same lie, and then the liar can be named."""
+"""How long a party continues after a peer has aborted. It may detect the same cheating, which identifies the
+cheater."""
 
 
 class PartyPeer(msgspec.Struct, frozen=True):
-    """`said` is its newest greeting."""
+    """A peer's state. `said` is its latest greeting."""
 
     said: Greeting | None = None
     quiet_ticks: int = 0
@@ -39,7 +40,7 @@ class PartyPeer(msgspec.Struct, frozen=True):
 
 
 class SessionState(msgspec.Struct, frozen=True, kw_only=True):
-    """`ticks_left` is the time for greetings. `peer` is the place that `fault` names, or 0."""
+    """The state of party number `place`. `ticks_left` limits the greeting stage, and `peer` caused `fault` or is 0."""
 
     plan: Digest
     place: int
@@ -68,14 +69,14 @@ class FrameLost(msgspec.Struct, frozen=True):
 
 
 class Worked(msgspec.Struct, frozen=True):
-    """This party has finished, or has found `fault`."""
+    """The event that this party has finished its computation, or has failed with the error `fault`."""
 
     fault: SessionFault = ""
     peer: int = 0
 
 
 class SessionTick(msgspec.Struct, frozen=True):
-    """`heard` have sent a piece since the last tick. The transport does not reach those that are `gone`."""
+    """A timer event. Peers in `heard` have sent data since the last tick, and peers in `gone` are unreachable."""
 
     heard: frozenset[int]
     gone: frozenset[int]
@@ -85,24 +86,24 @@ SessionEvent: TypeAlias = Greeted | SlotHeld | FrameLost | Worked | SessionTick
 
 
 def step(state: SessionState, event: SessionEvent) -> tuple[SessionState, tuple[int, ...]]:
-    """The next state, and the peers to greet. The state itself says when to take a slot and when to compute."""
+    """Return the next state and the peers to greet. The caller reads from the state when to take a slot or compute."""
     if state.stage == "ended":
         return state, (event.peer,) if isinstance(event, Greeted) and not PartyPeer(event.greeting).has_ended else ()
     after = _advanced(_after(state, event))
     if isinstance(event, SessionTick) or greeting_of(after) != greeting_of(state):
         return after, tuple(state.peers)
-    # A peer that began later has missed what was said so far.
+    # A peer that started later has missed the earlier greetings.
     is_behind = isinstance(event, Greeted) and state.peers[event.peer].said is None
     return after, tuple(state.peers) if is_behind else ()
 
 
 def nonce_of(state: SessionState) -> bytes:
-    """New for every attempt, whoever caused it. Otherwise a liar repeats its own, and knows the coins beforehand."""
+    """Return this party's nonce, which is new in every attempt. Otherwise a cheater could replay known randomness."""
     return keyed(state.seed, "session nonce", bytes([state.attempt]))
 
 
 def nonces_of(state: SessionState) -> tuple[bytes, ...]:
-    """Those of a working session, in the order of the places."""
+    """Return the three nonces of a working session, in party order."""
     known = {place: peer.said.nonce for place, peer in state.peers.items() if peer.said}
     return tuple(nonce for _, nonce in sorted({**known, state.place: nonce_of(state)}.items()))
 
@@ -150,8 +151,10 @@ def _greeted(state: SessionState, place: int, greeting: Greeting) -> SessionStat
 
 
 def _awaited(state: SessionState) -> list[int]:
-    """The peers that are not ready for this attempt. One that never spoke comes first, and then the others in their
-    order for slots: a later one may only be waiting too."""
+    """Return the peers that are not ready for this attempt, with the likeliest cause of the delay first.
+
+    Peers that never greeted come first. The rest are in slot order, because a later peer may just be waiting too.
+    """
     late = [
         place
         for place, peer in state.peers.items()
@@ -174,7 +177,7 @@ def _advanced(state: SessionState) -> SessionState:
 def _ticked(state: SessionState, tick: SessionTick) -> SessionState:
     peers = {}
     for place, peer in state.peers.items():
-        # A peer that is connected and has not spoken yet may still be fetching its part.
+        # A connected peer that has not greeted yet may still be downloading its input.
         is_due = peer.said.stage != "done" if peer.said else place in tick.gone
         peers[place] = replace(peer, quiet_ticks=peer.quiet_ticks + 1 if is_due and place not in tick.heard else 0)
         if peers[place].quiet_ticks > (LEFT_TICKS_MAX if peer.has_ended else SILENT_TICKS_MAX):

@@ -1,4 +1,4 @@
-"""Shamir shares: the secret is a polynomial's value at 0, and place i holds its value at i."""
+"""Shamir's secret sharing: the secret is a polynomial's value at 0, and party number i holds its value at i."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _ZEROS = memoryview(bytes(1 << 17))
 
 
 class Noise:
-    """Random numbers from AES-256-CTR. All who know the seed draw the same, and no number is drawn twice."""
+    """A stream of random numbers from AES-256-CTR. Everybody with the same `seed` and `use` gets the same stream."""
 
     def __init__(self, seed: bytes, use: str) -> None:
         if len(seed) != KEY_BYTES:
@@ -33,7 +33,7 @@ class Noise:
         self._cipher = Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor()
 
     def words(self, count: int, bits: int) -> np.ndarray:
-        """Uniform numbers of 0 to 64 bits."""
+        """Return `count` uniform numbers of `bits` bits each, which is at most 64."""
         out, step = np.empty(count, field.WORD), len(_ZEROS) // 8
         for start in range(0, count, step):
             piece = out[start : start + step]
@@ -42,7 +42,7 @@ class Noise:
         return out.astype(np.uint64, copy=False)
 
     def residues(self, lanes: int, count: int) -> Residues:
-        """A uniform vector."""
+        """Return `count` uniform residues for each of the first `lanes` primes."""
         out = self.words(lanes * count, 61).reshape(lanes, count)
         for lane, prime in zip(out, PRIMES, strict=False):
             while lane.max(initial=0) >= prime:
@@ -52,13 +52,13 @@ class Noise:
 
 @lru_cache(maxsize=256)
 def weight(point: int, points: tuple[int, ...], at: int) -> int:
-    """The factor of the value at `point` in the value at `at`, for the polynomial through `points` (Lagrange)."""
+    """Return the Lagrange coefficient of `point` for evaluating the polynomial through `points` at `at`."""
     others = [other for other in points if other != point]
     return field.ratio(prod(at - other for other in others), prod(point - other for other in others))
 
 
 def value_at(known: Mapping[int, Residues], at: int) -> Residues:
-    """The value at `at` of the polynomial of lowest degree through the known points."""
+    """Evaluate the polynomial of lowest degree through the `known` points at `at`."""
     terms = [(weight(point, tuple(known), at), values) for point, values in known.items()]
     while len(terms) > 4:
         terms = [(1, field.combine(*terms[:4])), *terms[4:]]

@@ -1,1 +1,1 @@
-"""Plans: their checker, their cost, and their plain evaluation. Only `arrays` and `reference` need numpy."""
+"""Checks, prices and evaluates plans, the programs that run on shares. Only `arrays` and `reference` need numpy."""

@@ -1,4 +1,4 @@
-"""A plan's inputs and constants as numpy arrays, and the gates that only move elements."""
+"""Converts a plan's inputs and constants to numpy arrays, and evaluates the gates that only rearrange elements."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def constant_of(integers: Any) -> PlanConstant:
 
 
 def require_inputs(plan: Plan, arrays: Sequence[NDArray[Any]]) -> None:
-    """Raises InvalidField unless the arrays are what the plan states. A mask does not hide a value out of range."""
+    """Raise InvalidField unless the inputs have the declared shapes and ranges. Masks hide only values in range."""
     if len(arrays) != len(plan.inputs):
         raise InvalidField(
             f"the plan was given {len(arrays)} arrays as inputs, which is the wrong number for this program on secret "
@@ -48,7 +48,7 @@ def require_inputs(plan: Plan, arrays: Sequence[NDArray[Any]]) -> None:
 
 
 def moved(gate: Gate, operands: Sequence[NDArray[Any]]) -> NDArray[Any]:
-    """The result of a gate of MOVES, for plain values and for shares alike. It may be a view of its operand."""
+    """Evaluate a gate that rearranges elements, on plain values or on shares. The result may be a view."""
     x, attributes = operands[0], gate.attributes
     match gate.kind:
         case "reshape":

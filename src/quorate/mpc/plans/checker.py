@@ -1,7 +1,7 @@
-"""The one checker of plans. Client, node, member and the reader of a receipt all run it.
+"""Validates a plan (a program on secret shares) for the client, the node, the members and readers of a receipt.
 
-It proves the shape and the range of every value, so nothing wraps around the modulus and every mask is wide enough.
-It also rewrites comparisons and choices into the few gates that a party knows. Its time is linear in the plan's bytes.
+It proves the shape and the range of every value, so nothing wraps around the modulus and every mask is wide enough. It
+also rewrites comparisons and selections into the few gates that a party implements. It runs in linear time.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ ALL_OPERANDS_MAX = 1 << 15
 
 
 def check(plan: Plan) -> Circuit:
-    """The circuit of a plan. Raises BadPlan or CouldOverflow, which name the step."""
+    """Return the circuit of a plan. Raises BadPlan or CouldOverflow, which name the offending step."""
     made, field = GateList(), "plan"
     values: list[int] = []
     try:
@@ -79,7 +79,7 @@ def _require_shape(shape: tuple[int, ...]) -> None:
 
 
 class GateList:
-    """A circuit that grows. Each method returns the number of its result. The tracer uses it too, step by step."""
+    """A circuit under construction, which the tracer also uses. Each method returns the index of its result's gate."""
 
     def __init__(self) -> None:
         self.gates: list[Gate] = []
@@ -129,7 +129,7 @@ class GateList:
         return self._append(Gate("number", (), (), (), value, value, False))
 
     def _narrowed(self, at: int, low: int, high: int) -> int:
-        """The meaning of an operation gives a closer range than the arithmetic of its gates."""
+        """Tighten the range of gate `at`, for an operation whose result has a narrower range than its gates imply."""
         self.gates[at] = self.gates[at]._replace(low=low, high=high)
         return at
 
@@ -179,7 +179,7 @@ class GateList:
 
 
 class _Row(NamedTuple):
-    """How many operands and attributes an operation takes; None is any number. Without `rewrite` it is one gate."""
+    """An operation's numbers of operands and attributes (None for any). Without `rewrite`, it is a single gate."""
 
     operands: int | None
     attributes: int | None

@@ -9,13 +9,13 @@ from quorate.model.job_parts.mpc_plan import Plan
 
 PRIMES = (2**61 - 1, 2**61 - 31)
 MASK_BITS = 50
-"""A mask is this much wider than the value that it hides."""
+"""The number of bits by which a mask is wider than the value that it hides."""
 VALUE_BITS_MAX = {1: 60, 2: 121}
-"""The widest signed value, by the number of primes."""
+"""The maximum bits of a signed value, by the number of primes."""
 MASKED_BITS_MAX = {primes: bits - MASK_BITS - 2 for primes, bits in VALUE_BITS_MAX.items()}
-"""The widest value that can be opened under a mask. The value and the three parts of its mask need two more bits."""
+"""The maximum bits of a value that is opened under a mask. Adding the mask's three parts needs two more bits."""
 SHIFT_ERROR_MAX = 3
-"""`shift` rounds down and then adds up to this much: the carries of the three parts of its mask."""
+"""The maximum error of `shift`, which rounds down and then adds the carries of the three parts of its mask."""
 
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows"})
 PRODUCTS = frozenset({"multiply", "matmul", "dot"})
@@ -23,19 +23,18 @@ MASKED = frozenset({"shift", "negative"})
 
 
 def signed_bits(low: int, high: int) -> int:
-    """The least K for which -2^(K-1) <= low and high < 2^(K-1)."""
+    """Return the least K for which -2^(K-1) <= low and high < 2^(K-1)."""
     return max(high, -low - 1, 0).bit_length() + 1
 
 
 class Gate(NamedTuple):
-    """One value. `operands` are numbers of earlier gates. A gate that is not `secret` is known to all.
+    """One value in a circuit. `operands` are indices of earlier gates. A gate that is not `secret` is public.
 
-    `kind` is one of MOVES or PRODUCTS, or `add`, `subtract`, `sum` or `cumsum`, all as in a plan. Or it is:
-
-        input, constant   the attribute is its number in the plan
-        number            a public scalar: `low`
-        shift             attributes: the width of the operand in bits, and how many of them are dropped
-        negative          1 where the operand is below 0, else 0; attribute: the width of the operand
+    `kind` is one of MOVES or PRODUCTS, or `add`, `subtract`, `sum` or `cumsum`, all as in a plan, or one of these:
+    - `input`, `constant`: the attribute is its number in the plan.
+    - `number`: the public scalar `low`.
+    - `shift`: the attributes are the width of the operand in bits, and how many of them are dropped.
+    - `negative`: 1 where the operand is below 0, else 0. The attribute is the width of the operand.
     """
 
     kind: str
@@ -56,7 +55,7 @@ class Gate(NamedTuple):
 
 
 class Circuit(NamedTuple):
-    """`outputs` are numbers of gates. `primes` says how many of PRIMES the values need: 1 or 2."""
+    """A checked plan. `outputs` are indices of gates, and `primes` is how many of PRIMES the values need: 1 or 2."""
 
     plan: Plan
     gates: tuple[Gate, ...]

@@ -1,4 +1,4 @@
-"""The cost of a circuit for one party. It follows from the plan alone, so all claims of a job agree on it."""
+"""Computes the cost of a circuit for one party. It depends only on the plan, so all members claim the same cost."""
 
 from __future__ import annotations
 
@@ -8,21 +8,21 @@ from quorate.model.units import MIB
 from quorate.mpc.plans.circuit import Circuit, Gate
 from quorate.mpc.plans.schedule import COIN_ELEMENTS, COMPARED_BITS_MIN, ELEMENT_BYTES, FOLD, UNFOLDED_MAX, order_of
 
-# A unit of fuel stands for about a nanosecond of a party without numba.
+# A unit of fuel is about one nanosecond of a party's work without numba.
 FUEL_OF_GATE = 50_000
 FUEL_OF_ROUND = 1_000_000
 FUEL_OF_ELEMENT = 10
 FUEL_OF_SENT_OR_CHECKED = 50
 FUEL_OF_MASKED = 1000
 COPIES = 8
-"""While a party works on an array, it holds at most this many of that size."""
+"""The maximum number of same-sized arrays that a party holds while it works on one array."""
 MASKED_BYTES = 512
-"""An opened value and the parts of its mask are Python integers."""
+"""The memory for one masked element, whose opened value and mask parts are Python integers."""
 SCRATCH_BYTES = 24 * MIB
 
 
 class PlanCost(NamedTuple):
-    """Rounds and sizes are exact. `part_bytes` is for places 2 and 3; place 1 gets a seed.
+    """One party's cost. Rounds and sizes are exact. `part_bytes` is the input of parties 2 and 3; party 1 gets a seed.
 
     `memory_bytes` is a generous estimate of the party's arrays, without the interpreter and its libraries.
     """
@@ -38,7 +38,7 @@ class PlanCost(NamedTuple):
 
 
 class _Tally:
-    """Goes through the steps of a party and only counts. A word is one residue of one prime."""
+    """Counts the cost of a party's steps without running them. A word is one residue, and `lanes` counts the primes."""
 
     def __init__(self, lanes: int) -> None:
         self.lanes = lanes
@@ -125,7 +125,7 @@ def cost_of(circuit: Circuit) -> PlanCost:
     tally.live_words += COPIES // 2 * result_words
     tally.hold(0)
     if order.silent:
-        tally.fuel *= 2  # the circuit runs again for the tags
+        tally.fuel *= 2  # the circuit runs again for the result's authentication tags
     else:
         tally.send(2, 2 * COIN_ELEMENTS + 2 * lanes)  # the check of the client's shares
         tally.send(1, lanes * order.tag_elements)
