@@ -66,21 +66,21 @@ class Trio:
         return {peer: self.key(peer, nonces, "session masks") for peer in self.peers}
 
     def greet(self, peer: int, greeting: Greeting) -> bytes:
-        said = HEAD.pack(*FrameHead(self.agreement, GREETING)) + encode(greeting)
-        return said + self._tag(peer, self.place, said)
+        data = HEAD.pack(*FrameHead(self.agreement, GREETING)) + encode(greeting)
+        return data + self._tag(peer, self.place, data)
 
     def greeting_in(self, peer: int, frame: bytes) -> Greeting:
         """Authenticate and decode a greeting from `peer`. Raises a PeerError."""
-        said = frame[:-TAG_BYTES]
-        if not compare_digest(frame[-TAG_BYTES:], self._tag(peer, peer, said)):
+        data = frame[:-TAG_BYTES]
+        if not compare_digest(frame[-TAG_BYTES:], self._tag(peer, peer, data)):
             raise BadSeal(
                 "in a job on secret shares, the greeting was not authenticated with the key that the two parties share",
                 field="greeting",
             )
-        return decode(said[HEAD.size :], Greeting)
+        return decode(data[HEAD.size :], Greeting)
 
-    def _tag(self, peer: int, sender: int, said: bytes) -> bytes:
-        return keyed(self.seeds[peer], "session greeting", bytes([sender]), said)[:TAG_BYTES]
+    def _tag(self, peer: int, sender: int, data: bytes) -> bytes:
+        return keyed(self.seeds[peer], "session greeting", bytes([sender]), data)[:TAG_BYTES]
 
 
 def mark_of(message: bytes) -> bytes:

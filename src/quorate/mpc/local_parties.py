@@ -18,14 +18,14 @@ _Lines = dict[tuple[int, ...], SimpleQueue[bytes | None]]
 
 def _exchange_of(lines: _Lines, place: int) -> Exchange:
     def exchange(messages: Mapping[int, bytes]) -> Mapping[int, bytes]:
-        heard = {}
+        received = {}
         for peer, message in messages.items():
             lines[place, peer].put(message)
         for peer in messages:
             if (answer := lines[peer, place].get()) is None:
                 raise Abort("gone")
-            heard[peer] = answer
-        return heard
+            received[peer] = answer
+        return received
 
     return exchange
 

@@ -74,13 +74,13 @@ class Peers:
         self._exchange = exchange
         self._noise = {peer: Noise(secrets[peer], "pair") for peer in (self.following, self.previous)}
 
-    def _talk(self, to_following: bytes, to_previous: bytes) -> Mapping[int, bytes]:
-        heard = self._exchange({self.following: to_following, self.previous: to_previous})
+    def _exchange_round(self, to_following: bytes, to_previous: bytes) -> Mapping[int, bytes]:
+        received = self._exchange({self.following: to_following, self.previous: to_previous})
         self.rounds += 1
         self.sent_bytes += len(to_following) + len(to_previous)
-        if (len(heard[self.previous]), len(heard[self.following])) != (len(to_following), len(to_previous)):
+        if (len(received[self.previous]), len(received[self.following])) != (len(to_following), len(to_previous)):
             raise Abort("message")
-        return heard
+        return received
 
     def pair_weight(self, peer: int) -> int:
         """Return the factor that turns a number known to this party and `peer` into a share. The third share is 0."""
@@ -106,8 +106,8 @@ class Peers:
         def share_of(place: int) -> list[tuple[int, Residues]]:
             return [(term * weight(0, line, place), local), (weight(self.following, line, place), given)]
 
-        heard = self._talk(b"", field.to_bytes(field.combine(*share_of(self.previous))))
-        others = _read(heard[self.following], local), self._noise[self.previous].residues(*local.shape)
+        received = self._exchange_round(b"", field.to_bytes(field.combine(*share_of(self.previous))))
+        others = _read(received[self.following], local), self._noise[self.previous].residues(*local.shape)
         return PendingShare(field.combine(*share_of(self.place), *((1, share) for share in others)))
 
     def multiply(self, products: Sequence[Factors]) -> list[PendingShare]:
@@ -122,9 +122,9 @@ class Peers:
     def open(self, share: CheckedShare, reason: AbortReason = "opening") -> Residues:
         """Reveal a value: exchange shares with both peers, and abort unless the three are on one line (rule 2)."""
         message = field.to_bytes(share.residues)
-        heard = self._talk(message, message)
-        line = {self.place: share.residues, self.following: _read(heard[self.following], share.residues)}
-        if not fits(line, self.previous, _read(heard[self.previous], share.residues)):
+        received = self._exchange_round(message, message)
+        line = {self.place: share.residues, self.following: _read(received[self.following], share.residues)}
+        if not fits(line, self.previous, _read(received[self.previous], share.residues)):
             raise Abort(reason)
         value = value_at(line, 0)
         self.opened_digest = digest("opened shares", self.opened_digest, field.to_bytes(value))
@@ -137,7 +137,7 @@ class Peers:
         then choose errors that cancel. The empty round confirms that both peers have received all earlier messages.
         """
         if self.rounds:
-            self._talk(b"", b"")
+            self._exchange_round(b"", b"")
         return Noise(field.to_bytes(self.open(CheckedShare(self.random(1, COIN_ELEMENTS)))), "coin")
 
     def open_masked(self, shares: Sequence[CheckedShare], widths: Sequence[int]) -> list[MaskedValue]:

@@ -89,7 +89,7 @@ def step(state: SessionState, event: SessionEvent) -> tuple[SessionState, tuple[
     """Return the next state and the peers to greet. The caller reads from the state when to take a slot or compute."""
     if state.stage == "ended":
         return state, (event.peer,) if isinstance(event, Greeted) and not PartyPeer(event.greeting).has_ended else ()
-    after = _advanced(_after(state, event))
+    after = _advanced(_apply_event(state, event))
     if isinstance(event, SessionTick) or greeting_of(after) != greeting_of(state):
         return after, tuple(state.peers)
     # A peer that started later has missed the earlier greetings.
@@ -115,25 +115,25 @@ def greeting_of(state: SessionState, frames: int = 0) -> Greeting:
     return Greeting(plan=state.plan, attempt=state.attempt, nonce=nonce_of(state), stage=stage, frames=frames)
 
 
-def _after(state: SessionState, event: SessionEvent) -> SessionState:
+def _apply_event(state: SessionState, event: SessionEvent) -> SessionState:
     match event:
         case Greeted(peer, greeting):
             return _greeted(state, peer, greeting)
         case SlotHeld():
             return replace(state, slot="held")
         case FrameLost():
-            return _again(state, state.attempt + 1)
-        case Worked(fault, peer):
-            return _ended(state, fault, peer)
+            return _restart(state, state.attempt + 1)
+        case Worked(error, peer):
+            return _ended(state, error, peer)
         case SessionTick():
             return _ticked(state, event)
 
 
-def _ended(state: SessionState, fault: SessionFault, peer: int = 0) -> SessionState:
-    return replace(state, stage="ended", fault=fault, peer=peer)
+def _ended(state: SessionState, error: SessionFault, peer: int = 0) -> SessionState:
+    return replace(state, stage="ended", fault=error, peer=peer)
 
 
-def _again(state: SessionState, attempt: int) -> SessionState:
+def _restart(state: SessionState, attempt: int) -> SessionState:
     return _ended(state, "attempts") if attempt > ATTEMPTS_MAX else replace(state, stage="greeting", attempt=attempt)
 
 
@@ -145,9 +145,9 @@ def _greeted(state: SessionState, place: int, greeting: Greeting) -> SessionStat
     before = state.peers[place].said
     state = replace(state, peers={**state.peers, place: PartyPeer(greeting)})
     if greeting.attempt > state.attempt:
-        return _again(state, greeting.attempt)
+        return _restart(state, greeting.attempt)
     has_restarted = before is not None and before.attempt == state.attempt and before.nonce != greeting.nonce
-    return _again(state, state.attempt + 1) if has_restarted else state
+    return _restart(state, state.attempt + 1) if has_restarted else state
 
 
 def _awaited(state: SessionState) -> list[int]:
@@ -178,8 +178,8 @@ def _ticked(state: SessionState, tick: SessionTick) -> SessionState:
     peers = {}
     for place, peer in state.peers.items():
         # A connected peer that has not greeted yet may still be downloading its input.
-        is_due = peer.said.stage != "done" if peer.said else place in tick.gone
-        peers[place] = replace(peer, quiet_ticks=peer.quiet_ticks + 1 if is_due and place not in tick.heard else 0)
+        is_expected = peer.said.stage != "done" if peer.said else place in tick.gone
+        peers[place] = replace(peer, quiet_ticks=peer.quiet_ticks + 1 if is_expected and place not in tick.heard else 0)
         if peers[place].quiet_ticks > (LEFT_TICKS_MAX if peer.has_ended else SILENT_TICKS_MAX):
             return _ended(state, "left" if peer.has_ended else "silent", place)
     if state.stage == "greeting" and state.ticks_left <= 0:

@@ -42,8 +42,8 @@ def check(plan: Plan) -> Circuit:
         field = "outputs"
         outputs = _among(values, plan.outputs)
         require(all(made.gates[at].secret for at in outputs), "an output depends on no secret input")
-    except BadPlan as fault:
-        fault.field = field
+    except BadPlan as error:
+        error.field = field
         raise
     return Circuit(plan, tuple(made.gates), outputs, 1 if all(map(_fits_one_prime, made.gates)) else 2)
 
