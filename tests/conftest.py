@@ -14,6 +14,7 @@ import signal
 import tempfile
 from collections.abc import Generator, Iterator
 from functools import lru_cache
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -30,6 +31,7 @@ MARKERS = (
     "alone: a file that holds the machine to a clock, so nothing runs beside it",
     "fresh: needs the fixtures of its module as no other test has used them, so they are made anew",
     "spoils: leaves the fixtures of its module unfit for other tests, so they are made anew after it",
+    "drawn: a costly variant of a flow; without QUORATE_LONG, a run draws a third of a file's variants",
 )
 
 settings.register_profile("user", max_examples=50, deadline=None, print_blob=True)
@@ -96,8 +98,29 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for path in {item.path for item in items if item.get_closest_marker("slow")}:
         if "mark.slow" not in path.read_text(encoding="utf-8"):  # no shard would have the file
             raise pytest.UsageError(f"{path} has slow tests, so it must name `pytest.mark.slow` itself")
+    _deselect_undrawn(config, items)
     if config.getoption("--reverse"):
         items.reverse()
+
+
+def _deselect_undrawn(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Draw from the tests with the marker `drawn`, unless the command line asks for them by name or by that marker."""
+    if config.getoption("keyword") or "drawn" in config.getoption("markexpr"):
+        return
+    requested = {argument.partition("[")[0].partition("::")[2] for argument in config.args}
+    cases_by_file: dict[Path, list[str]] = {}
+    for item in items:
+        if item.get_closest_marker("drawn") and item.name.partition("[")[0] not in requested:
+            cases_by_file.setdefault(item.path, []).append(item.nodeid)
+    if not cases_by_file:
+        return
+    from tests.support import long_mode  # it reads the seed on import, so it must come after this file has set it
+
+    if long_mode.LARGE:
+        return
+    undrawn = {case for cases in cases_by_file.values() for case in long_mode.list_undrawn(cases, long_mode.FRESH)}
+    config.hook.pytest_deselected(items=[item for item in items if item.nodeid in undrawn])
+    items[:] = [item for item in items if item.nodeid not in undrawn]
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -9,6 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.feature_table import load_rows
+from tests.support.long_mode import list_undrawn
 from tests.support.patience import HUNG_S
 from tests.support.repository import ROOT
 
@@ -43,6 +45,12 @@ def test_spoils(used, case): used.append("spoilt"); print("case", case, used.cou
 def test_between(used): assert "spoilt" not in used; used.append("between")
 @pytest.mark.fresh
 def test_fresh(used): assert used == []
+"""
+VARIANTS = """import pytest
+def test_flow(): ...
+@pytest.mark.drawn
+@pytest.mark.parametrize("case", range(7))
+def test_variant(case): ...
 """
 
 
@@ -124,3 +132,28 @@ def test_shared_fixtures_are_made_anew_where_a_test_says_so(
     lines = run_tests(tmp_path, {"shared": SHARED}, ci="")
     assert " 5 passed " in lines[-1], lines
     assert [line for line in lines if line.startswith("case ")] == cases
+
+
+def test_a_run_draws_a_third_of_the_marked_tests_unless_all_are_requested(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def summarize(options: str = "") -> str:
+        monkeypatch.setenv("PYTEST_ADDOPTS", options)
+        return run_tests(tmp_path, {"variants": VARIANTS}, ci="true")[-1]
+
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
+    monkeypatch.delenv("QUORATE_LONG", raising=False)
+    assert " 4 passed, 4 deselected " in summarize()
+    for request in ("test_variants.py::test_variant", "-k test_variant[", "-m drawn"):
+        assert " 7 passed" in summarize(request), request
+    monkeypatch.setenv("QUORATE_LONG", "1")
+    assert " 8 passed in " in summarize()
+
+
+def test_the_seed_decides_the_draw_and_a_test_that_a_table_names_always_runs() -> None:
+    of_a_feature = next(row.tests[0] for row in load_rows() if row.tests)
+    variants = [f"tests/test_variants.py::test_variant[{number}]" for number in range(3)]
+    cases = [f"{of_a_feature}[case]", *variants]
+    draws = [set(cases).difference(list_undrawn(cases, seed)) for seed in range(100)]
+    assert set(map(frozenset, draws)) == {frozenset((cases[0], variant)) for variant in variants}
+    assert list_undrawn(cases, 5) == list_undrawn(cases[::-1], 5)

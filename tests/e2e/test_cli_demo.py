@@ -85,6 +85,7 @@ def test_the_demo_shows_the_whole_path_in_a_minute(folder: Path) -> None:
     assert is_clean(folder)
 
 
+@pytest.mark.drawn
 def test_without_user_namespaces_the_demo_runs_in_webassembly_and_names_the_fix(folder: Path) -> None:
     if not shutil.which("bwrap"):
         pytest.skip("needs the package bubblewrap")
@@ -96,6 +97,7 @@ def test_without_user_namespaces_the_demo_runs_in_webassembly_and_names_the_fix(
     assert NORTH in done.stdout
 
 
+@pytest.mark.drawn
 def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     command = [*DEMO, "--json"]
     with native_visible():
@@ -109,6 +111,7 @@ def test_the_demo_for_programs_is_one_document(folder: Path) -> None:
     assert all(party["searched"] for party in told["parties"])
 
 
+@pytest.mark.drawn
 def test_the_market_demo_plays_every_scene_and_the_money_adds_up(folder: Path) -> None:
     done = subprocess.run([*DEMO, "market", "--json"], capture_output=True, text=True, env=environment(folder))
     assert (done.returncode, done.stderr) == (0, "")

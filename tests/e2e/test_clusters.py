@@ -82,6 +82,7 @@ def test_withheld_data_can_be_opened_on_the_laptop(cluster):
     assert "same " in cluster.run("rerun n.zip --on login --file people.csv --opening n.opening").stdout
 
 
+@pytest.mark.drawn
 def test_a_run_outlives_its_connection_until_it_is_cancelled(cluster, start):
     cluster.write("endless", {"a.py": "import sys\nprint('begun', file=sys.stderr)\nwhile True: pass"})
     first = start("run --on login a.py")
@@ -120,6 +121,7 @@ def test_an_array_survives_a_cut_a_killed_driver_and_a_killed_element(cluster, s
     assert (said["same"], len(said["sample"]), said["sandbox"]) == (True, 2, "tracer")
 
 
+@pytest.mark.drawn
 def test_more_seeds_than_an_array_may_have_are_published_under_a_throttle(cluster, start):
     cluster.write("limited", STUDY)
     running = start('run --on login --slurm "--array=%1" --seeds 1-6 sim.py --then sum.py --bundle sims.zip')
@@ -133,6 +135,7 @@ def test_more_seeds_than_an_array_may_have_are_published_under_a_throttle(cluste
         assert quorate.rerun_bundle(cluster.project / "sims.zip").same
 
 
+@pytest.mark.drawn
 def test_a_host_without_python_gets_one_once(cluster):
     cluster.add_host_without_python("old-desktop")
     cluster.write("old", {"a.py": "print(6 * 7)"})
@@ -140,6 +143,7 @@ def test_a_host_without_python_gets_one_once(cluster):
     assert [(one.stdout, "sending Python" in one.stderr) for one in runs] == [("42\n", True), ("42\n", False)]
 
 
+@pytest.mark.drawn
 def test_the_jobs_of_a_cleaned_directory_are_cancelled_but_not_from_another_project(cluster, start):
     cluster.write("cleaned", STUDY)
     first = start('run --on login --slurm "--hold" sim.py')
@@ -162,6 +166,7 @@ def test_slurm_gives_its_own_reasons_and_gets_options_as_text(cluster):
     assert not (cluster.home / "x").exists()
 
 
+@pytest.mark.drawn
 def test_a_login_node_needs_no_ssh_and_the_allocation_changes_nothing(cluster):
     cluster.write(
         "there",

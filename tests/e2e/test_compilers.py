@@ -33,12 +33,14 @@ def test_a_job_that_is_seen_to_look_for_a_compiler_gets_one_and_its_program_sees
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 def test_fortran_and_cpp_run_in_a_later_step(author):
     write({"a.f90": "print '(i2)', 42\nend\n", "b.cpp": '#include <iostream>\nint main() { std::cout << "b"; }\n'})
     write({"build.sh": "set -e\ngfortran a.f90 -o a\ng++ b.cpp -o b\n", "run.sh": "./a && ./b"})
     assert author.publish("build.sh --then run.sh").out == "42\nb"
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize(
     ("flags", "warning"), [("-Ofast", "root has approximate instructions"), ("-static", "root was linked with -static")]
 )
@@ -49,6 +51,7 @@ def test_what_cannot_be_pinned_is_reported(author, flags, warning):
     assert warning not in " ".join(author.publish("a.sh").err.split())
 
 
+@pytest.mark.drawn
 def test_a_well_known_library_is_added_and_another_one_is_named(author):
     source = '#include <stdio.h>\n#include <gsl/gsl_sf.h>\nint main(void) { printf("%g", gsl_sf_fact(4)); }\n'
     write({"a.c": "#include <rare/rare.h>\n", "a.sh": "gcc a.c -lgsl -lgslcblas -o /tmp/.a && /tmp/.a"})
@@ -58,6 +61,7 @@ def test_a_well_known_library_is_added_and_another_one_is_named(author):
     assert author.publish("a.sh").out == "24"
 
 
+@pytest.mark.drawn
 def test_an_old_python_links_an_extension(author):
     module = 'static PyModuleDef m = {PyModuleDef_HEAD_INIT, "fast"};\nPyMODINIT_FUNC PyInit_fast(void) '
     write({"fast.c": f"#include <Python.h>\n{module}{{ return PyModule_Create(&m); }}\n", ".python-version": "3.6"})
@@ -66,6 +70,7 @@ def test_an_old_python_links_an_extension(author):
     assert author.publish("a.py").out == "fast\n"
 
 
+@pytest.mark.drawn
 def test_programs_that_measure_time_get_a_note_on_the_simulated_clock(author):
     write({"a.c": "#include <time.h>\nint main(void) { clock(); }\n", "c.f90": "call cpu_time(t)\nend\n"})
     write({"b.cpp": "#include <chrono>\nint main() { std::chrono::steady_clock::now(); }\n", "d.c": "int main() {}\n"})

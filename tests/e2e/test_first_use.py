@@ -86,6 +86,7 @@ def interrupt_each_stage(fault, cache, *prefix):
         yield stage, run(*prefix, sys.executable, "-P", interrupted_rerun.__file__, "study.zip", fault, stage)
 
 
+@pytest.mark.drawn
 def test_after_a_kill_at_each_stage_the_next_command_finishes(index):
     write_bundle(index, [PYTHON])
     for stage, done in interrupt_each_stage("kill", Path("cache")):
@@ -96,6 +97,7 @@ def test_after_a_kill_at_each_stage_the_next_command_finishes(index):
     assert not list(Path("cache/native").glob("*.draft"))
 
 
+@pytest.mark.drawn
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount a small disk")
 def test_after_a_full_disk_at_each_stage_the_next_command_finishes(index):
     write_bundle(index, [PYTHON])

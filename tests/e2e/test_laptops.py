@@ -31,6 +31,7 @@ shift("clock_gettime_ns", 10**9)
 """Advances the wall clock and the boot clock by a second for each byte of a file, but not the monotonic clock."""
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize("options", [(), ("--hubs",)], ids=["direct", "relayed"])
 def test_laptops_return(options: tuple[str, ...], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (skipped := tmp_path / "skipped").touch()

@@ -51,6 +51,7 @@ def test_make_gets_latex_once_it_lacks_it_and_old_by_products_are_no_inputs(auth
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 def test_the_labels_of_a_document_that_no_step_typesets_are_an_input(author):
     preamble = r"\documentclass{article}\usepackage{xr}\externaldocument{supplement}"
     write({"a.tex": document(r"Table \ref{eggs}", preamble), "supplement.tex": ""})
@@ -59,6 +60,7 @@ def test_the_labels_of_a_document_that_no_step_typesets_are_an_input(author):
     assert read_words(read_bundle("out/")["a.pdf"]) == "Table421"
 
 
+@pytest.mark.drawn
 def test_labels_that_only_a_later_step_writes_are_named(author):
     preamble = r"\documentclass{article}\usepackage{xr}\externaldocument{b}"
     write({"a.tex": document(r"Table \ref{eggs}", preamble), "b.tex": document(r"\section{B}\label{eggs}")})
@@ -66,6 +68,7 @@ def test_labels_that_only_a_later_step_writes_are_named(author):
     assert "labels" not in author.run('run --save pdflatex a --then "pdflatex b" --then "pdflatex a"').err
 
 
+@pytest.mark.drawn
 def test_old_by_products_are_no_inputs_of_a_step_that_cleans_up(author):
     write({"a.tex": document("Eggs"), "a.sh": "latexmk -pdf a && latexmk -c a"})
     write({f"a.{suffix}": "" for suffix in ("aux", "fls", "log", "fdb_latexmk")})
@@ -73,6 +76,7 @@ def test_old_by_products_are_no_inputs_of_a_step_that_cleans_up(author):
     assert sorted(read_bundle("in/")) == ["a.sh", "a.tex"]
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize(
     ("script", "title", "used"),
     [
@@ -101,6 +105,7 @@ def test_a_figure_that_a_step_draws_is_not_offered_as_a_file_of_the_authors_tex(
     assert not Path("tex-inputs").exists()
 
 
+@pytest.mark.drawn
 def test_a_script_that_starts_latexmk_still_can_after_the_packages_are_chosen_again(author, monkeypatch):
     own = {"latexmk": "/opt/tex/latexmk"}
     which = shutil.which
@@ -113,6 +118,7 @@ def test_a_script_that_starts_latexmk_still_can_after_the_packages_are_chosen_ag
     assert author.run("run").out.split()[-1] == "0"
 
 
+@pytest.mark.drawn
 def test_an_old_log_stays_a_by_product_once_the_aux_file_is_a_result(author):
     write({"a.tex": document("Eggs"), "a.aux": "", "a.log": "old"})
     author.run("run --save pdflatex a")
@@ -120,12 +126,14 @@ def test_an_old_log_stays_a_by_product_once_the_aux_file_is_a_result(author):
     assert [path.name for path in Path().glob("*.log")] == ["a.log"]
 
 
+@pytest.mark.drawn
 def test_each_pass_is_a_step_with_its_own_sandbox_and_all_sizes_of_cm_super_exist(author):
     write({"a.tex": document(r"\small\texttt{Eggs}", r"\documentclass{article}\usepackage[T1]{fontenc}")})
     assert "one sandbox" not in author.publish('pdflatex a --then "pdflatex a"').err
     assert (read_words(read_bundle("out/")["a.pdf"]), sorted(read_bundle("out/"))) == ("Eggs1", ["a.aux", "a.pdf"])
 
 
+@pytest.mark.drawn
 def test_a_single_pass_that_needed_the_old_labels_is_named_and_data_is_shown_again(author):
     body = r"\section{A}\label{a}\ref{a} \InputIfFileExists{a.out}{}{}"
     write({"a.tex": document(body), "a.aux": "", "a.out": "Result"})
@@ -133,6 +141,7 @@ def test_a_single_pass_that_needed_the_old_labels_is_named_and_data_is_shown_aga
     assert "Result" in read_words(read_bundle("out/")["a.pdf"])
 
 
+@pytest.mark.drawn
 def test_a_latexmkrc_chooses_the_engine_and_an_eps_figure_is_converted_behind_a_pipe(author):
     figure = "%!PS-Adobe-3.0 EPSF-3.0\n%%BoundingBox: 0 0 9 9\n0 0 9 9 rectfill\n"
     preamble = r"\documentclass{article}\usepackage{graphicx}"
@@ -142,6 +151,7 @@ def test_a_latexmkrc_chooses_the_engine_and_an_eps_figure_is_converted_behind_a_
     assert "This is XeTeX" in author.run("run --save a.tex").out
 
 
+@pytest.mark.drawn
 def test_a_makefile_whose_paper_is_not_built_gets_no_latex(author):
     write({"Makefile": "total:\n\techo 42 > total\npaper.pdf:\n\tpdflatex paper\n"})
     write({"paper.tex": "", "paper.aux": "42"})
@@ -159,6 +169,7 @@ def test_the_formats_have_the_bytes_with_which_bundles_were_made(author):
     assert digest.hexdigest()[:16] == "7b7aff1344527f5d"
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize("engine", ["xelatex", "lualatex"])
 def test_unicode_engines_find_fonts_by_name(author, engine):
     preamble = r"\documentclass{article}\usepackage{fontspec}\setmainfont{TeX Gyre Pagella}"
@@ -167,6 +178,7 @@ def test_unicode_engines_find_fonts_by_name(author, engine):
     assert read_bundle("out/")["a.pdf"].startswith(b"%PDF")
 
 
+@pytest.mark.drawn
 def test_matplotlib_gets_latex_for_usetex(author):
     lines = ["import matplotlib.pyplot as plt", 'plt.rc("text", usetex=True)', 'plt.figtext(0.5, 0.5, "$x^2$")']
     lines += ['plt.savefig("a.pdf")', 'plt.savefig("a.png")', "from matplotlib.backends.backend_pdf import PdfFile"]
@@ -176,6 +188,7 @@ def test_matplotlib_gets_latex_for_usetex(author):
     assert (b"CMMI" in read_bundle("out/")["a.pdf"], sorted(read_bundle("out/"))) == (True, ["a.pdf", "a.png"])
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize("has_latex", [False, True])
 @pytest.mark.parametrize(
     ("name", "text"),
@@ -195,6 +208,7 @@ def test_a_script_that_only_asks_for_latex_finds_it_if_the_author_has_it(author,
     assert author.run("run --force").out == f"{has_latex}\n"
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize(
     ("name", "text", "command"),
     [
@@ -230,6 +244,7 @@ def test_a_class_and_a_changed_style_of_the_authors_tree_are_named_and_then_copi
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize(
     ("body", "words"),
     [(r"\typein[\name]{Who?}", "TeX waited for an answer"), (r"\font\own=heron10 \own A", "lacks the font heron10")],

@@ -128,6 +128,7 @@ def test_cloud_office_and_home_in_one_network(lan: Lan) -> None:
     all_serve(founder, "cloud", "office", "home")
 
 
+@pytest.mark.drawn
 def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan) -> None:
     founder = lan.host("founder")
     join(lan.behind_nat("b"), create(founder, founder.address))
@@ -143,6 +144,7 @@ def test_providers_behind_nats_serve_all_but_a_requester_behind_another(lan: Lan
         assert ADVICE in " ".join(laptop.tries(*command.split()).stderr.split())
 
 
+@pytest.mark.drawn
 def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     founder = lan.host("founder")
     made = founder.asks("network", "create", "--listen", f"{founder.address}:7700", "--hubs")
@@ -151,6 +153,7 @@ def test_hubs_carry_a_job_between_two_nats(lan: Lan) -> None:
     all_serve(laptop, "b", given=os.urandom(200_000))
 
 
+@pytest.mark.drawn
 def test_a_network_without_ipv4(lan: Lan) -> None:
     """The long mode has twenty providers."""
     founder, names = lan.host("founder", ipv4=False), [f"p{number}" for number in range(20 if LONG > 1 else 1)]

@@ -52,6 +52,7 @@ def test_an_extension_is_compiled_in_the_job_and_no_binary_is_published(author, 
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 def test_a_module_in_cython_is_compiled(author):
     setup = "from setuptools import setup\nfrom Cython.Build import cythonize\nsetup(ext_modules=cythonize('*.pyx'))"
     write({"setup.py": setup, "twice.pyx": "def of(int x):\n    return 2 * x\n"})
@@ -60,16 +61,19 @@ def test_a_module_in_cython_is_compiled(author):
     assert not Path("twice.c").exists()
 
 
+@pytest.mark.drawn
 def test_a_build_that_fails_shows_the_error_of_the_compiler(author):
     write({**IN_C, "src/kit/sum.c": "#error unfinished", "all.sh": "pip install .\ntotal\n"})
     assert "unfinished" in author.refuse("all.sh", "could not build the project's package").err
 
 
+@pytest.mark.drawn
 def test_a_compiled_module_that_no_step_builds_stops_the_job_before_it_runs(author):
     write({**IN_C, "other.sh": "true"})
     author.refuse("study.py --then other.sh", "kit._sum is the project's own compiled module, and no step builds it")
 
 
+@pytest.mark.drawn
 def test_a_shell_script_gets_the_console_script_of_a_declared_package(author):
     entry = {"tally-1.0.dist-info/entry_points.txt": "[console_scripts]\ncount-up = tally:main\n"}
     wheel("tally", {"tally.py": "def main():\n    print(42)\n", **entry})
@@ -77,6 +81,7 @@ def test_a_shell_script_gets_the_console_script_of_a_declared_package(author):
     assert author.run("run --here all.sh").out.strip() == "42"
 
 
+@pytest.mark.drawn
 def test_a_script_that_fails_for_lack_of_a_gpu_is_told_so(author):
     write({"train.py": "raise AssertionError('Torch not compiled with CUDA enabled')", "arrays.py": "import cupy"})
     for script in ("train.py", "arrays.py"):

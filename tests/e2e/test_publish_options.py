@@ -123,6 +123,7 @@ def test_saved_answers_about_outputs(author):
     rerun_with_private_file(author)
 
 
+@pytest.mark.drawn
 @covers("--then --file --dir --input --input-type --output-type --env --seed --cores --hours --memory-mib --output-kib")
 def test_inputs_and_limits(author):
     source = """import json, os, random, sys
@@ -138,6 +139,7 @@ json.dump([*seen, sys.argv[1], random.random()], open("seen.json", "w"))
     assert author.run("run --seed 6").out != printed
 
 
+@pytest.mark.drawn
 @covers("--data --send-needed --exit-code")
 def test_data_and_files_that_are_found_at_run_time(author):
     write({"a.py": "print(open('set/a.txt').read(), open(chr(98)).read())", "set/a.txt": "1", "b": "2"})
@@ -147,6 +149,7 @@ def test_data_and_files_that_are_found_at_run_time(author):
     assert not Path("../failed.zip").exists()
 
 
+@pytest.mark.drawn
 @covers("--runtime --fuel --run-seconds --without --skip-missing")
 def test_webassembly(author, offline_script):
     """A saved command is always native, so these options reach a bundle through `run --bundle`."""
@@ -201,6 +204,7 @@ def test_downloads(author, tmp_path):
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 @covers("--seeds --each --skip-missing")
 def test_arrays(author, offline_script):
     counts = "import glob\nprint(len(glob.glob('elements/*/x.txt')))"
@@ -211,6 +215,7 @@ def test_arrays(author, offline_script):
     author.require_same_rerun("--sample 1")
 
 
+@pytest.mark.drawn
 @covers("--python-version --packages-from --package --as-of --nearest-versions")
 def test_packages(author):
     source = "import idna, six, sys\nprint(sys.version_info[1], idna.__version__, six.__version__)"
@@ -220,12 +225,14 @@ def test_packages(author):
     assert publish_and_rerun(author, f"{options} --nearest-versions a.py") == "11 3.4 1.16.0\n"
 
 
+@pytest.mark.drawn
 @covers("--octave")
 def test_octave(author):
     write({"a.m": "disp(6 * 7)"})
     assert publish_and_rerun(author, "--octave a.m") == "42\n"
 
 
+@pytest.mark.drawn
 @covers("--render-to")
 def test_another_format_of_a_document(author):
     write({"paper.Rmd": "---\ntitle: Eggs\noutput: pdf_document\n---\n```{r}\n6 * 7\n```\n"})

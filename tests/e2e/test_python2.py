@@ -35,12 +35,14 @@ def test_a_script_divides_as_in_python_2_and_reruns_with_its_figure(author):
     author.require_same_rerun()
 
 
+@pytest.mark.drawn
 def test_matplotlib_starts_no_timer_that_could_move_the_clock(author):
     spy = "import os, sys, threading\nthreading.settrace(lambda *_: os.write(1, 'thread ') and sys.settrace(None))"
     write({"a.py": f"{spy}\nimport pylab\nthreading.Timer(0, os.write, (1, 'own')).start()"})
     assert author.run(f"run --here {OPTION} a.py").out == "thread own"
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize("code", ["print 1", "print(sum(xrange(2)))", "import cPickle; print(1)", "import old"])
 def test_the_error_suggests_the_option_that_works(author, code):
     write({"a.py": code, "old.py": "print 1"})
@@ -59,11 +61,13 @@ def test_the_pins_of_the_project_hold(author):
     assert author.publish(f"{OPTION} run.sh").out == "1.15.0\n"
 
 
+@pytest.mark.drawn
 def test_an_ignored_missing_program_fails_the_run(author):
     write({"a.py": "import subprocess\ntry: subprocess.call(['absent'])\nexcept OSError: print 1"})
     author.refuse(f"{OPTION} a.py", "absent, which the job lacks")
 
 
+@pytest.mark.drawn
 def test_a_job_compiles_an_extension(author):
     module = '#include <Python.h>\nvoid initeggs(void) { Py_InitModule3("eggs", NULL, "42"); }\n'
     setup = "from distutils.core import *\nsetup(ext_modules=[Extension('eggs', ['eggs.c'])])"
@@ -72,11 +76,13 @@ def test_a_job_compiles_an_extension(author):
     assert author.publish(f"{OPTION} run.sh").out == "42\n"
 
 
+@pytest.mark.drawn
 def test_a_script_that_a_shell_starts_gets_the_packages_of_its_own_modules(author):
     write({"run.sh": "python a.py", "a.py": "import eggs", "eggs.py": "import six\nprint(six.PY2)"})
     assert author.publish(f"{OPTION} run.sh").out == "True\n"
 
 
+@pytest.mark.drawn
 def test_packages_that_are_newer_than_the_last_commit_bring_advice_on_the_date(author, monkeypatch):
     write({"a.py": "import six; six.absent"})
     monkeypatch.setenv("GIT_COMMITTER_DATE", "2015-03-01T12:00Z")

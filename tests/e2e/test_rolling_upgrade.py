@@ -196,6 +196,7 @@ def founded(lan: Lan, python: str, *options: str) -> tuple[Host, list[Host]]:
     return founder, providers
 
 
+@pytest.mark.drawn
 def test_five_hosts_under_a_sequencer(lan: Lan, older: str) -> None:
     founder, (p, q, r, s) = founded(lan, older)
     network = Network(founder, [p, q, r, s])
@@ -226,6 +227,7 @@ def test_five_hosts_under_a_sequencer(lan: Lan, older: str) -> None:
     is_refused(late.tries("node", "join", invitation(founder)), "OtherVersion")
 
 
+@pytest.mark.drawn
 def test_four_validators(lan: Lan, older: str) -> None:
     require_engine()
     founder, providers = founded(lan, older, "--ledger", "cometbft")

@@ -120,6 +120,7 @@ def test_a_stated_result_that_the_source_does_not_give_is_refused(author, reposi
         run_blocking(prepare())
 
 
+@pytest.mark.drawn
 @pytest.mark.parametrize(
     ("files", "cause"),
     [
@@ -137,6 +138,7 @@ def test_a_build_that_fails_names_the_package_and_the_cause(author, repositories
     assert author.publish("b.R").out == "1"
 
 
+@pytest.mark.drawn
 def test_a_build_that_never_ends_is_stopped_and_tried_again(author, repositories, monkeypatch):
     repositories.add("broody", "1.0", files={"configure": "#!/bin/sh\nwhile :; do :; done\n"})
     write_lock(broody="1.0")
@@ -176,6 +178,7 @@ def test_a_build_cannot_add_code_that_runs_before_the_script(author, repositorie
     assert author.publish("a.R").out == "TRUE none"
 
 
+@pytest.mark.drawn
 def test_an_installer_passes_only_if_the_job_has_what_it_names(author, repositories):
     repositories.add_commit("ada/nests", "nests", "0.5", files={"R/a.R": "eggs <- function() 5\n"})
     write({"a.R": 'remotes::install_github("ada/nests")\ncat(nests::eggs())'})
@@ -208,6 +211,7 @@ def test_the_projects_own_package_is_installed_and_rstudio_knows_the_script(auth
     assert not read_bundle("out/")
 
 
+@pytest.mark.drawn
 def test_a_source_for_the_compilers_before_2020_is_built(author, repositories):
     fortran = "".join(f"      {line}\n" for line in ("subroutine a", "call b(1.0)", "end", "subroutine b(n)", "end"))
     repositories.add("clutch", "0.1", files={**WITH_C, "src/a.c": "int n;", "src/b.c": "int n;", "src/c.f": fortran})
@@ -215,6 +219,7 @@ def test_a_source_for_the_compilers_before_2020_is_built(author, repositories):
     assert author.publish("a.R").out == "42"
 
 
+@pytest.mark.drawn
 def test_a_package_of_another_repository_is_replaced_only_with_a_note(author, repositories):
     repositories.add("nests", "0.4", files={"R/a.R": "eggs <- function() 1\n"})
     r_base = {"Version": "4.5.3", "Repositories": [{"Name": "lab", "URL": repositories.address + "/lab"}]}
@@ -234,6 +239,7 @@ def test_a_source_that_is_cut_off_is_not_pinned(author, repositories):
     assert author.publish("a.R").out == "1"
 
 
+@pytest.mark.drawn
 def test_a_failed_configure_names_its_library_and_says_how_to_try_again(author, repositories):
     script = "#!/bin/sh\necho checking for pandoc... not found\necho configure: error: egg-config not found\nexit 1\n"
     repositories.add("nests", "0.4", files={"configure": script})

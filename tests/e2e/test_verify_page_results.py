@@ -112,6 +112,7 @@ def test_a_notebook_shows_its_outputs_and_marks_skipped_cells(page):
     assert "Skipped: this cell did not run" in page.inner_text("#contents")
 
 
+@pytest.mark.drawn
 def test_a_report_and_the_readme_get_other_files_of_the_bundle(page):
     files = {
         "out/doc/report.html": '<link rel=stylesheet href="lib/a.css?v=1"><img src="../a%20dot.png"><img src=no><p>x',
@@ -128,6 +129,7 @@ def test_a_report_and_the_readme_get_other_files_of_the_bundle(page):
         assert frame.eval_on_selector_all("img", WIDTHS) == [1]
 
 
+@pytest.mark.drawn
 def test_tables_that_r_markdown_prepares_with_scripts_are_padded_or_marked(page):
     html = '<style>td { padding: 0 }</style><table><td>1</table><div data-pagedtable="false"> <script></script> </div>'
     choose(page, bundle_with({"out/a.html": html}))
@@ -136,6 +138,7 @@ def test_tables_that_r_markdown_prepares_with_scripts_are_padded_or_marked(page)
     assert "needs scripts" in frame.eval_on_selector("div", "table => getComputedStyle(table, '::before').content")
 
 
+@pytest.mark.drawn
 def test_all_tabs_of_a_report_are_shown_under_their_titles(page):
     report = """<style>.tab-content > .tab-pane:not(.active) { display: none !important }</style>
     <ul class="nav"><li><a href="">Table</a></li><li><a href="">Figure</a></li></ul>
@@ -144,6 +147,7 @@ def test_all_tabs_of_a_report_are_shown_under_their_titles(page):
     assert frame_of(page, "report.html").inner_text("body").split() == ["Table", "first", "Figure", "second"]
 
 
+@pytest.mark.drawn
 def test_many_figures_are_thumbnails_that_a_click_enlarges(page):
     traces = {f"out/diagnostics/trace{number}.png": png_of(1) for number in range(6)}
     choose(page, bundle_with(traces | {"out/figure1.pdf": pdf_of()}))
@@ -160,6 +164,7 @@ def test_many_figures_are_thumbnails_that_a_click_enlarges(page):
     assert not trace.locator(".thumbnail").is_visible()
 
 
+@pytest.mark.drawn
 def test_pdfs_and_tiffs_are_drawn_and_damaged_ones_are_named(page):
     good = {f"{font}.pdf": pdf_of(font) for font in ("Helvetica", "Symbol", "ZapfDingbats")} | {"a.tiff": tiff_of(2)}
     bad = {"cut.pdf": "%PDF-1.4", "huge.tif": tiff_of(60_000), "cut.ipynb": "{"}
@@ -236,6 +241,7 @@ def test_a_title_cannot_pass_for_the_verdict_or_push_it_away(page):
     assert tops[-1] < 700
 
 
+@pytest.mark.drawn
 def test_many_files_have_a_natural_order_a_search_and_a_tree(page):
     choose(page, bundle_with({f"out/plots/figure{number}.png": png_of(1) for number in range(1, 201)}))
     assert page.locator(".name").all_inner_texts()[:13] == [
@@ -249,6 +255,7 @@ def test_many_files_have_a_natural_order_a_search_and_a_tree(page):
     assert page.locator(".matches .name").all_inner_texts() == ["out/plots/figure177.png"]
 
 
+@pytest.mark.drawn
 def test_a_result_names_what_its_step_and_the_earlier_ones_read(page):
     def add_steps(recipe):
         steps = recipe["runtime"]["settings"]["steps"]
