@@ -1,9 +1,9 @@
-"""Runs an array on an engine, in batches of several elements. Other tasks of the engine get their turns in between.
+"""Runs an array job (one program, many inputs called elements) on an engine in batches, interleaved with other tasks.
 
-The engine sees only batches. So an array waits in the same queue as other tasks, and holds a worker for one turn at
-most. Elements that a turn did not reach are sent again; if elements are slow, the batches become smaller. Outcomes keep
-the order of the elements. If one element ends with a failure, or the time is over, the whole array ends and its running
-guests are killed. A stoppable array starts no element after its notice, and ends with those that it has.
+Each batch waits in the engine's ordinary queue, and occupies a worker for at most one turn (a short time slice).
+Elements that a turn did not reach are sent again, in smaller batches. Results keep the order of the elements. If a
+batch fails or the time limit is reached, the whole array ends and its running guests are killed. A stoppable array
+starts no further batch after a stop notice, and returns the results so far.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def array_id_of(batch: Batch) -> bytes:
 
 
 class Arrays:
-    """Runs arrays on an engine. `slots` is how many guests the engine runs at once."""
+    """Runs arrays on an engine. `slots` is the number of guests that the engine runs at once."""
 
     def __init__(self, engine: Engine, slots: int) -> None:
         self._engine = engine
@@ -41,8 +41,8 @@ class Arrays:
         self._under_way: dict[bytes, _Array] = {}
 
     async def run(self, task: Task, clock_ms: int, slots: int = 0) -> Execution:
-        """Like `Engine.run`. Runs all inputs of a batch, within `clock_ms` after the first one has started. With
-        `slots`, it takes no more than so many."""
+        """Run a task like `Engine.run`, but run all inputs of a `Batch`, within `clock_ms` from the start of the first.
+        A nonzero `slots` limits the number of concurrent batches."""
         if not isinstance(task, Batch):
             return await self._engine.run(task)
         if task.id in self._under_way:
@@ -54,17 +54,16 @@ class Arrays:
             del self._under_way[task.id]
 
     def is_running(self, task_id: bytes) -> bool:
-        """Whether the array has started."""
+        """Return whether the array or ordinary task has started."""
         array = self._under_way.get(task_id)
         return array.has_begun if array is not None else self._engine.is_running(task_id)
 
     def glimpse(self, task_id: bytes) -> Glimpse | None:
-        """Like `Engine.glimpse`."""
         array = self._under_way.get(task_id)
         return array.glimpse() if array is not None else self._engine.glimpse(task_id)
 
     async def cancel(self, task_id: bytes) -> bool:
-        """Like `Engine.cancel`."""
+        """Cancel an array or ordinary task and wait for it to end. Return False if there is no such task."""
         array = self._under_way.get(task_id)
         if array is None:
             return await self._engine.cancel(task_id)
@@ -99,8 +98,8 @@ class _Array:
         return self._began_s is not None or any(map(self._engine.is_running, self._batches))
 
     def glimpse(self) -> Glimpse | None:
-        """The progress of an array is the share of its elements that have ended. It has no live log, because each
-        member runs the elements in another order."""
+        """Return the array's usage, with the share of finished elements as its progress. There is no live log, because
+        each member runs the elements in a different order."""
         if not self.has_begun:
             return None
         running = [seen for seen in map(self._engine.glimpse, self._batches) if seen]
@@ -126,14 +125,13 @@ class _Array:
         return self._summary()
 
     async def stop(self, verdict: RunStatus) -> None:
-        """Starts no further batch and kills the running ones. Returns once their guests are gone. If it is called
-        twice, the first verdict counts."""
+        """Start no further batch, kill the running ones and wait for them to exit. The first call's `verdict` wins."""
         self._verdict = self._verdict or verdict
         self._news.set()
         await asyncio.gather(*(self._engine.cancel(batch) for batch in tuple(self._batches)))
 
     async def _work(self) -> None:
-        """Runs one batch after another until every element has ended."""
+        """Run one batch after another until every element has ended or the array is stopped."""
         while self._verdict is None and not self._saves.has_notice and len(self._ends) < len(self._task.inputs):
             left_ms = self._left_ms()
             if left_ms <= 0:
@@ -172,7 +170,7 @@ class _Array:
             self._batches.discard(name)
 
     def _take(self) -> list[int]:
-        """The next elements in order: at most `_batch_max`, at most BATCH_BYTES unless one alone has more."""
+        """Dequeue the next batch's indexes: up to `_batch_max` elements and BATCH_BYTES, but at least one element."""
         places = [self._pending.popleft()]
         size = len(self._task.inputs[places[0]])
         while self._pending and len(places) < self._batch_max:
@@ -183,7 +181,7 @@ class _Array:
         return places
 
     def _keep(self, places: list[int], ends: tuple[RunEnd, ...]) -> None:
-        """Keeps the results of a turn. Elements that it did not reach come next."""
+        """Store the results of a batch, requeue its unfinished elements at the front, and adjust the batch size."""
         self._ends.update(zip(places, ends, strict=False))
         left = places[len(ends) :]
         self._pending.extendleft(reversed(left))

@@ -11,7 +11,7 @@ _Done = TypeVar("_Done")
 
 
 def run_blocking(coroutine: Coroutine[Any, Any, _Done]) -> _Done:
-    """Run a coroutine to its end. It gets a thread of its own, because a notebook already runs a loop in this one."""
+    """Run a coroutine to completion. Use a new thread, because in a notebook this thread already runs an event loop."""
     loop = asyncio.new_event_loop()
     work = loop.create_task(coroutine)
     try:

@@ -1,8 +1,8 @@
-"""The parent's side of every child process that works on a job: its start, its frames, and its end.
+"""Starts and ends the child processes that work on jobs, and exchanges frames (messages) with them.
 
-A child gets one end of a socket pair as its standard input, and answers there (`parent_channel`). It inherits no other
-descriptor and no variable, unless the caller names them. The child jails itself. It then dies with the thread that has
-started it (`jail`).
+A child gets one end of a socket pair as its standard input, and replies on it (see `parent_channel`). It inherits no
+other file descriptor or environment variable unless the caller passes them. The child jails itself, and from then on
+dies when the thread that started it ends (see `jail`).
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ SEND_BUFFER_BYTES = MIB
 
 
 class Channel:
-    """Frames over a socket whose other end is not trusted. Use it in one event loop, or only through `ask_blocking`.
+    """Exchanges frames over a socket with an untrusted peer. Use it in one event loop, or only through `ask_blocking`.
 
-    Reading raises OSError if the other end is gone, or if a frame is malformed or above `frame_bytes_max`.
+    Reading raises OSError if the peer is gone, or if a frame is malformed or larger than `frame_bytes_max`.
     """
 
     def __init__(self, end: socket.socket, frame_bytes_max: int = frames.FRAME_BYTES_MAX) -> None:
@@ -49,15 +49,15 @@ class Channel:
         return sum(map(len, self._unsent))
 
     def send(self, *messages: object) -> None:
-        """Sends all together, so that the other end wakes up only once. What the socket does not accept now is sent
-        later."""
+        """Send the messages in one write, so that the peer wakes only once. Buffer whatever the socket cannot take
+        yet."""
         self._unsent.append(memoryview(b"".join(map(frames.encode, messages))))
         if len(self._unsent) == 1 and not self._flush():
             self._loop = asyncio.get_running_loop()
             self._loop.add_writer(self.socket.fileno(), self._writable)
 
     async def receive(self, kind: Any) -> Any:
-        """The next frame. For a deadline, use `asyncio.timeout`: other tasks run before each read."""
+        """Return the next frame, decoded as `kind`. `asyncio.timeout` works, because this yields before each read."""
         try:
             while missing := self._received.missing_bytes():
                 await self.readable()
@@ -67,7 +67,7 @@ class Channel:
             raise ConnectionError("the child process sent an invalid response") from None
 
     def ask_blocking(self, message: object, kind: Any, seconds: float) -> Any:
-        """Sends one frame and receives one. Raises TimeoutError if both together take longer than `seconds`."""
+        """Send one frame and return the response. Raise TimeoutError if the exchange takes longer than `seconds`."""
         until = time.monotonic() + seconds
         self.socket.settimeout(seconds)
         self.socket.sendall(frames.encode(message))
@@ -82,7 +82,7 @@ class Channel:
             raise ConnectionError("the child process sent an invalid response") from None
 
     async def readable(self) -> None:
-        """Waits until a read would not block."""
+        """Wait until a read would not block."""
         if (descriptor := self.socket.fileno()) < 0:
             return
         self._loop = asyncio.get_running_loop()
@@ -91,11 +91,11 @@ class Channel:
         try:
             await self._readable.wait()
         finally:
-            if self.socket.fileno() >= 0:  # after `close`, the number may be that of another socket
+            if self.socket.fileno() >= 0:  # after `close`, another socket may have reused the descriptor
                 self._loop.remove_reader(descriptor)
 
     def close(self) -> None:
-        """A `receive` that waits raises OSError."""
+        """Close the socket. A pending `receive` raises OSError."""
         if self._loop is not None and self.socket.fileno() >= 0:
             self._loop.remove_reader(self.socket.fileno())
             self._loop.remove_writer(self.socket.fileno())
@@ -109,7 +109,7 @@ class Channel:
             self._received.add(data)
 
     def _flush(self) -> bool:
-        """Returns whether nothing is left to send."""
+        """Send as much buffered data as the socket accepts, and return whether the buffer is now empty."""
         try:
             while self._unsent:
                 self._unsent[0] = self._unsent[0][self.socket.send(self._unsent[0]) :]
@@ -118,7 +118,7 @@ class Channel:
         except BlockingIOError:
             return False
         except OSError:
-            self._unsent.clear()  # The other end is gone. The reader finds that out, after the last answers.
+            self._unsent.clear()  # The peer is gone. `receive` reports that after reading the remaining frames.
         return True
 
     def _writable(self) -> None:
@@ -127,10 +127,10 @@ class Channel:
 
 
 class ChildProcess(Channel):
-    """A new process, and the channel to it. Raises OSError if it cannot be started.
+    """Starts a process and is the channel to it. Raises OSError if the process cannot be started.
 
-    One that `is_trusted` has no jail. It shares the folder and the standard error of this process, and is killed
-    together with all processes that it starts.
+    With `is_trusted`, the child has no jail. It shares this process's working directory and standard error, and is
+    killed together with all processes that it starts.
     """
 
     def __init__(
@@ -165,7 +165,7 @@ class ChildProcess(Channel):
         self._has_group = is_trusted
 
     def kill(self) -> None:
-        """Any thread may call it."""
+        """Kill the process without waiting for it. This method is thread-safe."""
         if self.process.returncode is None:
             IDLE_GROUP.release(self.process.pid)
         if self._has_group and self.process.returncode is None:
@@ -174,21 +174,21 @@ class ChildProcess(Channel):
         self.process.kill()
 
     def end(self) -> int:
-        """Kills and reaps the process. Returns its exit status, which is negative after a signal."""
+        """Kill and reap the process. Return its exit status, which is negative after a signal."""
         self.kill()
         self.close()
         return self.process.wait()
 
     def end_soon(self) -> asyncio.Future[int]:
-        """Like `end`, but a thread waits: the kernel takes a while to free a large memory."""
+        """Do the same as `end`, but wait in a thread, because the kernel is slow to free a large amount of memory."""
         self.kill()
         self.close()
         return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
 
 
 async def fetch_fault(command: Sequence[str]) -> str:
-    """Run a trusted child with the variables of this process, and return the one text that it sends: why it failed, or
-    nothing. Cancelling the call kills the child."""
+    """Run a trusted child with this process's environment, and return its error message, which is empty on success.
+    Cancelling the call kills the child."""
     try:
         child = ChildProcess(command, os.environ, is_trusted=True)
     except OSError as refusal:
@@ -202,9 +202,9 @@ async def fetch_fault(command: Sequence[str]) -> str:
 
 
 class ForkServer:
-    """A child that has loaded its libraries, and forks for each byte that it gets. That is far quicker than a new
-    Python. It gets only descriptors, so no fork inherits another one's secrets. It starts when it is needed, and ends
-    with `close`, with this object or with this process."""
+    """A child process that preloads its libraries and forks for each byte received, which is far faster than starting
+    Python. The server receives only file descriptors, so no fork inherits another fork's secrets. It starts on demand,
+    and ends on `close`, when this object is garbage-collected, or when this process exits."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str] = ENVIRONMENT_DEFAULT) -> None:
         self._command, self._environment = command, environment
@@ -212,7 +212,7 @@ class ForkServer:
         self.close: Callable[[], object] = lambda: None
 
     def fork(self, descriptors: Sequence[int], frame_bytes_max: int = frames.FRAME_BYTES_MAX) -> Channel:
-        """The channel to a new fork, which gets the other end and then `descriptors`. Raises OSError."""
+        """Fork a child and return the channel to it, or raise OSError. The child gets its socket and `descriptors`."""
         if self._server is None or self._server.process.poll() is not None:
             self.close()
             self._server = ChildProcess(self._command, self._environment)

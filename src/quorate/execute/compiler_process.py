@@ -1,7 +1,7 @@
-"""A process that compiles one module in a jail, and ends. It never runs a guest, so its machine code may be kept.
+"""A jailed process that compiles one module and exits. It never runs a guest, so its machine code is safe to cache.
 
-It reads a `CompileOrder`, and then the bare module. The exit code says what it has written back: the machine code with
-its outline, or the reason why the module is refused.
+It reads a `CompileOrder` followed by the module's raw bytes. The exit code indicates what it has written back: the
+machine code with the module's outline, or the reason why the module is refused.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def main() -> None:
     order: frames.CompileOrder = parent.read()
     worker_jail.die_first_without_memory()
     ensure_stack()
-    # wasmtime starts its threads at their first use, so they inherit every layer of the jail.
+    # wasmtime starts its threads on first use, which is after the jail is applied, so they inherit all jail layers.
     os.environ["RAYON_NUM_THREADS"] = str(order.threads)
     is_parallel = order.threads > 1
     engines = {
@@ -51,7 +51,7 @@ def main() -> None:
                 limit="contract, for a contract",
             )
         outline = engines[order.engine].read_outline(module)
-        # Services and earlier releases load only code that the first engine has made.
+        # Use the oldest engine that supports the module: services and earlier releases load only FIRST_ENGINE's code.
         program = engines[outline.engine].compile(module, outline)
         parent.sink.write(program.module.serialize())
         parent.sink.write(trailer_of(program.outline))

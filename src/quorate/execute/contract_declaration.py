@@ -1,4 +1,4 @@
-"""Reads what a contract declares, in both forms of contracts."""
+"""Reads the declaration of a contract, whether the contract is bytecode or WebAssembly."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ WASM_MAGIC = b"\0asm"
 
 
 def contract_of(program: bytes) -> Contract:
-    """The declaration of a contract: from its binary, or from the section of a WebAssembly module. Raises BadContract,
-    and for a module also the errors of `contract_wasm.declaration.interface_of`."""
+    """Return the declaration in a bytecode binary or in a WebAssembly module's contract section. Raise BadContract, and
+    for a module also the errors of `contract_wasm.declaration.interface_of`."""
     # Imported here, because every client imports this file, and few deploy a contract.
     from quorate.execute.contract_wasm import declaration as wasm
     from quorate.language import declaration as bytecode

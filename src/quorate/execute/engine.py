@@ -1,6 +1,6 @@
-"""The interface of an engine, with its limits, tasks and results.
+"""The interface of an execution engine, with its limits, tasks and results.
 
-Limits are set before a run and enforced during it. Section 4.3 of the design has defaults and tiers.
+Limits are set before a run and enforced during it. `DEFAULT`, `LIGHT` and `FULL` are the standard sets of limits.
 """
 
 from __future__ import annotations
@@ -25,33 +25,34 @@ FUEL_MAX = 2**62
 MEMORY_BYTES_MAX = 2**32
 RUN_MS_MAX = 24 * 3600 * 1000
 ENDLESS_MS = 3650 * RUN_MS_MAX
-"""The time of a native script that has no limit. A network's own cap is far lower."""
+"""The time limit that represents "unlimited" for a native script. A network's own cap is far lower."""
 OUTPUT_BYTES_MAX = 64 * MIB
 LARGE_OUTPUT_BYTES_MAX = DATA_BYTES_MAX
-"""The bound from the second native edition on. Its large results travel as one data set."""
+"""The output limit from the second native edition on, in which large results are transferred as one data set."""
 TURN_MS = 50
-"""How long a worker runs elements of a batch before it sends the results that it has."""
+"""The length of a turn: how long a worker runs elements of a batch before it sends the results so far."""
 TURN_BYTES = MIB
-"""How many bytes of output and log it collects before it sends them."""
+"""A turn also ends when the worker has collected this many bytes of output and log."""
 REPEAT_TIME_FACTOR = 4
-"""A run that has crashed gets so many times its time limit on top, for the repeats that find its bill. Together they
-use at most three times the fuel of the run."""
+"""A crashed run is repeated to measure the fuel to bill, and gets this multiple of its time limit as extra time.
+Together, the repeats use at most three times the fuel of the run."""
 RELEASED_ENGINE = "wasmtime-50.0.1+c5d5de38c2ca6064"
-"""The name of the behaviour that `wasm/behaviour.json` pins. It only looks like a version: other builds have it too."""
+"""The name of the engine behaviour recorded in `wasm/behaviour.json`. Any wasmtime version that matches gets this
+name."""
 UNRELEASED = "unreleased-"
-"""How the name of any other behaviour begins."""
+"""The prefix of the name of any other engine behaviour."""
 PURE = "pure"
 COMMAND = "command"
 CONTRACT = "contract"
 MACHINE, TRANSLATION = CONTRACT_ENGINES = ("machine", "translation")
 """The engines for bytecode contracts, see `contracts.runner`."""
 PROFILES = (PURE, COMMAND)
-"""The profiles of ordinary programs, which have one entry. Contracts are called by function and have a state."""
+"""The profiles of ordinary programs, which have one entry point. Contracts instead have several functions and state."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """What one run may use. An error stream of more than `log_bytes` loses its middle. Files count as memory, and
-    also towards `disk_bytes` unless that is 0. WebAssembly uses only one of its `cpu_cores`."""
+    """The resource limits of one run. Standard error is cut in the middle if it exceeds `log_bytes`. Files count as
+    memory, and also towards `disk_bytes` unless that is 0. WebAssembly uses one core regardless of `cpu_cores`."""
 
     memory_bytes: int = 64 * MIB
     fuel: int = 10**9
@@ -61,13 +62,13 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     disk_bytes: int = 0
     cpu_cores: int = 1
     allows_large: bool = False
-    """Whether the run may have large files and more than 4 GiB of memory. Standard output keeps OUTPUT_BYTES_MAX."""
+    """Whether the run may use large files and over 4 GiB of memory. OUTPUT_BYTES_MAX still limits standard output."""
     bills_crashes_by_use: bool = False
-    """Whether WebAssembly that traps reports the fuel that it used, and not all of `fuel`. Nothing else of the outcome
-    depends on it. All members of a vote must have the same value."""
+    """Whether WebAssembly that traps reports the fuel that it used, instead of all of `fuel`. The rest of the outcome
+    is unaffected. All members of a vote must use the same value."""
     engine: int = FIRST_ENGINE
-    """The version of the WebAssembly engine that the job names. A module that needs a newer one is refused, as it is by
-    members that lack that version."""
+    """The WebAssembly engine version that the job requests. A module that needs a newer version is refused even if this
+    machine has that version, so that all members agree."""
 
     def __post_init__(self) -> None:
         bounds = {
@@ -93,14 +94,14 @@ LIGHT, FULL = (
 
 
 BlockSource: TypeAlias = Callable[[int, int], Awaitable[bytes]]
-"""Gets the place of a data set in the workspace and the number of a block, and returns the plaintext of this block. For
-a native script it may append the following blocks. If it raises an error, the guest is ended and `Engine.run` raises
-the same error."""
+"""A callback that takes a data set's index in the workspace and a block number, and returns the block's plaintext. For
+a native script it may append the following blocks. If it raises, the guest is ended and `Engine.run` re-raises."""
 
 
 class Saves:
-    """Joins a stoppable task with its provider. The provider gives notice, and the engine keeps the `last` save of the
-    guest. An engine that cannot do so leaves it empty. Each side sets the function by which it hears of the other."""
+    """The state that a provider and an engine share for a stoppable task. The provider calls `give_notice` to request a
+    stop, which triggers the engine's `on_notice`. The engine passes each state that the guest saves to `keep`, which
+    sets `last` and triggers the provider's `on_save`. With an engine that does not support saves, `last` stays None."""
 
     def __init__(self) -> None:
         self.last: RunEnd | None = None
@@ -118,22 +119,21 @@ class Saves:
 
 
 class Module(NamedTuple):
-    """A module's bytes under their BLAKE3-256."""
+    """A module's bytes and their BLAKE3-256 digest."""
 
     digest: Digest
     code: bytes
 
 
 class Task(msgspec.Struct, frozen=True, kw_only=True):
-    """One run to do. `id` is chosen by the caller, and must be unique among the running tasks.
+    """A request to run a program once. The caller chooses `id`, which must be unique among the running tasks.
 
-    `digest` is the BLAKE3 of `module`; a module with another digest is refused before it is read. An empty `entry`
-    means the default of the profile (`run` or `_start`). `given` says which of clock, environment, files and random
-    numbers a command may use. `dependencies` has all modules that the module imports from, directly
-    or through other dependencies. For a contract call, `stdin` is an encoded `CallArguments`, `world` an encoded
-    `CallWorld`, and the output an encoded `CallOutcome`. A worker serves only one `requester`. The tasks of the
-    machine itself have none, and leave their worker unused. Only a stoppable task has `saves`. The time for its
-    machine code is taken from `compiling`.
+    `digest` is the BLAKE3 of `module`; on a mismatch the module is refused before it is parsed. An empty `entry` means
+    the profile's default (`run` or `_start`). `given` lists which of clock, environment, files and random numbers a
+    command may use. `dependencies` holds all modules that the module imports, directly or indirectly. For a contract
+    call, `stdin` is an encoded `CallArguments`, `world` an encoded `CallWorld`, and the output an encoded
+    `CallOutcome`. A worker serves only one `requester`. The machine's own tasks have no requester, and leave their
+    worker available to any. Only a stoppable task has `saves`. Compile time is charged to the allowance `compiling`.
     """
 
     id: bytes
@@ -154,29 +154,30 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     requester: bytes = b""
     compiling: Allowance | None = None
     memory_wait_ms: int = 0
-    """How long the guest may wait for a provider's memory before it is refused. Zero means without end."""
+    """How long the task may wait for free memory at the provider before it is refused. Zero means no limit."""
     local_files: tuple[LocalFile, ...] = ()
-    """Large inputs of the machine's own user. The job sees them exactly as it would see the files of a data set."""
+    """Large input files of the local user. The job sees them exactly as it would see the files of a data set."""
     result_folder: str = ""
-    """An empty folder that the caller owns and removes. After the run it contains each file that LARGE_RESULTS_FILE
-    lists, under its path. Without such a folder, a result that would have large files exceeds the output limit."""
+    """An empty directory that the caller owns and removes. After the run it contains each file that LARGE_RESULTS_FILE
+    lists, under its path. Without this directory, a result with large files exceeds the output limit."""
     keeps_files_on_disk: bool = False
-    """Whether the job's files may lie in `result_folder` while it runs, where they do not count as memory. Only the
-    size of the disk bounds them there, so this is for the machine's own user."""
+    """Whether the job's files may be stored in `result_folder` during the run, where they do not count as memory. Only
+    the size of the disk limits them there, so this option is for the local user only."""
     is_observed: bool = False
-    """Whether the execution of a native script gets an `Observation`. The caller must then check that the local files
-    which were read have not changed. It does not affect the result."""
+    """Whether to record an `Observation` of a native script, which does not affect the result. The caller must then
+    check that the local files which the script read have not changed."""
     is_sealed: bool = False
     """Whether the modules are secret, so that their machine code is stored only in encrypted form."""
 
     @property
     def modules(self) -> tuple[Module, ...]:
-        """All modules of the program, with its own module last."""
+        """Return all modules of the program, with the main module last."""
         return (*self.dependencies, Module(self.digest, self.module))
 
     def cache_key(self, module: Module) -> Digest:
-        """The name of a module's machine code. Each requester has its own, or speed would tell what others have run.
-        Contracts and what the operator has installed are public."""
+        """Return the cache key of a module's machine code. Keys differ by requester, since a fast cache hit would
+        reveal what others have run. Contracts and modules that the operator has installed are public, and share one
+        key."""
         if self.is_sealed:
             return digest("sealed machine code", self.requester, module.digest)
         is_public = not self.requester or not module.code or self.profile == CONTRACT
@@ -184,17 +185,17 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Batch(Task, frozen=True, kw_only=True):
-    """Several runs of one program. Each input has its own store, limits and clock.
+    """Several runs of one program. Each input has its own WebAssembly store, limits and clock. `stdin` is not used.
 
-    A worker runs the inputs in order for one short turn (`TURN_MS`, `TURN_BYTES`), and returns the results it has, at
-    least one. The caller has to send the remaining inputs again. So other tasks get their turns. `stdin` is not used.
+    A worker runs the inputs in order for one short turn (`TURN_MS`, `TURN_BYTES`), so that other tasks can run too. It
+    returns the results so far, at least one. The caller must send the remaining inputs again.
     """
 
     inputs: tuple[bytes, ...]
 
 
 class RunEnd(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """How one run ended, without what only the worker can measure."""
+    """The outcome of one run, without the machine-dependent measurements that `Execution` adds."""
 
     status: RunStatus
     fuel_used: int
@@ -206,18 +207,18 @@ class RunEnd(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields
 
 
 class FailedCommand(NamedTuple):
-    """A process below a step that ended with an exit code other than 0."""
+    """A subprocess of a step that exited with a nonzero code."""
 
     command: str
     exit_code: int
 
 
 class Observation(NamedTuple):
-    """What a sandbox has seen a command do. It is no part of the result, and nobody votes on it.
+    """The file accesses and failed subprocesses of a sandboxed command. They are not part of the result or the vote.
 
-    `read` has the paths in the job of the inputs that were read before anything replaced them. The others are absolute
-    paths in the sandbox: those that were `touched` exist and were tested, entered, listed or created, and those that
-    were `updated` were written without losing their content.
+    `read` lists the inputs that were read before being replaced, by their paths in the job. `touched` and `updated`
+    hold absolute paths in the sandbox. `touched` paths exist and were tested, entered, listed or created. `updated`
+    paths were written without discarding their previous content.
     """
 
     read: tuple[str, ...]
@@ -227,13 +228,13 @@ class Observation(NamedTuple):
 
 
 class Execution(msgspec.Struct, frozen=True, kw_only=True):
-    """How a run ended and what it used.
+    """The outcome of a run and the resources that it used.
 
-    If the status is votable, these fields are the same on every honest executor: status, exit_code, output, files,
-    log, fuel_used and guest_memory_bytes (the most linear memory of the guest). These are measured here and never voted
-    on: memory_peak_bytes (the worker's peak resident size during the run), cpu_ms, wall_ms and layers (the active jail
-    layers). in_bytes is the size of input and arguments. `ends` has the results of a batch, in the order of its inputs;
-    the status is then success, or the failure that ended the batch.
+    If the status is votable, these fields are the same on every honest executor: status, exit_code, output, files, log,
+    fuel_used and guest_memory_bytes (the guest's peak linear memory). These are measured locally and never voted on:
+    memory_peak_bytes (the worker's peak resident size during the run), cpu_ms, wall_ms and layers (the active jail
+    layers). in_bytes is the size of input and arguments. For a batch, `ends` holds the results in input order, and the
+    status is success or the failure that ended the batch.
     """
 
     status: RunStatus
@@ -242,9 +243,9 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     log: bytes = b""
     fuel_used: int = 0
     counts_fuel: bool = True
-    """If not, the run is billed by `cpu_ms`."""
+    """If False, the run is billed by `cpu_ms`."""
     metered_ms: int = 0
-    """The time on the wall that a price by the minute applies to. Only functions have one."""
+    """The wall-clock time that is billed at a per-minute price. It is set only for function calls."""
     guest_memory_bytes: int = 0
     memory_peak_bytes: int = 0
     cpu_ms: int = 0
@@ -255,33 +256,33 @@ class Execution(msgspec.Struct, frozen=True, kw_only=True):
     files: RunFiles = ()
     ends: tuple[RunEnd, ...] = ()
     opened: bytes = b""
-    """Of a party: the digest of all values that its session has opened."""
+    """For a computation on secret shares: the digest of all values that the session has revealed."""
     is_confirmed: bool = False
-    """Of a function: its `check` has confirmed the expected output, so it has not computed one."""
+    """For a function call: whether its `check` accepted the expected output, so that the output was not recomputed."""
     failure: str = ""
-    """Why this machine has failed, if a jail knows it. It is meant for the machine's own user."""
+    """The reason for a failure of this machine, if the jail reported one. It is meant for the local user."""
     disk_peak_bytes: int = 0
-    """The most that the files in a jail have taken, measured here."""
+    """The peak size of the files in the jail, measured locally."""
     observation: Observation | None = None
     has_repeats: bool = False
-    """Whether a crashed run was repeated to find its bill. The times include the repeats."""
+    """Whether a crashed run was repeated to measure the fuel to bill. The times include the repeats."""
 
 
 class Tail(NamedTuple):
-    """The newest bytes of a stream, and how many it has had in all."""
+    """The most recent bytes of a stream. `end` is the total number of bytes written so far."""
 
     end: int = 0
     data: bytes = b""
 
     def between(self, start: int, end: int) -> bytes:
-        """The bytes before position `end`, back to `start` or as far as they are here."""
+        """Return the bytes from position `start` up to `end`, without the part that is no longer buffered."""
         first = self.end - len(self.data)
         return self.data[max(0, start - first) : end - first] if first <= end <= self.end else b""
 
 
 class Glimpse(NamedTuple):
-    """A guest while it runs: its processor time, the progress that it has reported (0 to 1000), and its output.
-    `fuel` is an estimate, and 0 if the guest counts none."""
+    """A snapshot of a running guest: its processor time, the progress that it reported (0 to 1000), and its output.
+    `fuel` is an estimate, and 0 if the guest's fuel is not metered."""
 
     cpu_ms: int = 0
     progress: int | None = None
@@ -293,12 +294,11 @@ class Glimpse(NamedTuple):
 
 
 class Engine(Protocol):
-    """Runs tasks in the order in which they arrive, one in each slot.
+    """Runs tasks in order of arrival, one per slot.
 
     `run` raises a UserError if the module or task can never run. Otherwise it returns an Execution, also for failures.
-    `is_running` is true as soon as the guest has a slot. From then on `glimpse` shows what it does; before, it returns
-    None. `cancel` returns once the guest is gone, or False if there is no such task. `close` ends all processes and may
-    be called twice.
+    `is_running` is true once the guest has a slot. From then on `glimpse` returns a snapshot instead of None. `cancel`
+    returns once the guest has exited, or False for an unknown task. `close` ends all processes and is idempotent.
     """
 
     async def start(self) -> None: ...

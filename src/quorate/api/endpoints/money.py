@@ -1,4 +1,4 @@
-"""The endpoints of accounts and stakes. Every node answers them."""
+"""Endpoints for accounts and stakes, which every node serves."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MONEY: ApiRole[LedgerClient] = ApiRole("purse")
 
 
 class AccountName(Parameters, frozen=True):
-    """The whole id of an account, or the name of a member."""
+    """The full id of an account, or the name of a member."""
 
     account: str
 

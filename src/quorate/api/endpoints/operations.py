@@ -1,4 +1,4 @@
-"""The endpoints for those who run a node: probes, metrics, backups and the packages of runtimes."""
+"""Endpoints for node operators: health probes, metrics, backups and runtime packages."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Endpoint`, which checks each call; `ApiRole`, which declares endpoints; and `Handlers`, which do their work."""
+"""The framework of the API: `ApiRole` declares endpoints, `Endpoint` checks each call, and `Handlers` do the work."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 HEX = re.compile(r"[0-9a-f]+")
 JOBS_PER_POINT = 4
-"""A request that names many jobs costs more, because the node reads each of them."""
+"""A request costs one extra rate-limit point per this many jobs that it names, because the node reads each job."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
 _NAMING = ("case", "job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
 _LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
@@ -34,7 +34,7 @@ H = TypeVar("H")
 
 EndpointFunction: TypeAlias = Callable[[H, Caller, Q], Awaitable[A]]
 DECLARED: list[Endpoint[Any, Any]] = []
-"""The endpoints of the modules that are loaded so far. `api/products.py` has the whole list."""
+"""The endpoints of the modules imported so far. `api/products.py` has the complete list."""
 
 
 class Relay(Protocol):
@@ -44,8 +44,8 @@ class Relay(Protocol):
 
 
 class BodyPool(NamedTuple):
-    """Memory for the bodies of one public endpoint. Strangers may send large bodies only to an endpoint that has its
-    own, so that they lock nobody else out. Errors name it as `field`."""
+    """A separate memory budget for the request bodies of one public endpoint. Anonymous callers may send large bodies
+    only to an endpoint with such a budget, so that they cannot lock others out. `field` is its name in errors."""
 
     field: str
     bytes_max: int
@@ -53,8 +53,11 @@ class BodyPool(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class ApiRole(Generic[H]):
-    """The key of a handler of type `H`. Its `name` is published with each endpoint, and need not be unique.
-    A node that lacks the handler asks the `relay`, or refuses the call; `whose` then says which node has it."""
+    """The lookup key of a handler of type `H`. Its `name` is published with each endpoint, and need not be unique.
+
+    A call is forwarded if the process has a handler for the role `relay`. Otherwise, a node that lacks this role's
+    handler refuses the call, and the error quotes `whose`, a description of the nodes that have the role.
+    """
 
     name: str
     relay: ApiRole[Relay] | None = None
@@ -63,7 +66,7 @@ class ApiRole(Generic[H]):
     def endpoint(
         self, method: str, path: str, scope: Scope, status: int = 200, weight: int = 1, pool: BodyPool | None = None
     ) -> Callable[[EndpointFunction[H, Q, A]], Endpoint[Q, A]]:
-        """Makes an endpoint of a function. In `path`, `{name:path}` is a parameter that may contain slashes."""
+        """Return a decorator that declares an endpoint. In `path`, a `{name:path}` parameter may contain slashes."""
 
         def declare(function: EndpointFunction[H, Q, A]) -> Endpoint[Q, A]:
             DECLARED.append(Endpoint(function, method, path, scope, status, self, weight, pool))
@@ -79,7 +82,7 @@ POLICY: ApiRole[PolicyHandler] = ApiRole("policy")
 
 
 class Handlers:
-    """The handlers that one process has. `api/handlers.py` builds those of a node."""
+    """The handlers of one process, by role. `api/handlers.py` builds the handlers of a node."""
 
     def __init__(self) -> None:
         self._by_role: dict[ApiRole[Any], Any] = {}
@@ -98,7 +101,7 @@ class Handlers:
 
 
 class TenantCall(NamedTuple):
-    """One call by a tenant. `run` runs the endpoint with a request."""
+    """A tenant's call, as passed to a guard. The guard calls `run` with a request to execute the endpoint."""
 
     handlers: Handlers
     caller: Caller
@@ -108,13 +111,13 @@ class TenantCall(NamedTuple):
 
 Guard: TypeAlias = Callable[[TenantCall, Any], Awaitable[Any]]
 GUARDS: dict[type, Guard] = {}
-"""For each type of request, what checks that its objects are the tenant's and fit its quotas (`authorization.py`)."""
+"""By request type, the function that checks a tenant's ownership and quotas (see `authorization.py`)."""
 
 
 @dataclass(eq=False, repr=False)
 class Endpoint(Generic[Q, A]):
-    """One endpoint, which takes a `Q` and gives an `A`. `status` is the HTTP status of its answer. A call takes
-    `weight` points of the caller's rate."""
+    """An API endpoint with request type `Q` and response type `A`. `status` is the HTTP status of a successful
+    response. Each call counts `weight` points against the caller's rate limit."""
 
     _function: EndpointFunction[Any, Q, A]
     method: str
@@ -132,7 +135,8 @@ class Endpoint(Generic[Q, A]):
         self.summary = " ".join((self._function.__doc__ or "").split())
 
     def permit(self, handlers: Handlers, caller: Caller) -> None:
-        """The first check of `call`. A route also makes it before it reads a body."""
+        """Check the caller's credential and scope. `call` does this first, and routes also do it before reading a
+        body."""
         gate = handlers[ACCESS]
         try:
             gate.require_valid(caller)
@@ -142,8 +146,8 @@ class Endpoint(Generic[Q, A]):
             raise gate.turn_away(caller, self.name, refusal) from None
 
     async def call(self, handlers: Handlers, caller: Caller, request: Q) -> A:
-        """The only way to run an endpoint. It checks scope, rate, whose the objects are, and quotas. Then it runs the
-        endpoint, and writes a line to the access log."""
+        """Check scope, rate limit, ownership and quotas, then run the endpoint and write a line to the access log.
+        Every request to the node must go through this method."""
         gate = handlers[ACCESS]
         self.permit(handlers, caller)
         gate.charge(caller, self.name, self.weight + len(getattr(request, "jobs", ())) // JOBS_PER_POINT)
@@ -152,7 +156,7 @@ class Endpoint(Generic[Q, A]):
             if caller.credential and isinstance(answer, AsyncGeneratorType):
                 answer = await gate.watched(caller, answer)
             elif self.scope in _READING:
-                gate.require_valid(caller)  # the endpoint may have waited for a minute
+                gate.require_valid(caller)  # the credential may have ended during a long wait
         except BaseException as fault:
             gate.failed(caller, self.name, _about(request), fault)
             raise
@@ -175,19 +179,20 @@ class Endpoint(Generic[Q, A]):
             )
         run: Callable[[Q], Awaitable[Any]] = partial(self._function, handlers[role], caller)
         if caller.via != "socket" and self.scope in _READING and handlers[POLICY].book:
-            # The policy is asked inside the guard, so that it gives away nothing about the jobs of other tenants.
+            # The policy is evaluated inside the guard, so that it reveals nothing about the jobs of other tenants.
             run = partial(handlers[POLICY].reading, self.scope, caller, run)
         if caller.identities is None or self.guard is None:
             return run(request)
         return self.guard(TenantCall(handlers, caller, self, run), request)
 
     def call_relayed(self, handlers: Handlers, caller: Caller, request: Q) -> Awaitable[A]:
-        """Runs a relayed endpoint, whose caller the node has checked."""
+        """Run the endpoint for a relayed call, without checks: the node has already checked the caller."""
         return self._function(handlers[self.role], caller, request)
 
     @property
     def guard(self) -> Guard | None:
-        """Not cached: a client loads endpoints without the guards, and may start a node later."""
+        """Return the guard for the request type, if any. Not cached: a client may start a node and load guards
+        later."""
         return next((GUARDS[kind] for kind in self.takes.__mro__ if kind in GUARDS), None)
 
     @property
@@ -200,13 +205,13 @@ class Endpoint(Generic[Q, A]):
 
     @cached_property
     def _types(self) -> dict[str, Any]:
-        # The type of the handler is imported for annotations only, so it cannot be looked up.
+        # Skip the handler's type: it is imported only under TYPE_CHECKING, so it cannot be resolved.
         wanted = {name: self._function.__annotations__[name] for name in ("request", "return")}
         return get_type_hints(SimpleNamespace(__annotations__=wanted), self._function.__globals__)
 
 
 def _about(item: Any) -> str:
-    """What a request names, for the log. Only ids and names get there: a token in a wrong field is too long."""
+    """Return the id or name in a request or response, for the log. A token pasted there is too long, and is omitted."""
     for field in _NAMING:
         if named := getattr(item, field, None):
             first, more = (named[0], len(named) - 1) if isinstance(named, tuple) else (named, 0)

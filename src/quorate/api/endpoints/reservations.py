@@ -15,7 +15,7 @@ RESERVATIONS: ApiRole[ReservationHandler] = ApiRole("reservations")
 
 
 class ReservationName(Parameters, frozen=True):
-    """The id of a reservation, or its beginning."""
+    """The id of a reservation, or a prefix of the id."""
 
     reservation: str
 

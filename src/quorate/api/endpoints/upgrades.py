@@ -1,4 +1,4 @@
-"""The endpoints of releases and upgrades. Every node asks for releases; only a governor's upgrades."""
+"""Endpoints for releases and upgrades. Any node can list releases, but only a governor can request an upgrade."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""GraphQL over the endpoints. `schema` is plain text; the other files need the extra `graphql`."""
+"""A GraphQL interface to the endpoints. All modules except `schema` need the package extra `graphql`."""

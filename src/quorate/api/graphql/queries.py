@@ -1,8 +1,7 @@
-"""Answers GraphQL in three steps: find the endpoints that a query names, call them, and cut their answers to its
-fields.
+"""Executes GraphQL in three steps: find the endpoints that a query names, call them, and select the requested fields.
 
-Only the second step runs in the node's loop, by `Endpoint.call` as for REST. The other two can take a second, so
-they run in one thread, in which tenants take turns. A subscription is sent as server-sent events (`graphql-sse`).
+Only the second step runs in the node's event loop, through `Endpoint.call` as for REST. The other two can take a
+second, so they run in one thread that tenants use in turn. Subscriptions use server-sent events (`graphql-sse`).
 """
 
 from __future__ import annotations
@@ -62,8 +61,8 @@ LIMITS = {
     "verbs": 10,
     "cost": 100_000,
 }
-"""The usual query of tools for the schema fits. A fragment counts as a level, and its selections count each time that
-it is used. `cost` counts the fields of the answer."""
+"""Limits per query, which allow the standard introspection query. A fragment adds one level of depth, and its
+selections count at each use. `verbs` limits the endpoint calls, and `cost` the fields in the response."""
 _OPENS = (TokenKind.BRACE_L, TokenKind.BRACKET_L)
 _CLOSES = (TokenKind.BRACE_R, TokenKind.BRACKET_R)
 
@@ -75,7 +74,8 @@ class GraphRequest(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _Plan(NamedTuple):
-    """`calls` has an endpoint and its arguments for each key of the answer, in the order of the query."""
+    """A parsed query. `calls` maps each top-level key of the response to an endpoint and its arguments, in query
+    order."""
 
     request: GraphRequest
     document: DocumentNode
@@ -83,11 +83,11 @@ class _Plan(NamedTuple):
 
 
 class _TooCostly(BaseException):
-    """graphql-core would note an ordinary exception, and go on with the next field."""
+    """Aborts a query that exceeds the cost limit. graphql-core would catch an ordinary `Exception` and continue."""
 
 
 class Queries:
-    """Belongs to one node."""
+    """Executes the GraphQL requests of one node."""
 
     def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
@@ -95,7 +95,7 @@ class Queries:
         self._turns = defaultdict[bytes, asyncio.Lock](asyncio.Lock)
 
     async def answer(self, caller: Caller, body: bytes) -> Response:
-        """A query that is refused as a whole gets the status of its error, and none of its endpoints has run."""
+        """Execute a request. An invalid query gets the HTTP status of its error, and runs no endpoint."""
         try:
             plan = await self._away(caller, _planned, body)
             answers = {key: await self._call(caller, *call) for key, call in plan.calls.items()}
@@ -133,7 +133,7 @@ class Queries:
 
 
 def _planned(body: bytes) -> _Plan:
-    """Runs the query with no answers, to see which endpoints it names. Raises QuorateError or GraphQLError."""
+    """Find the endpoint calls of a query by executing it with stub resolvers. Raise QuorateError or GraphQLError."""
     request = from_json(body, GraphRequest)
     plan = _Plan(request, parsed_query(request.query), {})
 
@@ -175,7 +175,7 @@ def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, st
 
 
 def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
-    """Raises TooLarge."""
+    """Execute the query, with `at_field` as middleware for each field. Raise TooLarge if it exceeds the cost limit."""
     fields = count(1)
 
     def counted(*given: Any, **arguments: Any) -> Any:
@@ -191,7 +191,7 @@ def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
 
 
 def _formatted(error: QuorateError | GraphQLError) -> dict[str, Any]:
-    """`extensions` has the problem that the REST API would send."""
+    """Return the error in GraphQL's format, with the REST API's problem details under `extensions`."""
     cause, place = (error.original_error, error.formatted) if isinstance(error, GraphQLError) else (error, {})
     if not isinstance(cause, QuorateError):
         cause = InvalidField(error.message[:512], field="query", fix="see docs/spec/schema.graphql")
@@ -219,9 +219,9 @@ def require_within(limit: str, amount: int) -> None:
 
 
 def parsed_query(text: str) -> DocumentNode:
-    """Parse a query within limits. They come before validation, whose time grows with the square of the fields.
+    """Parse a query and check its size limits. Raise TooLarge or GraphQLError.
 
-    Raises TooLarge or GraphQLError.
+    The limits must be checked before validation, which takes time quadratic in the number of fields.
     """
     require_within("characters", len(text))
     lexer = Lexer(Source(text))
@@ -235,7 +235,7 @@ def parsed_query(text: str) -> DocumentNode:
     parts = [part for part in document.definitions if isinstance(part, ExecutableDefinitionNode)]
     fragments = {part.name.value: part.selection_set for part in parts if isinstance(part, FragmentDefinitionNode)}
     for part in parts:
-        # A fragment that nobody uses is validated too.
+        # Count fragments separately, because unused fragments are validated too.
         _count(part.selection_set, 1, fragments, Counter() if isinstance(part, FragmentDefinitionNode) else counts)
     return document
 

@@ -1,8 +1,7 @@
-"""The GraphQL schema as text, made from the description of endpoints. Names and forms are those of JSON at the REST
-API.
+"""Generates the GraphQL schema text from the API description, with the same names and types as the REST API's JSON.
 
-An endpoint that only reads is a query, a stream is a subscription, and every other endpoint is a mutation. Endpoints
-that carry raw bytes have only their REST path.
+A read-only endpoint is a query, a stream is a subscription, and every other endpoint is a mutation. Endpoints that
+carry raw bytes are available only through REST.
 """
 
 from __future__ import annotations
@@ -26,7 +25,7 @@ PLAIN = {"boolean": "Boolean", "bytes": "Hex", "text": "String", "word": "String
 
 
 def root_of(endpoint: dict[str, Any]) -> str | None:
-    """The root type that has this endpoint as a field, if any has."""
+    """Return the name of the root type that has this endpoint as a field, or None if the endpoint is REST-only."""
     bodies = {body["as"] for body in (endpoint["takes"], endpoint["gives"]) if body}
     if "bytes" in bodies:
         return None
@@ -50,7 +49,7 @@ def schema_text() -> str:
 
 
 class _Writer:
-    """`met` has the definition of each type that was named."""
+    """Converts endpoints to GraphQL fields, and collects in `met` the definitions of the types that they refer to."""
 
     def __init__(self, types: dict[str, Any]) -> None:
         self._types = types
@@ -62,7 +61,7 @@ class _Writer:
         gives = endpoint["gives"] or {"as": "status"}
         form = gives.get("of") or {"form": "text" if gives["as"] == "text" else "boolean"}
         about = json.dumps(f"{endpoint['about']} {Scope(endpoint['scope']).sentence}")
-        # A refused endpoint is null, so that the others of one query keep their answers.
+        # The field is nullable, so that a failing endpoint does not discard the other results of the query.
         return f"  {about}\n  {name}{arguments and f'({arguments})'}: {self._type(form, False).rstrip('!')}\n"
 
     def _field(self, name: str, form: dict[str, Any], is_input: bool) -> str:
