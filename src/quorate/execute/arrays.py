@@ -38,33 +38,33 @@ class Arrays:
     def __init__(self, engine: Engine, slots: int) -> None:
         self._engine = engine
         self.slots = max(1, slots)
-        self._under_way: dict[bytes, _Array] = {}
+        self._running: dict[bytes, _Array] = {}
 
     async def run(self, task: Task, clock_ms: int, slots: int = 0) -> Execution:
         """Run a task like `Engine.run`, but run all inputs of a `Batch`, within `clock_ms` from the start of the first.
         A nonzero `slots` limits the number of concurrent batches."""
         if not isinstance(task, Batch):
             return await self._engine.run(task)
-        if task.id in self._under_way:
+        if task.id in self._running:
             raise InvalidField("an array job with this id is already running on this machine", field="id")
-        array = self._under_way[task.id] = _Array(self._engine, task, clock_ms)
+        array = self._running[task.id] = _Array(self._engine, task, clock_ms)
         try:
             return await array.run(slots or BATCHES_PER_SLOT * self.slots)
         finally:
-            del self._under_way[task.id]
+            del self._running[task.id]
 
     def is_running(self, task_id: bytes) -> bool:
         """Return whether the array or ordinary task has started."""
-        array = self._under_way.get(task_id)
+        array = self._running.get(task_id)
         return array.has_begun if array is not None else self._engine.is_running(task_id)
 
     def glimpse(self, task_id: bytes) -> Glimpse | None:
-        array = self._under_way.get(task_id)
+        array = self._running.get(task_id)
         return array.glimpse() if array is not None else self._engine.glimpse(task_id)
 
     async def cancel(self, task_id: bytes) -> bool:
         """Cancel an array or ordinary task and wait for it to end. Return False if there is no such task."""
-        array = self._under_way.get(task_id)
+        array = self._running.get(task_id)
         if array is None:
             return await self._engine.cancel(task_id)
         await array.stop(RunStatus.CANCELLED)
@@ -89,8 +89,8 @@ class _Array:
         self._verdict: RunStatus | None = None
         self._refusal: QuorateError | None = None
         self._total = Execution(status=RunStatus.SUCCESS)
-        self._news = asyncio.Event()
-        self._saves.on_notice = self._news.set
+        self._changed = asyncio.Event()
+        self._saves.on_notice = self._changed.set
         self.over = asyncio.Event()
 
     @property
@@ -107,19 +107,19 @@ class _Array:
         fuel = sum(end.fuel_used for end in self._ends.values()) + sum(seen.fuel for seen in running)
         return Glimpse(cpu_ms, PROGRESS_MAX * len(self._ends) // len(self._task.inputs), fuel=fuel)
 
-    async def run(self, lanes: int) -> Execution:
-        self._batch_max = max(1, min(BATCH_ELEMENTS, -(-len(self._pending) // lanes)))
-        working = [asyncio.create_task(self._work()) for _ in range(min(lanes, len(self._pending)))]
+    async def run(self, concurrency: int) -> Execution:
+        self._batch_max = max(1, min(BATCH_ELEMENTS, -(-len(self._pending) // concurrency)))
+        working = [asyncio.create_task(self._work()) for _ in range(min(concurrency, len(self._pending)))]
         try:
             await asyncio.wait(working, return_when=asyncio.FIRST_EXCEPTION)
         finally:
-            for lane in working:
-                lane.cancel()
+            for task in working:
+                task.cancel()
             await asyncio.wait(working)
             self.over.set()
-        for lane in working:
-            if not lane.cancelled():
-                lane.result()
+        for task in working:
+            if not task.cancelled():
+                task.result()
         if self._refusal is not None:
             raise self._refusal
         return self._summary()
@@ -127,7 +127,7 @@ class _Array:
     async def stop(self, verdict: RunStatus) -> None:
         """Start no further batch, kill the running ones and wait for them to exit. The first call's `verdict` wins."""
         self._verdict = self._verdict or verdict
-        self._news.set()
+        self._changed.set()
         await asyncio.gather(*(self._engine.cancel(batch) for batch in tuple(self._batches)))
 
     async def _work(self) -> None:
@@ -139,28 +139,28 @@ class _Array:
             elif self._pending:
                 await self._next_batch(left_ms)
             else:
-                self._news.clear()
-                await self._news.wait()
+                self._changed.clear()
+                await self._changed.wait()
 
     async def _next_batch(self, left_ms: int) -> None:
-        places = self._take()
+        indexes = self._take()
         try:
-            execution = await self._run(places, left_ms)
-        except QuorateError as fault:
-            self._refusal = self._refusal or fault
+            execution = await self._run(indexes, left_ms)
+        except QuorateError as error:
+            self._refusal = self._refusal or error
             return await self.stop(RunStatus.CANCELLED)
         if self._verdict is None:
             self._measure(execution)
             if execution.status is not RunStatus.SUCCESS:
                 return await self.stop(execution.status)
-            self._keep(places, execution.ends)
-        return self._news.set()
+            self._store_results(indexes, execution.ends)
+        return self._changed.set()
 
-    async def _run(self, places: list[int], left_ms: int) -> Execution:
+    async def _run(self, indexes: list[int], left_ms: int) -> Execution:
         self._number += 1
         name = self._task.id + self._number.to_bytes(_NUMBER_BYTES, "big")
         limits = msgspec.structs.replace(self._task.limits, run_ms=min(self._task.limits.run_ms, left_ms))
-        inputs = tuple(self._task.inputs[place] for place in places)
+        inputs = tuple(self._task.inputs[index] for index in indexes)
         wait_ms = self._task.memory_wait_ms if self._number == 1 else 0  # later batches may wait for earlier ones
         batch = msgspec.structs.replace(self._task, id=name, inputs=inputs, limits=limits, memory_wait_ms=wait_ms)
         self._batches.add(name)
@@ -171,19 +171,19 @@ class _Array:
 
     def _take(self) -> list[int]:
         """Dequeue the next batch's indexes: up to `_batch_max` elements and BATCH_BYTES, but at least one element."""
-        places = [self._pending.popleft()]
-        size = len(self._task.inputs[places[0]])
-        while self._pending and len(places) < self._batch_max:
+        indexes = [self._pending.popleft()]
+        size = len(self._task.inputs[indexes[0]])
+        while self._pending and len(indexes) < self._batch_max:
             size += len(self._task.inputs[self._pending[0]])
             if size > BATCH_BYTES:
                 break
-            places.append(self._pending.popleft())
-        return places
+            indexes.append(self._pending.popleft())
+        return indexes
 
-    def _keep(self, places: list[int], ends: tuple[RunEnd, ...]) -> None:
+    def _store_results(self, indexes: list[int], ends: tuple[RunEnd, ...]) -> None:
         """Store the results of a batch, requeue its unfinished elements at the front, and adjust the batch size."""
-        self._ends.update(zip(places, ends, strict=False))
-        left = places[len(ends) :]
+        self._ends.update(zip(indexes, ends, strict=False))
+        left = indexes[len(ends) :]
         self._pending.extendleft(reversed(left))
         self._batch_max = len(ends) if left else min(BATCH_ELEMENTS, 2 * self._batch_max)
 
@@ -216,7 +216,7 @@ class _Array:
             return msgspec.structs.replace(self._total, status=verdict, fuel_used=fuel)
         if verdict is not None:
             return msgspec.structs.replace(self._total, status=verdict, fuel_used=0)
-        ends = tuple(self._ends.get(place) or RunEnd(RunStatus.STOPPED, 0) for place in range(elements))
+        ends = tuple(self._ends.get(index) or RunEnd(RunStatus.STOPPED, 0) for index in range(elements))
         fuel = sum(max(end.fuel_used, ELEMENT_FUEL_MIN) for end in self._ends.values())
         status = RunStatus.SUCCESS if len(self._ends) == elements else RunStatus.STOPPED
         return msgspec.structs.replace(self._total, status=status, ends=ends, fuel_used=fuel)

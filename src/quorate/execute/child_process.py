@@ -191,8 +191,8 @@ async def fetch_fault(command: Sequence[str]) -> str:
     Cancelling the call kills the child."""
     try:
         child = ChildProcess(command, os.environ, is_trusted=True)
-    except OSError as refusal:
-        return str(refusal)
+    except OSError as error:
+        return str(error)
     try:
         return str(await child.receive(str))
     except OSError:

@@ -34,12 +34,12 @@ def main() -> None:
         version: WasmtimeEngine(GuardLimits(engine=version), is_parallel=is_parallel)
         for version in (FIRST_ENGINE, SECOND_ENGINE)
     }
-    held = worker_jail.apply(
+    layers = worker_jail.apply(
         worker_jail.JailPolicy(
             data_bytes=order.data_bytes, parent=order.parent, niceness=order.niceness, allows_threads=is_parallel
         )
     )
-    worker_jail.require(held, order.minimum)
+    worker_jail.require(layers, order.minimum)
     signal.setitimer(signal.ITIMER_PROF, order.cpu_s)
     module = parent.source.read(order.module_bytes)
     exit_code = 0
@@ -55,8 +55,8 @@ def main() -> None:
         program = engines[outline.engine].compile(module, outline)
         parent.sink.write(program.module.serialize())
         parent.sink.write(trailer_of(program.outline))
-    except UserError as fault:
-        parent.sink.write(msgspec.msgpack.encode(frames.refusal_of(0, fault, fault.field)))
+    except UserError as error:
+        parent.sink.write(msgspec.msgpack.encode(frames.refusal_of(0, error, error.field)))
         exit_code = frames.EXIT_REFUSED
     parent.sink.flush()
     os._exit(exit_code)

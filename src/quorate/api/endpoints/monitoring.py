@@ -58,7 +58,7 @@ class LastPeriods(Parameters, frozen=True):
 async def listing(handler: JobHandler, caller: Caller, request: Newest) -> JobList:
     """Lists jobs, newest first. A page of a long search may be short: continue while it has a `next`."""
     _require_between(request.limit, "limit", LISTED_MAX)
-    after = bytes.fromhex(_cursor(request.cursor, "cursor", _PLACE))
+    after = bytes.fromhex(_validate_cursor(request.cursor, "cursor", _PLACE))
     return await handler.page(
         caller.identities, JobFilter.of(request.state, request.text, request.since_ms), after, request.limit
     )
@@ -68,14 +68,16 @@ async def listing(handler: JobHandler, caller: Caller, request: Newest) -> JobLi
 async def changes(handler: JobHandler, caller: Caller, request: EventPlace) -> JobChanges:
     """Streams the latest state of each job that changes. The stream can be resumed for 7 days, also after a restart."""
     return handler.watch.changes(
-        caller.identities, int(request.after, 16) if _cursor(request.after, "after", _MARK) else None
+        caller.identities, int(request.after, 16) if _validate_cursor(request.after, "after", _MARK) else None
     )
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/events", Scope.JOBS_READ)
 async def events(handler: JobHandler, caller: Caller, request: JobEventPlace) -> JobChanges:
     """Streams the state of a job at each change, until the job is settled."""
-    return handler.watch.events(find_job(handler, caller, request).job_id, _cursor(request.after, "after", _MARK))
+    return handler.watch.events(
+        find_job(handler, caller, request).job_id, _validate_cursor(request.after, "after", _MARK)
+    )
 
 
 @REQUESTER.endpoint("GET", "/v1/jobs/{job}/timeline", Scope.JOBS_READ, weight=2)
@@ -97,17 +99,17 @@ async def providers(handler: JobHandler, caller: Caller, request: None) -> Provi
     return handler.watch.providers(caller.identities)
 
 
-def _require_between(number: int, field: str, most: int) -> None:
-    if not 1 <= number <= most:
+def _require_between(number: int, field: str, maximum: int) -> None:
+    if not 1 <= number <= maximum:
         raise InvalidField(
             f"{number} is out of range for the parameter {field}",
             field=field,
-            limit=f"1 to {most}",
+            limit=f"1 to {maximum}",
             fix="choose a number in this range",
         )
 
 
-def _cursor(text: str, field: str, pattern: str) -> str:
+def _validate_cursor(text: str, field: str, pattern: str) -> str:
     if not re.fullmatch(pattern, text):
         limit, fix = "a cursor that this node returned", "copy the whole cursor, or omit it"
         raise InvalidField(f"{text[:32]!a} is not a valid cursor", field=field, limit=limit, fix=fix)

@@ -37,8 +37,8 @@ async def readiness(handler: Node, caller: Caller, request: None) -> Health:
     """Readiness probe: responds with 503 while the node has a problem, or is drained."""
     from quorate.node.handlers.health import summarize_problems
 
-    if why := summarize_problems(handler):
-        raise NotServing(why, field="node", fix="run quorate node status for details")
+    if problems := summarize_problems(handler):
+        raise NotServing(problems, field="node", fix="run quorate node status for details")
     return Health("ready")
 
 

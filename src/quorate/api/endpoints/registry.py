@@ -137,31 +137,33 @@ class Endpoint(Generic[Q, A]):
     def permit(self, handlers: Handlers, caller: Caller) -> None:
         """Check the caller's credential and scope. `call` does this first, and routes also do it before reading a
         body."""
-        gate = handlers[ACCESS]
+        access = handlers[ACCESS]
         try:
-            gate.require_valid(caller)
+            access.require_valid(caller)
             if self.scope not in caller.scopes:
                 caller.require(self.scope, f"call {self.name}")
         except QuorateError as refusal:
-            raise gate.turn_away(caller, self.name, refusal) from None
+            raise access.turn_away(caller, self.name, refusal) from None
 
     async def call(self, handlers: Handlers, caller: Caller, request: Q) -> A:
         """Check scope, rate limit, ownership and quotas, then run the endpoint and write a line to the access log.
         Every request to the node must go through this method."""
-        gate = handlers[ACCESS]
+        access = handlers[ACCESS]
         self.permit(handlers, caller)
-        gate.charge(caller, self.name, self.weight + len(getattr(request, "jobs", ())) // JOBS_PER_POINT)
+        access.charge(caller, self.name, self.weight + len(getattr(request, "jobs", ())) // JOBS_PER_POINT)
         try:
-            answer = await self._guarded(handlers, caller, request)
-            if caller.credential and isinstance(answer, AsyncGeneratorType):
-                answer = await gate.watched(caller, answer)
+            response = await self._guarded(handlers, caller, request)
+            if caller.credential and isinstance(response, AsyncGeneratorType):
+                response = await access.watched(caller, response)
             elif self.scope in _READING:
-                gate.require_valid(caller)  # the credential may have ended during a long wait
-        except BaseException as fault:
-            gate.failed(caller, self.name, _about(request), fault)
+                access.require_valid(caller)  # the credential may have ended during a long wait
+        except BaseException as error:
+            access.failed(caller, self.name, _log_subject(request), error)
             raise
-        gate.log.write(caller, self.name, _about(request) or (_about(answer) if self.method == "POST" else ""), "ok")
-        return cast("A", answer)
+        access.log.write(
+            caller, self.name, _log_subject(request) or (_log_subject(response) if self.method == "POST" else ""), "ok"
+        )
+        return cast("A", response)
 
     def _guarded(self, handlers: Handlers, caller: Caller, request: Q) -> Awaitable[Any]:
         role = self.role
@@ -210,11 +212,11 @@ class Endpoint(Generic[Q, A]):
         return get_type_hints(SimpleNamespace(__annotations__=wanted), self._function.__globals__)
 
 
-def _about(item: Any) -> str:
+def _log_subject(item: Any) -> str:
     """Return the id or name in a request or response, for the log. A token pasted there is too long, and is omitted."""
     for field in _NAMING:
         if named := getattr(item, field, None):
             first, more = (named[0], len(named) - 1) if isinstance(named, tuple) else (named, 0)
-            text = first.hex() if isinstance(first, bytes) else first if isinstance(first, str) else _about(first)
+            text = first.hex() if isinstance(first, bytes) else first if isinstance(first, str) else _log_subject(first)
             return (text if _LOGGED.fullmatch(text) else "") + (f" and {more} more" if more else "")
     return ""

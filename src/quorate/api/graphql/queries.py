@@ -97,21 +97,21 @@ class Queries:
     async def answer(self, caller: Caller, body: bytes) -> Response:
         """Execute a request. An invalid query gets the HTTP status of its error, and runs no endpoint."""
         try:
-            plan = await self._away(caller, _planned, body)
+            plan = await self._in_thread(caller, _plan_query, body)
             answers = {key: await self._call(caller, *call) for key, call in plan.calls.items()}
             for key, (endpoint, _) in plan.calls.items():
                 if endpoint.gives == JobChanges and isinstance(answers[key], QuorateError):
-                    return _refused(answers[key])
+                    return _error_response(answers[key])
                 if endpoint.gives == JobChanges:
                     return EventStream(self._events(caller, plan, key, answers[key]))
         except (QuorateError, GraphQLError) as error:
-            return _refused(error)
-        return _answered(await self._away(caller, _shaped, plan, answers), 200, list(answers.values()))
+            return _error_response(error)
+        return _json_response(await self._in_thread(caller, _render, plan, answers), 200, list(answers.values()))
 
     async def _call(self, caller: Caller, endpoint: Endpoint[Any, Any], arguments: dict[str, Any]) -> Any:
         try:
             endpoint.permit(self._handlers, caller)
-            return await endpoint.call(self._handlers, caller, _question(endpoint, arguments))
+            return await endpoint.call(self._handlers, caller, _build_request(endpoint, arguments))
         except QuorateError as error:
             return error
 
@@ -123,16 +123,16 @@ class Queries:
                 if change.job is None:
                     yield b": alive\n\n"
                     continue
-                data = await self._away(caller, _shaped, plan, {key: change.job}, {"cursor": change.cursor})
+                data = await self._in_thread(caller, _render, plan, {key: change.job}, {"cursor": change.cursor})
                 yield b"event: next\ndata: %s\n\n" % data
         yield b"event: complete\ndata:\n\n"
 
-    async def _away(self, caller: Caller, work: Callable[..., T], *given: Any) -> T:
+    async def _in_thread(self, caller: Caller, work: Callable[..., T], *args: Any) -> T:
         async with self._turns[caller.space]:
-            return await asyncio.get_running_loop().run_in_executor(self._thread, work, *given)
+            return await asyncio.get_running_loop().run_in_executor(self._thread, work, *args)
 
 
-def _planned(body: bytes) -> _Plan:
+def _plan_query(body: bytes) -> _Plan:
     """Find the endpoint calls of a query by executing it with stub resolvers. Raise QuorateError or GraphQLError."""
     request = from_json(body, GraphRequest)
     plan = _Plan(request, parsed_query(request.query), {})
@@ -143,20 +143,20 @@ def _planned(body: bytes) -> _Plan:
         plan.calls[info.path.key] = (_BY_NAME[info.field_name], arguments)
         return None
 
-    if errors := validate(SCHEMA, plan.document, max_errors=1) or _executed(plan, note).errors:
+    if errors := validate(SCHEMA, plan.document, max_errors=1) or _execute(plan, note).errors:
         raise errors[0]
     require_within("verbs", len(plan.calls))
     return plan
 
 
-def _question(endpoint: Endpoint[Any, Any], arguments: dict[str, Any]) -> Any:
+def _build_request(endpoint: Endpoint[Any, Any], arguments: dict[str, Any]) -> Any:
     if issubclass(endpoint.takes, Parameters):
         texts = [(name, str(item)) for name, item in arguments.items() if item is not None]
         return endpoint.takes(**read_parameters(endpoint, texts))
     return from_plain(arguments[INPUT], endpoint.takes) if arguments else None
 
 
-def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, str] | None = None) -> bytes:
+def _render(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, str] | None = None) -> bytes:
     def give(resolve: Callable[..., Any], source: Any, info: GraphQLResolveInfo[None], /, **arguments: Any) -> Any:
         if info.field_name.startswith("__") or info.path.prev:
             return resolve(source, info, **arguments)
@@ -167,21 +167,21 @@ def _shaped(plan: _Plan, answers: dict[str | int, Any], extensions: dict[str, st
         return answer is None or to_plain(answer, type(answer) if kind == JobChanges else kind)
 
     try:
-        result = _executed(plan, give)
+        result = _execute(plan, give)
     except QuorateError as error:
-        return msgspec.json.encode({"data": None, "errors": [_formatted(error)]})
-    more = {"errors": [_formatted(error) for error in result.errors or ()], "extensions": extensions}
+        return msgspec.json.encode({"data": None, "errors": [_format_error(error)]})
+    more = {"errors": [_format_error(error) for error in result.errors or ()], "extensions": extensions}
     return msgspec.json.encode({"data": result.data} | {key: part for key, part in more.items() if part})
 
 
-def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
+def _execute(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
     """Execute the query, with `at_field` as middleware for each field. Raise TooLarge if it exceeds the cost limit."""
     fields = count(1)
 
-    def counted(*given: Any, **arguments: Any) -> Any:
+    def counted(*args: Any, **arguments: Any) -> Any:
         if next(fields) > LIMITS["cost"]:
             raise _TooCostly
-        return at_field(*given, **arguments)
+        return at_field(*args, **arguments)
 
     variables, name = plan.request.variables, plan.request.operation_name
     try:
@@ -190,7 +190,7 @@ def _executed(plan: _Plan, at_field: Callable[..., Any]) -> ExecutionResult:
         raise beyond("cost") from None
 
 
-def _formatted(error: QuorateError | GraphQLError) -> dict[str, Any]:
+def _format_error(error: QuorateError | GraphQLError) -> dict[str, Any]:
     """Return the error in GraphQL's format, with the REST API's problem details under `extensions`."""
     cause, place = (error.original_error, error.formatted) if isinstance(error, GraphQLError) else (error, {})
     if not isinstance(cause, QuorateError):
@@ -198,12 +198,12 @@ def _formatted(error: QuorateError | GraphQLError) -> dict[str, Any]:
     return {**place, "message": str(cause), "extensions": to_plain(problem_of(cause), Problem)}
 
 
-def _refused(error: QuorateError | GraphQLError) -> Response:
-    said = _formatted(error)
-    return _answered(msgspec.json.encode({"errors": [said]}), said["extensions"]["status"], [error])
+def _error_response(error: QuorateError | GraphQLError) -> Response:
+    said = _format_error(error)
+    return _json_response(msgspec.json.encode({"errors": [said]}), said["extensions"]["status"], [error])
 
 
-def _answered(body: bytes, status: int, outcomes: Sequence[Any]) -> Response:
+def _json_response(body: bytes, status: int, outcomes: Sequence[Any]) -> Response:
     wait_s = max((one.retry_after_s for one in outcomes if isinstance(one, QuorateError)), default=0)
     return Response(body, status, PRIVATE | ({"Retry-After": str(wait_s)} if wait_s else {}), JSON)
 
@@ -241,13 +241,13 @@ def parsed_query(text: str) -> DocumentNode:
 
 
 def _count(
-    chosen: SelectionSetNode | None, depth: int, fragments: dict[str, SelectionSetNode], counts: Counter[str]
+    selected: SelectionSetNode | None, depth: int, fragments: dict[str, SelectionSetNode], counts: Counter[str]
 ) -> None:
-    for one in chosen.selections if chosen else ():
-        counts.update(selections=1, aliases=isinstance(one, FieldNode) and one.alias is not None)
+    for selection in selected.selections if selected else ():
+        counts.update(selections=1, aliases=isinstance(selection, FieldNode) and selection.alias is not None)
         for limit, amount in (("depth", depth), *counts.items()):
             require_within(limit, amount)
-        if isinstance(one, FragmentSpreadNode):
-            _count(fragments.get(one.name.value), depth + 1, fragments, counts)
-        elif isinstance(one, (FieldNode, InlineFragmentNode)):
-            _count(one.selection_set, depth + 1, fragments, counts)
+        if isinstance(selection, FragmentSpreadNode):
+            _count(fragments.get(selection.name.value), depth + 1, fragments, counts)
+        elif isinstance(selection, (FieldNode, InlineFragmentNode)):
+            _count(selection.selection_set, depth + 1, fragments, counts)

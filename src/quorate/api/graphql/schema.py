@@ -77,8 +77,10 @@ class _Writer:
             case "list":
                 return f"[{self._type(form['of'], is_input)}]!"
             case "integer":
-                least, most = int(form["least"]), int(form["most"])
-                return "Int64!" if is_wide(least, most) else "Int!" if max(-least, most) <= INT_MAX else "Int53!"
+                minimum, maximum = int(form["least"]), int(form["most"])
+                return (
+                    "Int64!" if is_wide(minimum, maximum) else "Int!" if max(-minimum, maximum) <= INT_MAX else "Int53!"
+                )
             case "map":
                 name = form["type"] + ("Input" if is_input else "")
                 entry = self._types[form["type"]]
