@@ -1,4 +1,4 @@
-"""The settings of a node on the mesh, and their checks: who it is, where it listens, and whom it talks to."""
+"""A node's mesh settings (identity, addresses and members), and their validation."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from quorate.model.units import MIB, Millis, NodeId
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """PEM files: the network's authority, this node's certificate, and its key (mode 0600). As soon as there is
-    a file at `roots_path`, its authorities take the place of the first."""
+    """The PEM files of the network's certificate authority, this node's certificate, and its key (mode 0600). If a file
+    exists at `roots_path`, its authorities replace the one at `authority_path`."""
 
     authority_path: Path
     certificate_path: Path
@@ -47,13 +47,13 @@ class MeshSettings:
     has_hubs: bool = False
     hub: bool = False
     announced: str = ""
-    """The address that a hub tells its peers, if that is not `listen`."""
+    """The address that a hub announces to its peers, if it differs from `listen`."""
     addresses_path: Path | None = None
-    """Where the node keeps the addresses that it learns."""
+    """The file in which the node stores the peer addresses that it learns."""
     wire_log_path: Path | None = None
-    """For tests: every payload is also written to this file, with its length in four bytes before it."""
+    """For tests: every payload is also written to this file, prefixed with its length in four bytes."""
     choose_listen: Callable[[], str] | None = None
-    """Returns where a node without hubs should listen now, unless its address is fixed. It may block."""
+    """Returns the current listen address of a node without hubs, and may block. It is None if the address is fixed."""
 
     @property
     def node(self) -> NodeId:
@@ -61,8 +61,7 @@ class MeshSettings:
 
 
 def check_settings(settings: MeshSettings, now_ms: Millis) -> None:
-    """Refuses settings that would otherwise fail later with a less clear error: unreadable, foreign, mismatched or
-    expired credentials, and addresses of another form."""
+    """Validate the addresses and credentials now, since Zenoh would fail later with a less clear error."""
     KeyNames.of(settings.network)
     if settings.listen:
         parse_endpoint(settings.listen, "listen")

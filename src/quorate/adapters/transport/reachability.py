@@ -1,4 +1,4 @@
-"""The set of reachable peers. One that is only reopening its session still does, so that jobs go on drawing it."""
+"""Tracks the reachable peers. A peer that is only reopening its session stays reachable, so jobs can still draw it."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from math import inf
 from quorate.model.units import NodeId
 
 EXCUSE_S = 3.0
-"""An excuse covers a connection that ends within this time."""
+"""To *excuse* a peer is to expect its disconnection. The excuse applies if it disconnects within this time."""
 RETURN_S = 10.0
-"""An excused peer has this long to come back. Zenoh gives a silent machine the same time."""
+"""An excused peer stays reachable for this long after it disconnects. This equals Zenoh's timeout for a silent peer."""
 RESTART_S = 0.5
-"""A peer whose process is new is absent for this long, so that the node notices it and greets it again."""
+"""A restarted peer is reported as absent for this long, so that the node notices the restart and greets it again."""
 
 
 @dataclass(slots=True)
@@ -25,7 +25,7 @@ class _Peer:
 
 
 class Attendance:
-    """`now` gives seconds. A peer without an excuse counts for `linger_s` after it was lost."""
+    """The reachable peers. `now` returns seconds. An unexcused peer stays reachable for `linger_s` after it is lost."""
 
     def __init__(self, now: Callable[[], float], linger_s: float = 0.0) -> None:
         self._now, self._linger_s = now, linger_s
@@ -34,7 +34,7 @@ class Attendance:
         self._present_until = -inf
 
     def seen(self, node: NodeId, run: str) -> None:
-        """`run` names one start of the peer's process."""
+        """Record that a peer is connected. `run` is the id of its current process, and changes at each restart."""
         if node not in self:
             self._peers[node] = _Peer(run)
         elif self._peers[node].run != run:
@@ -61,7 +61,7 @@ class Attendance:
         return node in self._peers and self._now() < self._counts_until(self._peers[node])
 
     def present(self) -> frozenset[NodeId]:
-        """Return the same object until something changes. A node asks five times a second, and for each job."""
+        """Return the reachable peers. The set is cached, since it is read five times a second and for each job."""
         now = self._now()
         if now >= self._present_until:
             spans = {node: (peer.since, self._counts_until(peer)) for node, peer in self._peers.items()}

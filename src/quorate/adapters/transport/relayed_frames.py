@@ -1,10 +1,11 @@
-"""Frames that hubs carry. A link shows only the hub's certificate, so each frame is sealed under a key of its pair.
+"""Sends frames through hubs. TLS only authenticates the hub, so each frame is sealed with a key of its pair of nodes.
 
-Every member can declare any token here, so a token only says where to try. A peer counts as reachable when it has
-granted a key, and no longer when it stops acknowledging. Its grant also says whether it is a hub, and where.
+Any member can declare any liveliness token here, so a token is only a routing hint. A peer becomes reachable when it
+responds to a key request with a signed *grant*, and unreachable when it stops acknowledging frames. The grant also
+contains the peer's *run* (the id of its process) and, if it is a hub, its address.
 
-Keys outlast connections. A peer that returns or is silent is pinged under its key, because new keys would add to the
-congestion that may have silenced it.
+Keys outlast connections. A peer that returns or is silent is first pinged with its existing key, because new handshakes
+would add to the congestion that may have silenced it.
 """
 
 from __future__ import annotations
@@ -36,29 +37,29 @@ from quorate.model.units import Digest, NodeId
 
 SIDES = (0, 1)
 _LINGER_S = 1.0
-"""The tokens behind a hub that died may vanish before the hub's own."""
+"""A lost peer stays reachable for this long, since the tokens behind a dead hub may vanish before the hub's own."""
 ASK_AGAIN_S_MIN, ASK_AGAIN_S_MAX = 0.3, 4.0
 SUSPECT_S = 2.0
 PINGS = 6
-"""So many pings, in about 12 s, must stay unanswered before a peer is asked for a new key."""
+"""This many pings, over about 12 s, must go unanswered before a new key is requested from a peer."""
 FRESH_KEY_S = 10.0
-"""A key is not replaced for so long merely because its peer asks, or the two would ask each other for ever."""
+"""A key younger than this is not replaced just because its peer requests one, or the two would loop forever."""
 _ASKS_A_TICK = 32
-"""Each takes some milliseconds, and a node that starts sees hundreds of peers at once."""
+"""The most key requests per tick. Each takes some milliseconds, and a starting node sees hundreds of peers at once."""
 _WORDS_MAX = 8
 _MORE = ""
-"""Stands for the tokens of a way that found no room. It lasts as long as the session, because one may be real."""
+"""A placeholder for a route's tokens beyond `_WORDS_MAX`. It is never removed, because one of them may be genuine."""
 
 _Way = tuple[Session, int]
-"""A session of this node, and a side of the peer."""
+"""A route to a peer: a session of this node, and the peer's side (the number of one of its sessions)."""
 NEW_A_TICK = 32
-"""A new grant takes about 2 ms, so most of a tick stays for messages."""
+"""The most new grants per tick. Each takes about 2 ms, so most of a tick remains for messages."""
 _KEPT_A_PEER = 4
 
 
 class Grants:
-    """Bounds the work of answering asks for pair keys. Behind a hub, any member can repeat the asks of others, unseen.
-    In one tick, an ask gets one answer and a peer gets one new grant. An honest peer asks again in a later tick."""
+    """Rate-limits the responses to key requests, because behind a hub any member can replay those of others. In one
+    tick, a request gets one response and a peer gets one new grant. An honest peer retries in a later tick."""
 
     def __init__(self, keys: PairKeys) -> None:
         self._keys = keys
@@ -67,7 +68,7 @@ class Grants:
         self._served: set[NodeId] = set()
 
     def answer(self, peer: NodeId, ask: bytes) -> tuple[bytes, bytes]:
-        """Like `PairKeys.grant`. A repeated or forged ask does not use up the turn of the peer that it names."""
+        """Like `PairKeys.grant`. A replayed or forged request does not count against the peer that it names."""
         name, kept = blob_digest(ask), self._kept.get(peer, {})
         is_spent = peer in self._served or len(self._served) >= NEW_A_TICK
         if name in self._answered or (is_spent and name not in kept):
@@ -89,22 +90,22 @@ class Grants:
 @dataclass(slots=True)
 class _Peer:
     run: str = ""
-    """The run that granted the key. Empty if there is no key that works."""
+    """The peer's run that granted the key, or empty if there is no working key."""
     way: _Way | None = None
     ask_at: float = inf
     ask_again_s: float = ASK_AGAIN_S_MIN
     last_ask: bytes = b""
     pings: int | None = None
-    """While its key is being tried: the number of pings so far."""
+    """The number of pings sent so far while the existing key is being tested, and otherwise None."""
     unsent_grant: bytes = b""
-    """It waits for the peer's first token."""
+    """A grant that cannot be sent until the peer's first token arrives."""
     granted_at: float = -inf
     proved_at: float = -inf
     tokens: dict[_Way, set[str]] = field(default_factory=dict)
 
 
 class RelayedRoutes(Routes):
-    """The part that hubs and other nodes share."""
+    """The base class of `HubRoutes` and `SpokeRoutes`."""
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above, _LINGER_S)
@@ -112,9 +113,9 @@ class RelayedRoutes(Routes):
         self._keys = PairKeys(settings.identity, settings.network, note.encode(), os.urandom)
         self._grants = Grants(self._keys)
         self._peers: dict[NodeId, _Peer] = {}
-        """Also those who are no members yet: their tokens may come before the ledger's word."""
+        """Includes non-members, because a new member's tokens may arrive before the ledger reports that it joined."""
         self._early: OrderedDict[NodeId, None] = OrderedDict()
-        """The latest names that had a token while they were no members."""
+        """The most recent nodes that declared a token while they were not members."""
         self._asks_left = _ASKS_A_TICK
 
     def make_stream(self, peer: NodeId, channel: Channel) -> Stream:
@@ -134,22 +135,22 @@ class RelayedRoutes(Routes):
             self._carry(peer, channel, self._keys.seal(peer, channel, frame))
 
     def require_seals(self) -> None:
-        """They always are."""
+        """Do nothing, because frames through hubs are always sealed."""
 
     def _carry(self, node: NodeId, channel: Channel, payload: bytes) -> None:
         lane = self._lane(node, channel)
         if lane is not None:
-            lane.queue(payload)  # all peers share the link, so it may be full whoever has answered
+            lane.queue(payload)  # all peers share the link, so it may be full even if this peer is reading
 
     def _lane(self, node: NodeId, channel: Channel) -> Lane | None:
-        """Frames keep to one way, and so their order. The next way is random, so no hub can hold a pair for ever."""
+        """Return the send queue of the peer's route. A new route is chosen at random, so no hub can block a pair."""
         peer = self._peers[node]
         if not peer.tokens or not self._sessions:
             return None
         if peer.way is None or peer.way not in peer.tokens:
             peer.way = secrets.choice(list(peer.tokens))
         session, side = peer.way
-        # The peer may have gone back to an earlier release, so its tokens decide, and not its last grant.
+        # The peer may have been downgraded, so read its capabilities from its tokens, not from its last grant.
         is_recent = all(word.partition("_")[0].endswith(TAKES_PIECES) for word in peer.tokens[peer.way])
         return session.lane(node, side, channel, attaches_sender=is_recent)
 
@@ -168,7 +169,7 @@ class RelayedRoutes(Routes):
             self.refused += 1
 
     def _receive(self, node: NodeId, channel: Channel, frame: bytes) -> None:
-        """A sealed frame proves that its sender is there, as a grant does."""
+        """Deliver an unsealed frame. Like a grant, it proves that its sender is reachable."""
         self.use(node)
         self._above.frame(node, channel, frame)
         peer = self._peers.get(node)
@@ -185,7 +186,7 @@ class RelayedRoutes(Routes):
             self._above.reached(node)
 
     def _doubt(self, peer: _Peer) -> None:
-        """Begin to ping the peer in the next tick, unless it is being asked for a key that is known to be needed."""
+        """Start pinging the peer in the next tick, unless a key request to it is already pending."""
         if peer.ask_at == inf or peer.pings is not None:
             peer.pings = 0
             peer.ask_at = -inf
@@ -196,12 +197,11 @@ class RelayedRoutes(Routes):
         self.use(node)
         peer = self._peers.setdefault(node, _Peer())
         if peer.last_ask:
-            peer.way = None  # it may ask again because this node's frames do not arrive
+            peer.way = None  # it may be retrying because this route loses frames
         self._carry(node, Channel.MESSAGES, grant)
         peer.unsent_grant = b"" if peer.tokens else grant
-        # The peer rejects this node's key once a second copy of this node has used a newer one. Its own frames still
-        # arrive, so this request is the only sign of that.
-        # A repeated request is no such sign, or two nodes that lag would keep each other asking.
+        # The peer rejects this node's key once a second copy of this node has used a newer one. The peer's frames still
+        # arrive, so a new request is the only sign of that. Repeats are ignored, or two slow nodes would loop.
         is_new = blob_digest(ask) != peer.last_ask
         peer.last_ask = blob_digest(ask)
         is_settled = peer.ask_at == inf or peer.pings is not None
@@ -214,7 +214,7 @@ class RelayedRoutes(Routes):
         peer.run, address = read_note(note)
         peer.granted_at = time.monotonic()
         self._addresses.pop(node, None)
-        with contextlib.suppress(InvalidField):  # it is no hub
+        with contextlib.suppress(InvalidField):  # the peer is not a hub
             self._addresses[node] = parse_endpoint(address, "hub")
         self._prove(node, peer)
 
@@ -235,7 +235,7 @@ class RelayedRoutes(Routes):
             return
         peer.way = None
         peer.ask_at = time.monotonic() + peer.ask_again_s
-        # A request has 8 KB, and hundreds of members may be waiting for one busy hub.
+        # A request is 8 KB, and hundreds of members may be waiting for one busy hub.
         longest_s = ASK_AGAIN_S_MAX * (1 if is_ping else max(1, len(self.settings.members) / 200))
         peer.ask_again_s = min(2 * peer.ask_again_s, longest_s)
         if is_ping:
@@ -272,7 +272,7 @@ class RelayedRoutes(Routes):
             self._above.reached(node)
 
     def _make_room(self, stranger: NodeId) -> None:
-        """The oldest name goes, so that forged tokens that stay do not hide later newcomers."""
+        """Track a non-member and evict the oldest, so that lasting forged tokens do not crowd out newcomers."""
         self._early[stranger] = None
         if len(self._early) > MEMBERS_MAX:
             oldest, _ = self._early.popitem(last=False)

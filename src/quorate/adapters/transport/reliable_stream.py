@@ -1,8 +1,8 @@
-"""Numbers the messages between two nodes, so that a reopened session or a dead hub loses none of them.
+"""Numbers and retransmits the messages between two nodes, so that a reopened session or a dead hub loses none.
 
-The sender keeps a message until a frame of the receiver acknowledges it. If none comes, the sender sends a probe. The
-probe travels behind the messages, so its answer shows whether any were lost. Only then are they sent again: a slow link
-never gets copies. A stream lives in memory. It spares a node the wait for its own retries, and does not replace them.
+The sender keeps a message until the receiver acknowledges it. If no acknowledgement comes, the sender sends a probe.
+The probe is queued behind the messages, so its response shows whether any were lost. Only then are they retransmitted,
+so a slow link never gets duplicates. Streams are in memory only: they speed up, but do not replace, a node's retries.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from quorate.model.units import KIB, MIB
 KEPT_BYTES_MAX = 32 * MIB
 NAME_BYTES = 8
 COPIES = 2
-"""Each byte that is sent or acknowledged pays for this many bytes of copies. Without that bound, a peer that
-acknowledges nothing would get all kept messages again for each short answer."""
+"""Each byte that is sent or acknowledged allows this many bytes of retransmission. Without that limit, a peer that
+acknowledges nothing would get all kept messages again for each short response."""
 COPY_BYTES_MIN = 16 * KIB
 PROBE_AGAIN_TICKS = 5
-"""An unanswered probe is repeated after so many ticks. A node that lags gets probes from all of its peers, and would
-lag further by answering one of each in every tick."""
+"""An unanswered probe is repeated after this many ticks. A slow node gets probes from all of its peers, and would fall
+further behind if it had to respond to each in every tick."""
 _HEAD = struct.Struct(">BQ8sQ8sQ")
-"""Kind and number; this end's name and the last number that it has let go; the other end's name and the last number
-that arrived from it."""
+"""The frame header: kind, sequence number, the sender's stream id, the last number that the sender no longer keeps, the
+receiver's stream id, and the last number that the sender has received."""
 HEAD_BYTES = _HEAD.size
 
 
@@ -39,7 +39,7 @@ class FrameKind(IntEnum):
 
 
 class Stream:
-    """One end. `name` is random, so that the other end notices a new beginning. `put` sends a frame, or loses it."""
+    """One end of a stream. `name` is a random id, by which the peer detects a restart. `put` sends unreliably."""
 
     kinds = frozenset({FrameKind.MESSAGE, FrameKind.PROBE, FrameKind.ANSWER})
 
@@ -51,30 +51,30 @@ class Stream:
         self._probes = self._copy_bytes = 0
         self._ticks_since_probe = 0
         self._asked: tuple[int, int] | None = None
-        """The first probe without an answer, and the last message before it."""
+        """The number of the oldest unanswered probe, and that of the last message sent before it."""
         self.kept_bytes = 0
         self.silent_ticks = 0
-        """For how long messages have waited without any frame from the other end."""
+        """The ticks for which messages have been unacknowledged without any frame from the other end."""
 
     @property
     def backlog_bytes(self) -> int:
-        """The size of all that the other end has not acknowledged."""
+        """The bytes that the other end has not acknowledged."""
         return self.kept_bytes
 
     @property
     def held_bytes(self) -> int:
-        """The size of all that this end holds in memory."""
+        """The bytes that this end holds in memory."""
         return self.kept_bytes
 
     def send(self, message: bytes) -> None:
         self._transmit(FrameKind.MESSAGE, message)
 
     def ping(self) -> None:
-        """Make the other end send a frame. No probe has the number 0, so the answer causes no copies."""
+        """Make the other end send a frame. Real probes never use the number 0, so nothing is retransmitted."""
         self._frame(FrameKind.PROBE, 0)
 
     def discard(self) -> None:
-        """Give up all that this end holds. The next frame tells the other end not to wait for it."""
+        """Drop all buffered messages. The next frame's header makes the other end skip them."""
         self._release(self._sent)
         self.silent_ticks = 0
 
@@ -102,7 +102,7 @@ class Stream:
             self._frame(FrameKind.PROBE, self._probes)
 
     def receive(self, frame: bytes) -> bytes | None:
-        """The message in `frame`, if it is the next one. Raises ValueError for bytes that are no frame."""
+        """Process a frame, and return its message if it is the next in order. Raises ValueError for invalid bytes."""
         if len(frame) < _HEAD.size or frame[0] not in self.kinds:
             raise ValueError("a peer sent bytes that are not a valid frame of the message stream")
         kind, number, other, let_go, name, arrived = _HEAD.unpack_from(frame)

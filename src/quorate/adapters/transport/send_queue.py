@@ -1,9 +1,8 @@
 """Sends messages to one peer, in order, without blocking the event loop.
 
-Sending a message takes about 15 µs while the peer reads. If the peer stops reading and the buffers (2.5 MB and more on
-loopback) are full, it can take seconds. So the event loop sends a message itself only if little was sent since the last
-message of the peer. Otherwise the message is queued, and a worker thread sends it. If the queue is full, messages are
-dropped.
+A send takes about 15 µs while the peer reads, but seconds once the buffers (2.5 MB or more on loopback) are full. So
+the event loop sends directly only if little was sent since the peer's last message. Otherwise the message is queued for
+a worker thread, or dropped if the queue is full.
 """
 
 from __future__ import annotations
@@ -16,15 +15,14 @@ from typing import Any
 from quorate.model.units import MIB
 
 STRAIGHT_BYTES_MAX = 256 * 1024
-"""Far less than the buffers hold, so that the event loop can always send this much at once, even if the peer has
-stopped reading."""
+"""The limit for direct sends. It is far below the buffer size, so they never block, even if the peer stops reading."""
 QUEUE_BYTES_MAX = 32 * MIB
 
 Submit = Callable[[Callable[[], None]], Any]
 
 
 class Lane:
-    """Call `send` and `heard` in the event loop. `_drain` runs in a worker thread. `put` sends one message."""
+    """The send queue for one peer. Call `send` and `heard` in the event loop. `put` does the actual, blocking send."""
 
     def __init__(self, put: Callable[[bytes], None], submit: Submit) -> None:
         self._put = put
@@ -38,14 +36,14 @@ class Lane:
 
     def send(self, payload: bytes) -> None:
         self._unheard_bytes += len(payload)
-        # only the loop starts `_drain`, so if it is not running now, no queued message can overtake this one
+        # Only the event loop starts `_drain`, so if it is not running now, sending directly keeps the order.
         if not self._draining and self._unheard_bytes <= STRAIGHT_BYTES_MAX:
             self._put(payload)
         else:
             self.queue(payload)
 
     def queue(self, payload: bytes) -> None:
-        """Leaves the message to a worker thread in any case."""
+        """Queue the message for a worker thread, or drop it if the queue is full."""
         with self._lock:
             if self._queued_bytes + len(payload) > QUEUE_BYTES_MAX:
                 self.shed += 1
@@ -58,11 +56,11 @@ class Lane:
         self._submit(self._drain)
 
     def heard(self) -> None:
-        """Call this when the peer has sent something: then it is also reading."""
+        """Record that the peer has sent something, which shows that it is also reading."""
         self._unheard_bytes = 0
 
     def close(self) -> None:
-        """Closes the lane. Queued messages are lost."""
+        """Drop all queued messages."""
         with self._lock:
             self._queue.clear()
             self._queued_bytes = 0

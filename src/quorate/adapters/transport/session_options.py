@@ -1,6 +1,6 @@
-"""The configurations of Zenoh sessions, as paths with JSON values (Zenoh 1.x, DEFAULT_CONFIG.json5).
+"""Builds the configurations of Zenoh sessions, as paths with JSON values (Zenoh 1.x, DEFAULT_CONFIG.json5).
 
-A certificate comes from a governor's authority, and its common name is the node's id. Access rules go by it.
+Access rules match the common name of a certificate, which is the node's id. A governor's authority issues it.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from quorate.model.units import NodeId
 _OVERHEAD_BYTES_MAX = 4096
 _DIAL_MS = 4000
 _PUT_US_MAX = "transport/link/tx/queue/congestion_control/block/wait_before_close"
-"""Zenoh closes a link that does not take a whole frame in this time. A range takes seconds on a link with losses."""
+"""Zenoh closes a link that does not accept a whole frame in this time. A blob range takes seconds on a lossy link."""
 _DROPPING_QUEUES = {
     "transport/link/tx/queue/size": {"control": 16, "data": 16, "data_low": 16},
     "transport/link/tx/queue/congestion_control/drop/wait_before_drop": 10_000,
@@ -31,7 +31,7 @@ _OTHER = ["delete", "query"]
 
 
 def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[str, str]:
-    """For a node in a network without hubs. It dials everybody whom its peers tell it of."""
+    """Return the options for a node in a network without hubs. It also dials every node that it learns of by gossip."""
     rules = peer_rules(KeyNames.of(settings.network), settings.node, settings.members)
     return _options(
         settings, {"mode": "peer", "access_control": rules} | _DROPPING_QUEUES | _endpoints(settings, learned)
@@ -39,7 +39,7 @@ def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[st
 
 
 def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Iterable[NodeId] = ()) -> dict[str, str]:
-    """For a hub. It dials every other hub, and carries the frames of all certificates but the `banned` ones."""
+    """Return the options for a hub. It dials every other hub, and relays for all nodes except the `banned` ones."""
     own = {
         "mode": "router",
         "scouting/delay": 0,
@@ -52,7 +52,7 @@ def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Ite
 
 
 def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
-    """For one link to one hub. The session does not open if the hub does not answer."""
+    """Return the options for a spoke's link to one hub. The session fails to open if the hub does not respond."""
     own = {
         "mode": "client",
         "listen/endpoints": [],
@@ -65,7 +65,7 @@ def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
 
 
 def _locator(link: LinkKind, address: str) -> str:
-    """Zenoh's TLS takes the brackets of an IPv6 address for a part of the server's name, and then cannot dial it."""
+    """Return a Zenoh locator without IPv6 brackets, which Zenoh's TLS would treat as part of the server name."""
     host, port = parse_endpoint(address, "address")
     return f"{link}/{host}:{port}"
 
@@ -73,7 +73,7 @@ def _locator(link: LinkKind, address: str) -> str:
 def _endpoints(settings: MeshSettings, learned: Iterable[str]) -> dict[str, object]:
     dials = settings.links[0]
     given = [_locator(dials, address) for address in settings.connect if address != settings.listen]
-    # There may be hundreds of these, and some never answer.
+    # There may be hundreds of learned addresses, and some never respond, so they are redialled less often.
     others = sorted(set(learned) - {settings.listen, *settings.connect})
     return {
         "listen/endpoints": [_locator(link, settings.listen) for link in settings.links if settings.listen],
@@ -83,7 +83,7 @@ def _endpoints(settings: MeshSettings, learned: Iterable[str]) -> dict[str, obje
 
 
 def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str]:
-    """Overrides every default that would open a socket or a file."""
+    """Add `own` to the common options, which override every default that would open a socket or a file."""
     paths = settings.credentials
     options: dict[str, object] = {
         "listen/timeout_ms": 0,
@@ -97,7 +97,7 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
         "adminspace/enabled": False,
         "plugins_loading/enabled": False,
         "transport/shared_memory/enabled": False,
-        # A closing session waits for its dials. After 10 s it gives up, and then never frees its port.
+        # A closing session waits for its pending dials. After 10 s it gives up, and then never frees its port.
         "transport/unicast/open_timeout": _DIAL_MS,
         "transport/unicast/max_sessions": 2 * MEMBERS_MAX,
         "transport/link/protocols": list(settings.links),
@@ -110,7 +110,7 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
             "connect_certificate": str(paths.certificate_path),
             "connect_private_key": str(paths.key_path),
             "enable_mtls": True,
-            # The chain is still checked. A certificate names a node and no address.
+            # The chain is still checked. A certificate names a node, not an address.
             "verify_name_on_connect": False,
             "close_link_on_expiration": True,
         },
@@ -120,9 +120,12 @@ def _options(settings: MeshSettings, own: Mapping[str, object]) -> dict[str, str
 
 
 def peer_rules(keys: KeyNames, node: NodeId, members: frozenset[NodeId]) -> dict[str, object]:
-    """A member may declare only its own inboxes and tokens, and put and reply only under its own name. Frames for a
-    member leave only towards its certificate. The node's own certificate has the same rights, so that two copies of the
-    node notice each other (`SecondCopyDetector`). Everything else is denied."""
+    """Return the access rules of a node in a mesh without hubs.
+
+    A member may declare only its own inboxes and tokens, and put and reply only under its own name. Frames for a member
+    are sent only on links with its certificate. The node's own certificate has the same rights, so that two copies of
+    the node detect each other (`SecondCopyDetector`). Everything else is denied.
+    """
     prefix, me = keys.prefix, node.hex()
     rules = [
         _rule("of-me", ["egress"], _OWNED, f"{prefix}/{me}/**"),

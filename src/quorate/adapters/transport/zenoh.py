@@ -1,9 +1,9 @@
-"""Transport over Zenoh with mutual TLS.
+"""Implements `Transport` over Zenoh with mutual TLS.
 
-Messages and ranges of blobs travel in a `Stream` for each peer and channel. `Routes` carry its frames, directly or
-through hubs, and prove their sender. While a peer counts as reachable, its messages arrive once and in order, also if a
-session is reopened or a hub dies in between. Some may be lost only if more than 32 MiB wait for one peer, or 256 MiB
-for all, or if the peer goes back to a release before 0.6.0.
+Each peer and channel has a reliable `Stream`. `Routes` delivers its frames, directly or through hubs, and authenticates
+their sender. While a peer is reachable, its messages arrive once and in order, even if a session is reopened or a hub
+dies. Messages may be lost only if more than 32 MiB are queued for one peer, or 256 MiB for all, or if the peer is
+downgraded to a release before 0.6.0.
 """
 
 from __future__ import annotations
@@ -33,22 +33,22 @@ from quorate.model.units import Digest, Millis, NodeId
 from quorate.ports import BlobSource, FrameHandler, Handler, ReplyHandler
 
 Observer = Callable[[bytes], None]
-"""Gets every message that is sent, for tests. A message has `LETTER` before it."""
+"""A test hook that receives every sent payload. Payloads of the MESSAGES channel are prefixed with `LETTER`."""
 LETTER = b"\x01"
 
 HELD_BYTES_MAX = 8 * KEPT_BYTES_MAX
-"""If all streams together hold more, the fullest are emptied."""
+"""If all streams together buffer more than this, the fullest are emptied."""
 _TICK_S = 0.2
 _ABSENT_TICKS_MAX = 15
-"""A peer's first message may come before the peer counts as reachable. The answer waits this long for that."""
+"""Streams to an absent peer are kept for this many ticks, since its first message may arrive before it is reachable."""
 
 _LOG = logging.getLogger(__name__)
 _TURN_MESSAGES = 64
-"""After this many messages, other tasks of the loop get a turn, even if the handler never waits."""
+"""After this many messages, the inbox yields to other tasks, even if the handler never awaits."""
 
 
 class ZenohTransport:
-    """One node on a Zenoh mesh. Started once, closed once."""
+    """One node's transport on a Zenoh mesh. It can be started only once."""
 
     def __init__(self, settings: MeshSettings, observer: Observer | None = None) -> None:
         self._settings = settings
@@ -145,7 +145,7 @@ class ZenohTransport:
 
     @property
     def refused(self) -> int:
-        """How many incoming frames were refused, because of their form or their sender."""
+        """The number of incoming frames that were refused as malformed or for their sender."""
         return self._post.routes.refused if self._post else 0
 
     @property
@@ -153,7 +153,7 @@ class ZenohTransport:
         return self._post.routes.opened if self._post else 0
 
     async def linked(self) -> list[NodeId]:
-        """The nodes at the other ends of this node's connections."""
+        """Return the nodes to which this node has a direct connection."""
         return await self._open_post().routes.linked()
 
     async def close(self) -> None:
@@ -168,7 +168,7 @@ class ZenohTransport:
 
 
 class _Post:
-    """A transport between its start and its end."""
+    """The state of a running transport, from `start` to `close`."""
 
     frames: FrameHandler
 
@@ -245,7 +245,7 @@ class _Post:
         self._stream(peer, Channel.MESSAGES).ping()
 
     def _bound_memory(self) -> None:
-        """Empty the fullest streams. Their other ends take that for the loss of some messages."""
+        """Empty the fullest streams until the total fits. To their peers, this looks like lost messages."""
         streams = [stream for streams in self._streams.values() for stream in streams if stream.held_bytes]
         excess_bytes = sum(stream.held_bytes for stream in streams) - HELD_BYTES_MAX
         while excess_bytes > 0:
@@ -308,10 +308,10 @@ def _open_wire_log(settings: MeshSettings) -> BinaryIO | None:
 
 
 class HandlerQueue:
-    """Messages wait here for the handler, which takes them one at a time, in the order of their arrival.
+    """Queues received messages, and passes them to the handler one at a time, in order, on one event loop.
 
-    If the handler fails, only that message is lost. The log names the class of the error, but not its text, which
-    could quote the message. Belongs to one event loop. A transport compares `waiting_bytes` with its limit.
+    If the handler fails, only that message is lost. The log has the error's class, but not its text, which could quote
+    the message. A transport compares `waiting_bytes` with its limit.
     """
 
     def __init__(self, handler: Handler) -> None:
@@ -328,7 +328,7 @@ class HandlerQueue:
         self._wake.set()
 
     async def close(self) -> None:
-        """Closes the inbox. Messages that were not handled yet are lost."""
+        """Stop handling messages, and drop those that are still queued."""
         self._queue.clear()
         self.waiting_bytes = 0
         self._task.cancel()
@@ -351,6 +351,6 @@ class HandlerQueue:
     async def _handle(self, sender: NodeId, message: bytes) -> None:
         try:
             await self._handler(sender, message)
-        except Exception as fault:  # the boundary between the world and the node
+        except Exception as fault:  # one bad message must not stop the inbox
             self.failures += 1
             _LOG.error("message handler failed: %s", type(fault).__name__)

@@ -1,7 +1,7 @@
-"""One session of Zenoh (eclipse-zenoh 1.10), as the event loop sees it. Only this file imports the library.
+"""Wraps one Zenoh session (eclipse-zenoh 1.10) for use from the event loop. Only this module imports the library.
 
-Zenoh uses its own threads: a reader thread for each channel takes frames, a `Bridge` passes everything to the event
-loop, and worker threads do all work that may block (large data, or a peer that has stopped reading).
+Zenoh runs on its own threads. One reader thread for each channel receives frames, a `Bridge` passes them to the event
+loop, and worker threads do everything that may block (large data, or a peer that has stopped reading).
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ LIVE_PANIC = "Zenoh has panicked in a live session, so the node opens a new one"
 _READ_AHEAD_FRAMES = 64
 _SENDER_THREADS = 4
 _LINKS_VALID_S = 3.0
-"""Zenoh reports each change of its links, but that of a dead one only after flushing it."""
+"""How long the list of links is cached. Zenoh reports link changes, but a dead link only after flushing it."""
 _DROPPED_BYTES_MAX = PIECE_BYTES + 1024
-"""Only an earlier release gets longer frames. They would never pass a slow link if they could be dropped."""
+"""Larger frames, which only earlier releases get, are never dropped, or they would never get through a slow link."""
 _FULL_PAUSE_S = 0.005
 _LAST_WORD_S = 0.03
 _LATE_POLL_S = 0.1
@@ -51,16 +51,16 @@ _LATE_POLLS = 200
 """Zenoh takes up to 10 s to close a session, and as long again to accept a connection."""
 _ONCE, _EXIT_PATIENCE_S = "zenoh-once", 2.0
 _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
-"""The place in Zenoh's source code in its error texts. It is removed, because it does not help a user."""
+"""Matches the Rust source location in Zenoh's error messages, which is removed because it does not help a user."""
 
 _REPLY_INFO = b"quorate discovery reply"
 _ENCRYPTED = b"x"
-"""The attachment of a reply that is encrypted for the key in its query. Releases before protocol 12 send neither."""
+"""The attachment that marks a reply as encrypted for the query's key. Releases before protocol 12 use neither."""
 
 _T = TypeVar("_T")
 
-# If a link breaks while a put waits for room, Zenoh holds a thread of its pool `tx` until that put gives up, 30 s at
-# most. By default the pool has one thread, and the process would send to nobody meanwhile. Zenoh reads this once.
+# If a link breaks while a put waits for buffer space, it blocks a thread of Zenoh's `tx` pool for up to 30 s. With the
+# default of one thread, the process could send nothing meanwhile. Zenoh reads this variable only once.
 os.environ.setdefault("ZENOH_RUNTIME", "(tx: (worker_threads: 8))")
 _CALLS_PER_TURN = 256
 
@@ -71,9 +71,9 @@ _NO_LINGER = struct.pack("ii", 0, 0)
 class Bridge:
     """Passes calls from other threads to an event loop.
 
-    Waking the loop costs a system call and a thread switch. So calls are queued here, and one wake-up runs all of them.
-    Calls from one thread keep their order. Any thread may call `post`, which never waits. After `close`, calls are
-    ignored."""
+    Waking the loop costs a system call and a thread switch, so calls are batched. Calls from one thread keep their
+    order. Any thread may call `post`, which never blocks. After `close`, calls are ignored.
+    """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -110,7 +110,7 @@ class Bridge:
 
 
 class Listener(Protocol):
-    """Hears what a session receives. The nodes are those that the keys name."""
+    """The callbacks of a session. Node ids are as claimed in the Zenoh keys, and not yet authenticated."""
 
     def frame(self, sender: NodeId, channel: Channel, payload: bytes) -> None: ...
 
@@ -123,10 +123,10 @@ class Listener(Protocol):
         """Handle a frame whose sender has this node's own id."""
 
     def waiting_bytes(self) -> int:
-        """How much waits for the node's handler. A reader thread asks this."""
+        """Return the bytes that are queued for the node's handler. This is called on a reader thread."""
 
     def renew(self) -> None:
-        """Replace all sessions soon."""
+        """Schedule the replacement of all sessions."""
 
 
 class _Connection(NamedTuple):
@@ -136,7 +136,7 @@ class _Connection(NamedTuple):
 
 
 class Session:
-    """Its methods run on the event loop unless their docstring names another thread."""
+    """An open Zenoh session. Its methods run on the event loop, unless their docstring names another thread."""
 
     def __init__(
         self, session: zenoh.Session, keys: KeyNames, node: NodeId, listener: Listener, *, has_hubs: bool
@@ -169,13 +169,15 @@ class Session:
         self._reply_key = SealKey.generate(os.urandom)
         self._queryables: dict[str, Any] = {}
         self._finding = ThreadPoolExecutor(1, "zenoh-find")
-        """Declares and asks, because both may block."""
+        """The thread for declarations and queries, which may block."""
 
     @contextlib.contextmanager
     def _catch_panic(self) -> Iterator[None]:
-        """On any thread. A panic may have poisoned the locks of the session, so ask for a new one.
+        """Catch a Rust panic on any thread, and request a new session, because the locks may be poisoned.
 
-        A closed session panics over its late links. That is harmless, and its closed bridge drops the report."""
+        A closed session also panics on links that arrive late. That is harmless, and its closed bridge drops the
+        report.
+        """
         try:
             yield
         except BaseException as fault:
@@ -190,7 +192,7 @@ class Session:
             self._listener.renew()
 
     def declare(self, side: int, word: str, replies: Mapping[str, bytes], followed: Sequence[NodeId | None]) -> None:
-        """Opens the inboxes of `side`. The token `word` comes last, so that they work when others see it."""
+        """Subscribe to the inboxes of `side`, and only then announce the session with the token `word`."""
         self._replies = replies
         with self._catch_panic():
             self._declare_all(side, word, followed)
@@ -214,7 +216,7 @@ class Session:
         self._say(word)
 
     def follow(self, node: NodeId | None) -> None:
-        """Hear the tokens of one node, or of all nodes, until the session ends."""
+        """Subscribe to the liveliness tokens of one node, or of all nodes if None, until the session ends."""
         if node not in self._followed and not self._closing:
             self._followed.add(node)
             self._finding.submit(self._follow, node)
@@ -238,7 +240,7 @@ class Session:
             self._finding.submit(self._declare_topics)
 
     def _declare_topics(self) -> None:
-        """On one thread at a time."""
+        """Declare a queryable for each topic that has a reply. Only one thread at a time may call this."""
         replies = self._replies
         with self._catch_panic(), contextlib.suppress(zenoh.ZError):  # the session is closed
             for topic in self._queryables.keys() - replies.keys():
@@ -250,7 +252,7 @@ class Session:
                 )
 
     def _on_query(self, topic: str, query: zenoh.Query) -> None:
-        """On a thread of Zenoh. The event loop has no work with a question, however many come."""
+        """Reply to a discovery query on a Zenoh thread, so that a flood of queries does not load the event loop."""
         with query, self._catch_panic(), contextlib.suppress(zenoh.ZError, BadSeal):
             if (data := self._replies.get(topic)) is None:
                 return
@@ -261,7 +263,7 @@ class Session:
                 query.reply(self._keys.find(topic, self._node), encrypted, attachment=_ENCRYPTED)
 
     async def ask(self, pattern: str, hear: ReplyHandler, wait_s: float) -> None:
-        """Returns when all have replied. If the session ends first, it may never return."""
+        """Send a discovery query, and wait until all have replied. If the session ends first, this may never return."""
         ended, room = asyncio.Event(), iter(range(2 * MEMBERS_MAX))
 
         def decrypt(node: NodeId, encrypted: bytes) -> None:
@@ -300,7 +302,7 @@ class Session:
                 asking.cancel()
 
     async def links(self) -> dict[NodeId, str]:
-        """The nodes at the other ends of the connections, by their certificates, with their addresses."""
+        """Return the address of each directly connected node, by the node id in its certificate."""
         async with self._tracking:  # an older list that arrived last would make new connections look lost
             if time.monotonic() < self._links_valid_until:
                 return self._links
@@ -322,7 +324,7 @@ class Session:
         self._links_valid_until = 0.0
 
     async def _track(self, connections: set[_Connection]) -> None:
-        """Record and cut the connections that Zenoh has given up, and prepare the sockets of new ones."""
+        """Record and shut down the connections that Zenoh has dropped, and configure the sockets of new ones."""
         before, self._connections = self._connections, connections
         if lost := before - connections:
             self.has_lost_link = True
@@ -334,16 +336,17 @@ class Session:
             await _in_thread(disable_linger)
 
     def is_interrupted(self, node: NodeId) -> bool:
-        """Return whether `links` saw a connection to `node` end, while another to the same session went on.
+        """Return whether `links` saw one connection to `node` end while another to the same session stayed up.
 
-        Zenoh then repeats no declaration, although the peer may have dropped them all (eclipse-zenoh/zenoh#2806)."""
+        Zenoh then repeats no declaration, although the peer may have dropped them all (eclipse-zenoh/zenoh#2806).
+        """
         return any(name == node.hex() for name, _ in self._interrupted)
 
     def lane(self, peer: NodeId, side: int, channel: Channel, *, attaches_sender: bool = False) -> Lane:
-        """Return the queue for frames to one inbox of the peer.
+        """Return the send queue for frames to one inbox of the peer.
 
-        Zenoh keeps a route only for a declared key, and compares any other key with those of all members. So with
-        `attaches_sender`, a frame goes to the very key that the peer has subscribed to.
+        Zenoh caches a route only for a declared key, and matches any other key against those of all members. So with
+        `attaches_sender`, the sender goes into an attachment, and the key is exactly the one that the peer declared.
         """
         lane = self._lanes.get((peer, side, channel, attaches_sender))
         if lane is None:
@@ -361,7 +364,7 @@ class Session:
         return lane
 
     def _read(self, channel: Channel, frames: zenoh.Handler[zenoh.Sample]) -> None:
-        """A reader thread. It takes all available frames at once, and pauses while too many wait."""
+        """Receive one channel's frames on a reader thread, and pass them to the event loop."""
         with self._catch_panic(), contextlib.suppress(zenoh.ZError):  # the session is closed
             while True:
                 sample: zenoh.Sample | None = frames.recv()
@@ -370,14 +373,14 @@ class Session:
                     sample = frames.try_recv()
 
     def _name_sender(self, sample: zenoh.Sample) -> str:
-        """Without hubs, access rules vouch for the name in the key. Behind hubs, only the seal proves any name."""
+        """Return the claimed sender. Without hubs, the access rules verify it; behind hubs, only the seal does."""
         if self._has_hubs and (attachment := sample.attachment) is not None:
             return attachment.to_bytes().hex() if len(attachment) == len(self._node) else ""
         return str(sample.key_expr).rpartition("/")[2]
 
     def _hand_over(self, channel: Channel, name: str, payload: bytes) -> None:
         if self._has_hubs and self._is_full(channel):
-            return  # the sender repeats it, whereas a pause would stop a hub from forwarding
+            return  # the sender retransmits it, whereas blocking would stall the hub
         self._read_bytes[channel] += len(payload)
         self._bridge.post(self._receive, channel, name, payload)
         while not self._has_hubs and self._is_full(channel) and not self._closing:
@@ -396,7 +399,7 @@ class Session:
             self._listener.frame(sender, channel, payload)
 
     def _on_token(self, sample: zenoh.Sample) -> None:
-        """On a thread of Zenoh."""
+        """Pass a token change from a Zenoh thread to the listener."""
         token = self._keys.node_up(str(sample.key_expr))
         is_up = sample.kind == zenoh.SampleKind.PUT
         if token is not None and token[0] == self._node:
@@ -405,8 +408,8 @@ class Session:
             self._bridge.post(self._listener.token, self, *token, is_up)
 
     async def close(self, last_word: str, patience_s: float) -> None:
-        """Peers see the token `last_word` before the end. A peer that has stopped reading delays the end by about ten
-        seconds, so it goes on in the background after `patience_s`."""
+        """Declare the token `last_word`, and close the session. A peer that has stopped reading delays this by about
+        ten seconds, so after `patience_s` the closing continues in the background."""
         self._closing = True
         self._bridge.close()
         for lane in self._lanes.values():
@@ -415,10 +418,11 @@ class Session:
         await asyncio.wait([_in_thread(lambda: self._end(last_word))], timeout=patience_s)
 
     async def cut_late_links(self) -> None:
-        """End the connections that this session makes or accepts although it is closed.
+        """Shut down the connections that this session still makes or accepts after it was closed.
 
-        A closing router still dials the routers that it hears of, and completes handshakes. Zenoh keeps such links
-        alive but routes nothing over them, and their other ends keep all tokens that lay behind this session."""
+        A closing router still dials the routers that it discovers, and completes handshakes. Zenoh keeps such links
+        alive but routes nothing over them, and their other ends keep all tokens that came through this session.
+        """
         for _ in range(_LATE_POLLS):
             await _in_thread(self._cut_links)
             await asyncio.sleep(_LATE_POLL_S)
@@ -428,7 +432,7 @@ class Session:
             cut_links(links)
 
     def _end(self, last_word: str) -> None:
-        """On a thread of its own."""
+        """Close the session and join its threads. This blocks, so it runs on its own thread."""
         with self._catch_panic(), contextlib.suppress(zenoh.ZError):
             if last_word:
                 self._say(last_word)
@@ -436,7 +440,7 @@ class Session:
         has_closed = False
         with self._catch_panic():
             has_closed = _close(self._session)
-        # Set this only now: a node exits if it finds the flag, and a slow close is no failure.
+        # Set this only now: the node exits if it finds the flag set, and a slow close is not a failure.
         self.failed_to_close = not has_closed
         for reader in self._readers:
             reader.join()
@@ -447,7 +451,7 @@ class Session:
 
 
 async def open_zenoh(options: Mapping[str, str], listen: str) -> zenoh.Session:
-    """Raises PortTaken or WorldError."""
+    """Open a Zenoh session on another thread. Raises PortTaken or WorldError."""
     opening = _in_thread(lambda: _open(options, listen))
     try:
         return await asyncio.shield(opening)
@@ -482,21 +486,21 @@ def _close(session: zenoh.Session) -> bool:
 
 
 def _is_panic(fault: BaseException) -> bool:
-    """PyO3 raises a panic of Rust as a BaseException, whose class cannot be imported."""
+    """Return whether this is a Rust panic. PyO3 raises it as a BaseException whose class cannot be imported."""
     return type(fault).__name__ == "PanicException"
 
 
 def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
-    """Runs `work` on a new thread, for which the end of the process waits only briefly."""
+    """Run `work` on a new daemon thread, for which the process waits only briefly at exit."""
     done: Future[_T] = Future()
     done.set_running_or_notify_cancel()
 
     def run() -> None:
         try:
             done.set_result(work())
-        except Exception as fault:  # whoever awaits the future gets it
+        except Exception as fault:  # raised in the task that awaits the future
             done.set_exception(fault)
-        except BaseException as fault:  # a panic, which as a BaseException would pass all handlers of the caller
+        except BaseException as fault:  # a Rust panic, which would bypass the caller's `except Exception`
             done.set_exception(WorldError(f"Zenoh has panicked: {str(fault)[:300]}", fix="restart the node"))
 
     threading.Thread(target=run, name=_ONCE, daemon=True).start()
@@ -505,15 +509,15 @@ def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
 
 @atexit.register
 def _await_threads() -> None:
-    """A thread that returns from Zenoh while Python ends aborts the process. A closing session would do just that,
-    because it waits for the same blocked put as the end of Python does."""
+    """Wait briefly for Zenoh calls, since a thread that returns from one during Python's shutdown aborts the process. A
+    closing session would do exactly that, because it waits for the same blocked put as the shutdown does."""
     deadline = time.monotonic() + _EXIT_PATIENCE_S
     for thread in threading.enumerate():
         if thread.name == _ONCE:
             thread.join(max(0.0, deadline - time.monotonic()))
 
 
-# Reaches the TCP sockets of Zenoh, which it does not expose, through the descriptors of this process.
+# Zenoh does not expose its TCP sockets, so the functions below find them among this process's file descriptors.
 
 
 def disable_linger() -> None:
@@ -531,11 +535,12 @@ def disable_linger() -> None:
 
 
 def cut_links(links: set[tuple[str, str]]) -> None:
-    """End each TCP connection for which `links` has the locators of both ends."""
+    """Shut down each TCP connection whose pair of locators (local, remote) is in `links`."""
 
     def cut(connection: socket.socket) -> None:
         if _read_locators(connection) in links:
-            # Zenoh may close it now, and its number be reused. A duplicate that is no socket raises, and stays open.
+            # Recheck on a duplicate, since Zenoh may close the descriptor and its number may be reused. If the
+            # duplicate is not a socket, this raises and leaves it open.
             with socket.socket(fileno=os.dup(connection.fileno())) as own:
                 if _read_locators(own) in links:
                     own.shutdown(socket.SHUT_RDWR)
