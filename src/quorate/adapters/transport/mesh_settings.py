@@ -114,8 +114,8 @@ def _read_pem(path: Path, field: str) -> bytes:
     try:
         with path.open("rb") as file:
             return file.read(MIB)
-    except OSError as fault:
-        reason = fault.strerror or type(fault).__name__
+    except OSError as error:
+        reason = error.strerror or type(error).__name__
         raise UnreadableFile(
             f"{path} cannot be loaded: {reason}", field=field, fix="specify the path of a PEM file"
         ) from None

@@ -44,7 +44,7 @@ PINGS = 6
 """This many pings, over about 12 s, must go unanswered before a new key is requested from a peer."""
 FRESH_KEY_S = 10.0
 """A key younger than this is not replaced just because its peer requests one, or the two would loop forever."""
-_ASKS_A_TICK = 32
+_KEY_REQUESTS_MAX = 32
 """The most key requests per tick. Each takes some milliseconds, and a starting node sees hundreds of peers at once."""
 _WORDS_MAX = 8
 _MORE = ""
@@ -116,7 +116,7 @@ class RelayedRoutes(Routes):
         """Includes non-members, because a new member's tokens may arrive before the ledger reports that it joined."""
         self._early: OrderedDict[NodeId, None] = OrderedDict()
         """The most recent nodes that declared a token while they were not members."""
-        self._asks_left = _ASKS_A_TICK
+        self._requests_left = _KEY_REQUESTS_MAX
 
     def make_stream(self, peer: NodeId, channel: Channel) -> Stream:
         return PacedStream(os.urandom(NAME_BYTES), partial(self.put, peer, channel), partial(self._piece_bytes, peer))
@@ -138,11 +138,11 @@ class RelayedRoutes(Routes):
         """Do nothing, because frames through hubs are always sealed."""
 
     def _carry(self, node: NodeId, channel: Channel, payload: bytes) -> None:
-        lane = self._lane(node, channel)
-        if lane is not None:
-            lane.queue(payload)  # all peers share the link, so it may be full even if this peer is reading
+        queue = self._pick_queue(node, channel)
+        if queue is not None:
+            queue.queue(payload)  # all peers share the link, so it may be full even if this peer is reading
 
-    def _lane(self, node: NodeId, channel: Channel) -> Lane | None:
+    def _pick_queue(self, node: NodeId, channel: Channel) -> Lane | None:
         """Return the send queue of the peer's route. A new route is chosen at random, so no hub can block a pair."""
         peer = self._peers[node]
         if not peer.tokens or not self._sessions:
@@ -185,15 +185,15 @@ class RelayedRoutes(Routes):
             self.attendance.seen(node, peer.run)
             self._above.reached(node)
 
-    def _doubt(self, peer: _Peer) -> None:
+    def _start_pings(self, peer: _Peer) -> None:
         """Start pinging the peer in the next tick, unless a key request to it is already pending."""
         if peer.ask_at == inf or peer.pings is not None:
             peer.pings = 0
             peer.ask_at = -inf
             peer.ask_again_s = ASK_AGAIN_S_MIN
 
-    def _asked(self, node: NodeId, ask: bytes) -> None:
-        grant, note = self._grants.answer(node, ask)
+    def _asked(self, node: NodeId, request: bytes) -> None:
+        grant, note = self._grants.answer(node, request)
         self.use(node)
         peer = self._peers.setdefault(node, _Peer())
         if peer.last_ask:
@@ -202,8 +202,8 @@ class RelayedRoutes(Routes):
         peer.unsent_grant = b"" if peer.tokens else grant
         # The peer rejects this node's key once a second copy of this node has used a newer one. The peer's frames still
         # arrive, so a new request is the only sign of that. Repeats are ignored, or two slow nodes would loop.
-        is_new = blob_digest(ask) != peer.last_ask
-        peer.last_ask = blob_digest(ask)
+        is_new = blob_digest(request) != peer.last_ask
+        peer.last_ask = blob_digest(request)
         is_settled = peer.ask_at == inf or peer.pings is not None
         may_be_overtaken = is_new and is_settled and time.monotonic() > peer.granted_at + FRESH_KEY_S
         if read_note(note)[0] != peer.run or may_be_overtaken:
@@ -231,7 +231,7 @@ class RelayedRoutes(Routes):
     def _ask(self, node: NodeId, peer: _Peer) -> None:
         """Send the next ping, or a request for a key."""
         is_ping = peer.pings is not None and peer.pings < PINGS
-        if not (peer.tokens and (is_ping or self._asks_left) and self.admits(node) and self._is_in_use(node)):
+        if not (peer.tokens and (is_ping or self._requests_left) and self.admits(node) and self._is_in_use(node)):
             return
         peer.way = None
         peer.ask_at = time.monotonic() + peer.ask_again_s
@@ -242,7 +242,7 @@ class RelayedRoutes(Routes):
             peer.pings = (peer.pings or 0) + 1
             self._above.ping(node)
         else:
-            self._asks_left -= 1
+            self._requests_left -= 1
             self._carry(node, Channel.MESSAGES, self._keys.ask(node))
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
@@ -266,7 +266,7 @@ class RelayedRoutes(Routes):
         if not peer.run or word.partition("_")[0] != peer.run:
             self._want_key(node)
         elif node not in self.attendance:
-            self._doubt(peer)
+            self._start_pings(peer)
         else:
             self.attendance.seen(node, peer.run)
             self._above.reached(node)
@@ -304,14 +304,14 @@ class RelayedRoutes(Routes):
 
     def tick(self, silent_s: Mapping[NodeId, float]) -> None:
         now = time.monotonic()
-        self._asks_left = _ASKS_A_TICK
+        self._requests_left = _KEY_REQUESTS_MAX
         self._grants.tick()
         for node, peer in list(self._peers.items()):
             silence_s = min(silent_s.get(node, 0.0), now - peer.proved_at)
             if silence_s > RETURN_S:
                 self.attendance.forget(node)
             if silence_s > SUSPECT_S and peer.ask_at == inf:
-                self._doubt(peer)
+                self._start_pings(peer)
             if peer.ask_at <= now:
                 self._ask(node, peer)
             if not peer.tokens and node not in self.settings.members:

@@ -351,6 +351,6 @@ class HandlerQueue:
     async def _handle(self, sender: NodeId, message: bytes) -> None:
         try:
             await self._handler(sender, message)
-        except Exception as fault:  # one bad message must not stop the inbox
+        except Exception as error:  # one bad message must not stop the inbox
             self.failures += 1
-            _LOG.error("message handler failed: %s", type(fault).__name__)
+            _LOG.error("message handler failed: %s", type(error).__name__)

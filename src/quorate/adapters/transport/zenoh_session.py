@@ -151,7 +151,7 @@ class Session:
         # Without hubs, each sleeping peer of an earlier release can block a thread. Threads start only when needed.
         threads_max = _SENDER_THREADS if has_hubs else MEMBERS_MAX
         self._senders = [ThreadPoolExecutor(threads_max, "zenoh-send") for _ in Channel]
-        self._lanes: dict[tuple[NodeId, int, Channel, bool], Lane] = {}
+        self._queues: dict[tuple[NodeId, int, Channel, bool], Lane] = {}
         self._followed: set[NodeId | None] = set()
         self._links: dict[NodeId, str] = {}
         self._links_valid_until = 0.0
@@ -180,10 +180,10 @@ class Session:
         """
         try:
             yield
-        except BaseException as fault:
-            if not _is_panic(fault):
+        except BaseException as error:
+            if not _is_panic(error):
                 raise
-            self._bridge.post(self._report_panic, str(fault))
+            self._bridge.post(self._report_panic, str(error))
 
     def _report_panic(self, text: str) -> None:
         if not self._has_panicked:
@@ -246,9 +246,9 @@ class Session:
             for topic in self._queryables.keys() - replies.keys():
                 self._queryables.pop(topic).undeclare()
             for topic in replies.keys() - self._queryables.keys():
-                asked: Any = zenoh.handlers.Callback(partial(self._on_query, topic), indirect=False)
+                on_query: Any = zenoh.handlers.Callback(partial(self._on_query, topic), indirect=False)
                 self._queryables[topic] = self._session.declare_queryable(
-                    self._keys.find(topic, self._node), asked, allowed_origin=zenoh.Locality.REMOTE
+                    self._keys.find(topic, self._node), on_query, allowed_origin=zenoh.Locality.REMOTE
                 )
 
     def _on_query(self, topic: str, query: zenoh.Query) -> None:
@@ -348,8 +348,8 @@ class Session:
         Zenoh caches a route only for a declared key, and matches any other key against those of all members. So with
         `attaches_sender`, the sender goes into an attachment, and the key is exactly the one that the peer declared.
         """
-        lane = self._lanes.get((peer, side, channel, attaches_sender))
-        if lane is None:
+        queue = self._queues.get((peer, side, channel, attaches_sender))
+        if queue is None:
             key = zenoh.KeyExpr(self._keys.inbox(peer, side, channel, None if attaches_sender else self._node))
             sender = self._node if attaches_sender else None
             priority = zenoh.Priority.DATA if channel is Channel.MESSAGES else zenoh.Priority.DATA_LOW
@@ -360,8 +360,8 @@ class Session:
                 with self._catch_panic(), contextlib.suppress(zenoh.ZError):
                     self._session.put(key, payload, congestion_control=control, priority=priority, attachment=sender)
 
-            lane = self._lanes[peer, side, channel, attaches_sender] = Lane(put, self._senders[channel].submit)
-        return lane
+            queue = self._queues[peer, side, channel, attaches_sender] = Lane(put, self._senders[channel].submit)
+        return queue
 
     def _read(self, channel: Channel, frames: zenoh.Handler[zenoh.Sample]) -> None:
         """Receive one channel's frames on a reader thread, and pass them to the event loop."""
@@ -412,9 +412,9 @@ class Session:
         ten seconds, so after `patience_s` the closing continues in the background."""
         self._closing = True
         self._bridge.close()
-        for lane in self._lanes.values():
-            lane.close()
-        self._lanes.clear()
+        for queue in self._queues.values():
+            queue.close()
+        self._queues.clear()
         await asyncio.wait([_in_thread(lambda: self._end(last_word))], timeout=patience_s)
 
     async def cut_late_links(self) -> None:
@@ -469,8 +469,8 @@ def _open(options: Mapping[str, str], listen: str) -> zenoh.Session:
         for path, value in options.items():
             config.insert_json5(path, value)
         return zenoh.open(config)
-    except zenoh.ZError as fault:
-        reason = " ".join(_SOURCE_PLACE.sub("", str(fault)).split())
+    except zenoh.ZError as error:
+        reason = " ".join(_SOURCE_PLACE.sub("", str(error)).split())
         if "in use" in reason:
             fix = "choose another port, or stop the process that uses it"
             raise PortTaken(f"{listen} is already in use", field="listen", fix=fix) from None
@@ -485,9 +485,9 @@ def _close(session: zenoh.Session) -> bool:
     return False
 
 
-def _is_panic(fault: BaseException) -> bool:
+def _is_panic(error: BaseException) -> bool:
     """Return whether this is a Rust panic. PyO3 raises it as a BaseException whose class cannot be imported."""
-    return type(fault).__name__ == "PanicException"
+    return type(error).__name__ == "PanicException"
 
 
 def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
@@ -498,10 +498,10 @@ def _in_thread(work: Callable[[], _T]) -> asyncio.Future[_T]:
     def run() -> None:
         try:
             done.set_result(work())
-        except Exception as fault:  # raised in the task that awaits the future
-            done.set_exception(fault)
-        except BaseException as fault:  # a Rust panic, which would bypass the caller's `except Exception`
-            done.set_exception(WorldError(f"Zenoh has panicked: {str(fault)[:300]}", fix="restart the node"))
+        except Exception as error:  # raised in the task that awaits the future
+            done.set_exception(error)
+        except BaseException as error:  # a Rust panic, which would bypass the caller's `except Exception`
+            done.set_exception(WorldError(f"Zenoh has panicked: {str(error)[:300]}", fix="restart the node"))
 
     threading.Thread(target=run, name=_ONCE, daemon=True).start()
     return asyncio.wrap_future(done)
