@@ -1,2 +1,1 @@
-"""Digests, signatures, seals and commitments. Vetted libraries do the work; this package has no protocol and no
-state."""
+"""Digests, signatures, encryption and commitments, built on vetted libraries. It has no protocol logic or state."""

@@ -1,8 +1,7 @@
-"""The optional library of `make accelerator`: ML-DSA-65 and Pedersen commitments, several times as fast
-(docs/adr/dependencies.md).
+"""Bindings for the optional library of `make accelerator` (docs/adr/dependencies.md).
 
-Each function returns None or False if the library is missing or does not take the arguments. The caller then asks
-OpenSSL or libsodium, so only those refuse anything.
+It computes ML-DSA-65 and Pedersen commitments several times as fast. Each function returns None or False if the library
+is missing or rejects the arguments. The caller then falls back to OpenSSL or libsodium, which have the final decision.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 SOURCES: Final = "03537b5d3e55d57a"
-"""The digest of `accelerator/`. It is in the file's name, so a build of other sources is never loaded."""
+"""The digest of `accelerator/`. It is part of the file name, so that a build of other sources is never loaded."""
 FILE: Final = Path(sys.executable).parent / f"quorate-accelerator-{SOURCES}.so"
 
 _ELEMENT_BYTES: Final = 32
@@ -31,7 +30,7 @@ _ARGUMENTS: Final = {
 
 
 def load(file: Path) -> ctypes.PyDLL | None:
-    """The calls keep the interpreter's lock: they are shorter than the wait to get it back."""
+    """Load the library, or return None. Its calls hold the GIL, because they take less time than reacquiring it."""
     try:
         library = ctypes.PyDLL(str(file))
         for name, arguments in _ARGUMENTS.items():
@@ -42,7 +41,7 @@ def load(file: Path) -> ctypes.PyDLL | None:
     return library
 
 
-_library = load(FILE)  # now, because a process in the jail can open no file
+_library = load(FILE)  # at import, because a jailed process cannot open files
 
 
 def is_on() -> bool:
@@ -61,7 +60,7 @@ def _of_elements(name: str, size: int, *elements: bytes) -> bytes | None:
 
 
 def signing_key(seed: bytes) -> bytes | None:
-    """The expanded private key of ML-DSA-65."""
+    """Expand a seed to a private key of ML-DSA-65."""
     return _of_elements("signing_key", _SIGNING_KEY_BYTES, seed)
 
 
@@ -80,5 +79,5 @@ def commit(value: bytes, blinding: bytes) -> bytes | None:
 
 
 def commit_minus(value: bytes, blinding: bytes, factor: bytes, point: bytes) -> bytes | None:
-    """Only for public arguments, because its time depends on them."""
+    """Return vG + rH - cP. Use it only with public arguments, because it is not constant-time."""
     return _of_elements("commit_minus", _ELEMENT_BYTES, value, blinding, factor, point)

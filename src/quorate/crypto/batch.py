@@ -1,8 +1,8 @@
 """Signs many values with one signature, and verifies them at the cost of one (protocol R8).
 
-The leaves of a batch are salted digests of (type tag, body digest); their Merkle root is signed once as a stamp. A
-verifier remembers the stamps that it has verified, so that each further leaf costs only a few hashes. It remembers the
-whole stamp with its signature, so an altered stamp is verified again and refused.
+The leaves of a batch are salted digests of (type tag, body digest). Their signed Merkle root is called a stamp. A
+verifier caches the stamps that it has verified, so that each further leaf costs only a few hashes. The cache key is the
+whole stamp with its signature, so an altered stamp is verified again and rejected.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ REMEMBERED_TREES_MAX = 64
 
 
 def leaf_digest(salt: bytes, type_tag: str, body: Digest) -> Digest:
-    """The leaf of one value. Two different leaves of one signer for one place in the protocol are equivocation."""
+    """Return a value's leaf. Two different leaves of one signer for the same protocol step prove equivocation."""
     return digest("leaf", salt, type_tag.encode(), body)
 
 
 def draw_salts(draw: Callable[[int], bytes], count: int) -> list[bytes]:
-    """Random salts for `count` leaves. `draw` is called once and returns as many random bytes as it is asked for."""
+    """Return random salts for `count` leaves, with a single call of the random source `draw`."""
     entropy = draw(SALT_BYTES * count)
     return [entropy[at : at + SALT_BYTES] for at in range(0, len(entropy), SALT_BYTES)]
 
@@ -39,8 +39,8 @@ def draw_salts(draw: Callable[[int], bytes], count: int) -> list[bytes]:
 def sign_batch(
     identity: Identity, network: Digest, leaves: Sequence[tuple[str, Digest]], salts: Sequence[bytes]
 ) -> list[Signature]:
-    """Signs all `leaves` (type tag and body digest) at once. Returns a Signature for each, in order. `salts` has 16 new
-    random bytes for each leaf."""
+    """Sign all `leaves` (type tag, body digest) at once, and return their signatures. `salts` must be fresh and
+    random."""
     if not 1 <= len(leaves) <= BATCH_MAX:
         raise InvalidField(
             f"a batch signature cannot cover {len(leaves)} leaves (the messages that are signed together)",
@@ -60,8 +60,7 @@ def sign_batch(
 def sign_bodies(
     identity: Identity, network: Digest, bodies: Sequence[tuple[str, Digest, bytes]], salts: Sequence[bytes]
 ) -> tuple[list[Signed], Stamp]:
-    """Signs encoded values at once. Each of `bodies` is a type tag, the digest and the bytes. Returns the signed
-    statements in the same order, and the stamp that they share."""
+    """Sign `bodies` (type tag, digest, encoded value) at once. Return the signed values in order, and their stamp."""
     signatures = sign_batch(identity, network, [(type_tag, key) for type_tag, key, _ in bodies], salts)
     stamp = signatures[0].stamp
     name = value_digest(stamp)
@@ -92,14 +91,15 @@ def _stamp(identity: Identity, network: Digest, size: int, root: Digest) -> Stam
 
 
 def _size_and_root(size: int, root: Digest) -> Digest:
-    """The content that a stamp signs. Every signature also covers domain, network, suite and signer."""
+    """Return the digest that a stamp signs. The signature also covers the domain, network, suite and signer."""
     return digest(STAMP_DOMAIN, size.to_bytes(8, "big"), root)
 
 
 class Verifier:
-    """Checks signatures on one network, with the present keys of each signer in `bundles`. If a signer is removed or
-    gets other keys, its signatures are refused from then on, even under a stamp that was verified before. Not
-    thread-safe."""
+    """Verifies signatures on one network, with the current keys of each signer in `bundles`. It is not thread-safe.
+
+    Once a signer is removed or changes its keys, its old signatures are rejected, even if their stamp is cached.
+    """
 
     def __init__(self, bundles: Mapping[NodeId, KeyBundle], network: Digest) -> None:
         self._bundles = bundles
@@ -108,8 +108,8 @@ class Verifier:
         self._nodes: FIFOCache[Stamp, merkle.KnownNodes] = FIFOCache(REMEMBERED_TREES_MAX)
 
     def check(self, signature: Signature, type_tag: str, body: Digest) -> None:
-        """Raises BadSignature unless the signer has signed `body` as a `type_tag` of this network. The field of the
-        error names the part that fails."""
+        """Raise BadSignature, naming the failing field, unless `signature` covers `body` as a `type_tag` on this
+        network."""
         stamp = signature.stamp
         bundle = self._bundle(stamp)
         leaf = leaf_digest(signature.salt, type_tag, body)
@@ -117,7 +117,7 @@ class Verifier:
         merkle.verify_known(self._nodes_of(stamp), leaf, signature.index, stamp.size, signature.path)
 
     def check_signed(self, signed: Signed, stamp: Stamp) -> None:
-        """Like `check`, for a stored statement and its stamp."""
+        """Verify a stored statement with its stamp. Raises BadSignature."""
         if stamp.signer != signed.signer:
             raise BadSignature(
                 "the batch signature is another signer's, not that of the account which the message names as its "
@@ -130,12 +130,11 @@ class Verifier:
         self.check(signature, signed.noun, body_digest(signed.noun, signed.body))
 
     def check_stamp(self, stamp: Stamp) -> None:
-        """Like `check`, for a stamp alone."""
+        """Verify only the signature of a stamp. Raises BadSignature."""
         self._check_stamp(stamp, self._bundle(stamp))
 
     def _nodes_of(self, stamp: Stamp) -> merkle.KnownNodes:
-        """The known nodes of the stamp's tree. Leaves of a batch are mostly checked together, and most nodes then only
-        need a comparison."""
+        """Return the cache of verified nodes in the stamp's tree, which saves hashing for later leaves of the batch."""
         nodes = self._nodes.get(stamp)
         if nodes is None:
             nodes = self._nodes[stamp] = {merkle.top(stamp.size): stamp.root}

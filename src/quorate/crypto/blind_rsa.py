@@ -1,9 +1,8 @@
-"""Blind signatures: RSABSSA-SHA384-PSS-Randomized of RFC 9474. The signer never sees what it signs.
+"""Blind signatures, whose signer never sees the message: RSABSSA-SHA384-PSS-Randomized of RFC 9474.
 
-    message ──blinded──▶ signer: sign_blindly ──unblinded──▶ signature ──verify
-
-The result is an ordinary RSASSA-PSS signature, which `cryptography` verifies. No library offers the three other steps.
-A modulus is its big-endian bytes. The caller puts `PREFIX_BYTES` random bytes before its message.
+The steps are `blinded`, the signer's `sign_blindly`, `unblinded` and `verifies`. The result is an ordinary RSASSA-PSS
+signature, which `cryptography` verifies. No library offers the other three steps. A modulus is passed as big-endian
+bytes. The caller must prepend `PREFIX_BYTES` random bytes to its message.
 """
 
 from __future__ import annotations
@@ -31,25 +30,25 @@ _PSS = padding.PSS(padding.MGF1(SHA384()), SALT_BYTES)
 
 
 class Blinded(NamedTuple):
-    """`message` goes to the signer. Whoever has `inverse` can link it to the signature."""
+    """A blinded `message` for the signer, and the secret `inverse`, which links it to the final signature."""
 
     message: bytes
     inverse: bytes
 
 
 def new_key(modulus_bytes: int) -> tuple[bytes, bytes]:
-    """A modulus, and one of its primes, which is the secret."""
+    """Generate a key, and return its modulus and one of its primes, which is the secret."""
     numbers = rsa.generate_private_key(EXPONENT, 8 * modulus_bytes).private_numbers()
     return numbers.public_numbers.n.to_bytes(modulus_bytes), numbers.p.to_bytes(modulus_bytes // 2)
 
 
 def is_modulus(modulus: bytes) -> bool:
-    """Whether it is odd and fills its bytes. Only its maker knows whether it has two primes."""
+    """Return whether `modulus` is odd and has its top bit set. Only its creator can know whether it has two primes."""
     return modulus[0] >= 0x80 and modulus[-1] % 2 == 1
 
 
 def blinded(modulus: bytes, message: bytes, draw: RandomBytes) -> Blinded:
-    """Raises BadSignature for a modulus that shares a factor with the encoded message, which blinding would show."""
+    """Blind `message`. Raises BadSignature if the modulus shares a factor with it, which blinding would not hide."""
     n, size = int.from_bytes(modulus), len(modulus)
     encoded = _encoded(message, draw(SALT_BYTES), size)
     _inverse(encoded, n)
@@ -58,14 +57,17 @@ def blinded(modulus: bytes, message: bytes, draw: RandomBytes) -> Blinded:
 
 
 def sign_blindly(modulus: bytes, prime: bytes, message: bytes, draw: RandomBytes) -> bytes:
-    """The message meets the secret in one call of GMP, whose time and memory accesses depend only on sizes. That call
-    works modulo n, because halves modulo the primes would have to be joined by ordinary arithmetic. Base and exponent
-    are blinded too, and the result is checked, because a faulty one can give the key away. Raises BadSignature."""
-    gmp = load_gmpy2()  # only an issuer needs it, and every node imports this file
+    """Sign a blinded message, with protection against side channels. Raises BadSignature.
+
+    The secret exponent is used in one call of GMP, whose time and memory accesses depend only on sizes. The call works
+    modulo n, because joining halves modulo the primes would need variable-time arithmetic. Base and exponent are
+    blinded too, and the result is checked, because a faulty signature can leak the key.
+    """
+    gmp = load_gmpy2()  # loaded late: every node imports this file, but only an issuer signs
     n = gmp.mpz.from_bytes(modulus)
     exponent, totient = _private_numbers(modulus, prime)
     factor = _below(int(n), draw)
-    # (m r^e)^(d-1) * m r^(e-1) = m^d, so the factor r goes away without an inverse.
+    # (m r^e)^(d-1) * m r^(e-1) = m^d, so the blinding factor r cancels without an inversion.
     unblinder = gmp.mpz.from_bytes(message) * gmp.powmod_sec(factor, EXPONENT - 1, n) % n
     power = gmp.powmod_sec(unblinder * factor % n, exponent - 1 + gmp.mpz.from_bytes(draw(16)) * totient, n)
     signature = int(power * unblinder % n).to_bytes(len(modulus))
@@ -79,23 +81,23 @@ def sign_blindly(modulus: bytes, prime: bytes, message: bytes, draw: RandomBytes
 
 @lru_cache(maxsize=_KEYS_CACHED)
 def _private_numbers(modulus: bytes, prime: bytes) -> tuple[mpz, mpz]:
-    """The private exponent and the totient. They are derived once, so that a buyer cannot have it timed again."""
+    """Return the private exponent and the totient. The cache keeps a buyer from timing their derivation repeatedly."""
     gmp = load_gmpy2()
     p = gmp.mpz.from_bytes(prime)
     totient = (p - 1) * (gmp.mpz.from_bytes(modulus) // p - 1)
-    # Euclid's algorithm branches on its numbers. EXPONENT is a prime, so a power gives the inverse too.
+    # Euclid's algorithm is not constant-time. EXPONENT is prime, so Fermat's little theorem gives the inverse.
     inverse = gmp.powmod_sec(totient, EXPONENT - 2, EXPONENT)
     return (1 + (EXPONENT - inverse) * totient) // EXPONENT, totient
 
 
 def answers(modulus: bytes, message: bytes, blind_signature: bytes) -> bool:
-    """Whether this is the signer's answer to a blinded message. Anybody can check it, and learns nothing."""
+    """Return whether `blind_signature` is valid for a blinded message. The check needs and reveals no secret."""
     n, signature = int.from_bytes(modulus), int.from_bytes(blind_signature)
     return signature < n and pow(signature, EXPONENT, n) == int.from_bytes(message)
 
 
 def unblinded(modulus: bytes, message: bytes, blind_signature: bytes, inverse: bytes) -> bytes:
-    """The signature of `message`. Raises BadSignature."""
+    """Remove the blinding, and return the signature of `message`. Raises BadSignature."""
     product = int.from_bytes(blind_signature) * int.from_bytes(inverse) % int.from_bytes(modulus)
     signature = product.to_bytes(len(modulus))
     if not verifies(modulus, message, signature):
@@ -115,7 +117,7 @@ def verifies(modulus: bytes, message: bytes, signature: bytes) -> bool:
 
 
 def _encoded(message: bytes, salt: bytes, size: int) -> int:
-    """EMSA-PSS-ENCODE of RFC 8017, for a modulus that fills its bytes."""
+    """Apply EMSA-PSS-ENCODE of RFC 8017, for a modulus of `size` bytes whose top bit is set."""
     seed = sha384(bytes(8) + sha384(message).digest() + salt).digest()
     room = size - len(seed) - 1
     mask = b"".join(sha384(seed + count.to_bytes(4)).digest() for count in range(room // len(seed) + 1))[:room]

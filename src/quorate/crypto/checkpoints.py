@@ -1,8 +1,8 @@
-"""Decides whether a checkpoint of the ledger has enough signatures. Receipt, client, node and ledger all use this code.
+"""Decides whether a checkpoint of the ledger has enough signatures, for receipts, clients, nodes and the ledger.
 
-The signature of a sequencer is enough. Validators with more than a third of the power must have signed the same
-checkpoint. They change from era to era, and those of each era sign their successors (docs/adr/ledger.md). A sequencer
-may sign successors too (docs/adr/ledger.md).
+A sequencer's signature is enough. With validators, those with more than a third of the voting power must have signed
+the same checkpoint. An era is a period with one set of validators. The validators of each era, or a retiring sequencer,
+sign the next set in a handover (docs/adr/ledger.md).
 """
 
 from __future__ import annotations
@@ -22,12 +22,11 @@ from quorate.model.validators import EVM_KEY_BYTES, Handover, RetireSequencer, V
 
 HANDOVER_DOMAIN = "validator handover"
 POWER_MICRO = 1_000
-"""The stake for one unit of power. With it, all money together stays below the 2^60 units that CometBFT can count."""
+"""The stake for one unit of voting power. It keeps the total below CometBFT's limit of 2^60 units."""
 
 
 def trust_of(genesis: Genesis) -> LedgerTrust:
-    """The ledger of this network, as its genesis names it, also after a handover. An agreement with another is
-    refused."""
+    """Return the kind and the signers of the genesis's ledger. Agreements must name these, even after a handover."""
     return LedgerTrust(kind=genesis.ledger_kind, signers=tuple(sorted(node_id(bundle) for bundle in genesis.ledger)))
 
 
@@ -36,7 +35,7 @@ def seat_of(account: NodeId, operator: str, stake_micro: int, evm: bytes) -> Val
 
 
 def first_validators(genesis: Genesis) -> ValidatorSet:
-    """The validators of era 0. A sequencer counts as the only one."""
+    """Return the validators of era 0. A sequencer counts as the only validator."""
     stakes = {item.bundle: (item.operator, item.stake_micro) for item in genesis.accounts}
     evm_keys = [keys.evm for keys in genesis.validators] or [genesis.sequencer_evm or bytes(EVM_KEY_BYTES)]
     founders = sorted(zip(genesis.ledger, evm_keys, strict=False), key=lambda founder: node_id(founder[0]))
@@ -45,26 +44,26 @@ def first_validators(genesis: Genesis) -> ValidatorSet:
 
 
 def faults_tolerated(validators: ValidatorSet) -> int:
-    """How many validators may fail or lie, even if they are the strongest."""
+    """Return how many validators can fail or cheat without harm, even if they have the most voting power."""
     strongest = [seat.account for seat in sorted(validators.seats, key=lambda seat: -seat.power)]
     return sum(validators.carried_by(strongest[gone:]) for gone in range(1, len(strongest)))
 
 
 def tolerance(validators: ValidatorSet, wording: Wording = SHOWN) -> str:
-    """One sentence about what these validators survive."""
+    """Return a sentence that says how many faulty validators this set tolerates."""
     count, faults = len(validators.seats), faults_tolerated(validators)
     plural = "s" if count > 1 else ""
     return wording.say("tolerates" if faults else "tolerates_none", faults=faults, count=count, s=plural)
 
 
 def last_era(proofs: Iterable[Proven | None]) -> int:
-    """How many handovers a reader of these proofs needs."""
+    """Return the latest era of these proofs, which is the number of handovers needed to verify them."""
     bodies = {proven.checkpoints[0].body for proven in proofs if proven}
     return max((decode(body, Checkpoint).era for body in bodies), default=0)
 
 
 class ValidatorHistory:
-    """The validators of all eras, as far as they are proved from the genesis. `keys` has their key bundles."""
+    """The validators of each era, verified through handovers from the genesis. `keys` has their key bundles."""
 
     def __init__(self, genesis: Genesis, handovers: Iterable[Handover] = ()) -> None:
         self.network = remembered_digest(genesis)
@@ -82,7 +81,7 @@ class ValidatorHistory:
 
     @property
     def has_validators(self) -> bool:
-        """Whether validators order the ledger, since its genesis or since its sequencer has handed over."""
+        """Whether validators order the ledger, either from the genesis or since a sequencer's handover."""
         return not self.began_with_sequencer or bool(self.handovers)
 
     def of(self, era: int) -> ValidatorSet:
@@ -96,7 +95,7 @@ class ValidatorHistory:
         return self._eras[era]
 
     def add(self, handover: Handover) -> None:
-        """Begins the next era. Raises PeerError unless the newest validators vouch for it."""
+        """Begin the next era. Raises PeerError unless enough of the current validators have signed the handover."""
         before, after = self.newest, handover.validators
         if after.era != before.era + 1:
             raise BadSignature(
@@ -121,8 +120,7 @@ class ValidatorHistory:
 def agreed_checkpoint(
     checkpoints: Sequence[Signed], history: ValidatorHistory, check: Callable[[Signed], None]
 ) -> Checkpoint:
-    """The checkpoint that enough keys of its era have signed. Raises PeerError if there are too few. `check` verifies
-    one signature."""
+    """Return the checkpoint if enough validators of its era signed it, else raise PeerError. `check` verifies each."""
     if {(signed.noun, signed.body) for signed in checkpoints} != {("checkpoint", checkpoints[0].body)}:
         raise BadSignature(
             "the validators' signatures are not over one checkpoint of the ledger, but over different statements",

@@ -1,17 +1,16 @@
 """Commitments to inputs and to integers (protocol R3).
 
-An input has two commitments side by side. The Pedersen commitment C = vG + rH (Pedersen, CRYPTO 1991) hides the input
-as long as the salt is secret, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it
-binds the whole input. The salted BLAKE3 commitment stays binding even if somebody can compute discrete logarithms. H is
-made by hashing to the group, so nobody knows its logarithm to G.
+An input has two commitments. The Pedersen commitment C = vG + rH (Pedersen, CRYPTO 1991) hides the input as long as the
+salt is secret, and the ownership proof needs it. v is a reduced 64-byte hash of salt and input, so it binds the whole
+input. The salted BLAKE3 commitment stays binding even if somebody can compute discrete logarithms. H is made by hashing
+to the group, so nobody knows its logarithm to G.
 
-The blinding r is derived from the secret salt, not from the input. So the executors, who get the salt, can open C. For
-everybody else r is random. Each seal draws a new salt, and no salt is used for two inputs.
+The blinding r is derived from the secret salt, not from the input. So the executors, who get the salt, can open C, and
+to everybody else r looks random. Each encrypted input has a new salt.
 
-Integers: every committed integer is 0 to 2^63 - 1. Commitments can be added: the sum of several commitments opens to
-the sum of their integers and of their blindings. The sum never wraps at 2^63, because the group order is above 2^252. A
-sum above 2^63 - 1 is refused as out of range. There is no range proof, so one knows that a committed integer is in
-range only after it is opened.
+A committed integer is from 0 to 2^63 - 1. The sum of several commitments opens to the sum of their integers and of
+their blindings. It never wraps at 2^63, because the group order is above 2^252, but a sum above 2^63 - 1 is rejected as
+out of range. There is no range proof, so the range can be checked only when a commitment is opened.
 """
 
 from __future__ import annotations
@@ -38,7 +37,8 @@ from quorate.errors import BadCommitment, InvalidField
 from quorate.model.units import AMOUNT_MAX, Digest
 
 H: Point = bytes.fromhex("0e954d03d7a7d2e1137201dbee1da858f8f8a81c6c3746d73594ac1c22060775")
-"""The second generator, `hash_to_point("pedersen H")`. It is written out, so that this import loads no library."""
+"""The second generator, `hash_to_point("pedersen H")`. It is a literal, so that importing this file loads no
+library."""
 
 
 @dataclass(frozen=True)
@@ -58,13 +58,13 @@ class InputCommitment:
 
 
 def commit(opening: InputOpening) -> Point:
-    """vG + rH."""
+    """Return the Pedersen commitment vG + rH."""
     value, blinding = opening.value, opening.blinding
     return accelerator.commit(value, blinding) or add(base_times(value), times(blinding, H))
 
 
 def commit_minus(value: Scalar, blinding: Scalar, factor: Scalar, point: Point) -> Point:
-    """vG + rH - cP for a checked point. Its time depends on the arguments, so they must be public."""
+    """Return vG + rH - cP for a validated point P. It is not constant-time, so the arguments must be public."""
     if fast := accelerator.commit_minus(value, blinding, factor, point):
         return fast
     committed = commit(InputOpening(value, blinding)) if any(blinding) else base_times(value)
@@ -72,7 +72,7 @@ def commit_minus(value: Scalar, blinding: Scalar, factor: Scalar, point: Point) 
 
 
 def check(point: bytes, opening: InputOpening, name: str = "commitment") -> None:
-    """Raises BadCommitment unless `point` is the commitment that `opening` opens."""
+    """Raise BadCommitment unless `opening` opens the commitment `point`."""
     check_point(point, name)
     check_scalar(opening.value, "value")
     check_scalar(opening.blinding, "blinding")
@@ -81,7 +81,7 @@ def check(point: bytes, opening: InputOpening, name: str = "commitment") -> None
 
 
 def input_opening(salt: bytes, plaintext: bytes) -> InputOpening:
-    """The opening of the commitment to an input under its secret salt."""
+    """Return the opening of the commitment to an input under its secret salt."""
     return InputOpening(hash_to_scalar("pedersen value", salt, plaintext), hash_to_scalar("pedersen blinding", salt))
 
 
@@ -90,7 +90,7 @@ def commit_input(salt: bytes, plaintext: bytes) -> InputCommitment:
 
 
 def check_input(commitment: InputCommitment, salt: bytes, plaintext: bytes) -> None:
-    """Raises BadCommitment unless both commitments are to this input under this salt."""
+    """Raise BadCommitment unless both commitments are to this input under this salt."""
     check(commitment.pedersen, input_opening(salt, plaintext), "pedersen")
     if salted(salt, plaintext) != commitment.salted:
         raise BadCommitment(
@@ -104,21 +104,21 @@ def salted(salt: bytes, plaintext: bytes) -> Digest:
 
 
 def integer_opening(number: int, salt: bytes, label: str) -> InputOpening:
-    """The opening of a commitment to an integer. `label` names the field, so that each field has its own blinding under
-    one salt. Two integers under one salt and one label would show their difference."""
+    """Return the opening of a commitment to an integer. Each integer under one salt needs its own `label`, because
+    equal blindings would reveal the difference of two integers."""
     _check_range(number)
     return InputOpening(scalar(number), hash_to_scalar("integer blinding", salt, label.encode()))
 
 
 def check_integer(point: bytes, number: int, blinding: bytes) -> None:
-    """Raises BadCommitment unless `point` commits to `number`, which is in range, under `blinding`."""
+    """Raise BadCommitment unless `number` is in range and `point` commits to it under `blinding`."""
     if not 0 <= number <= AMOUNT_MAX:
         raise BadCommitment("the committed integer is out of range", field="integer", limit=f"0 to {AMOUNT_MAX}")
     check(point, InputOpening(scalar(number), blinding), "integer")
 
 
 def add_commitments(points: Sequence[bytes]) -> Point:
-    """The commitment to the sum. Raises BadCommitment if there is none, or if one of `points` is not a commitment."""
+    """Return the commitment to the sum. Raises BadCommitment if `points` is empty or has an invalid point."""
     if not points:
         raise BadCommitment(
             "there are no commitments to add: a sum of cryptographic commitments needs at least one", field="commitment"
@@ -132,7 +132,7 @@ def add_commitments(points: Sequence[bytes]) -> Point:
 
 
 def add_blindings(blindings: Sequence[bytes]) -> Scalar:
-    """The blinding that opens the sum."""
+    """Return the blinding that opens the sum of the commitments with these blindings."""
     total = scalar(0)
     for blinding in blindings:
         check_scalar(blinding, "blinding")

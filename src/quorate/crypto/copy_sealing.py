@@ -1,4 +1,4 @@
-"""Encrypts what a node stores on other machines, under a key that follows from its identity."""
+"""Encrypts the ledger copies that a node stores on other machines, with a key derived from its identity."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""Seals and opens the blocks of a data set, and makes its address and its public digest.
+"""Encrypts and decrypts the blocks of a data set, and computes its address and its public digest.
 
-A block is AES-256-GCM with its number as the nonce and the size of the set as associated data. So a block opens only in
-its own place. **A key may seal only one content**; `client/data/data_files.py` and `derive_result_key` see to that.
+A block is encrypted with AES-256-GCM, with its number as the nonce and the set's size as associated data, so it
+decrypts only at its own position. **A key must never encrypt two different contents.** `client/data/data_files.py` and
+`derive_result_key` ensure this.
 """
 
 from __future__ import annotations
@@ -21,12 +22,12 @@ _NONCE_BYTES = 12
 
 
 def chunk_list(data: DataSet) -> ChunkList:
-    """What a node may know of a data set."""
+    """Return the description of a data set without its key, which a node may see."""
     return ChunkList(key_commitment=keyed(data.key, "data key"), size_bytes=data.size_bytes, chunks=data.chunks)
 
 
 def public_digest(address: Digest) -> Digest:
-    """The digest under which jobs and disks name the set with this address."""
+    """Return the digest that identifies the data set with this address in jobs and on disk."""
     return digest("data set", address)
 
 
@@ -35,18 +36,20 @@ def use_of(chunks: ChunkList) -> DataUse:
 
 
 def uses_of(data: tuple[DataSet, ...]) -> tuple[DataUse, ...]:
-    """What a job with these data sets says in public."""
+    """Return the public digests and sizes that a job lists for these data sets."""
     return tuple(use_of(chunk_list(one)) for one in data)
 
 
 def derive_result_key(out_key: bytes | None, listed: LargeFiles) -> bytes:
-    """Return the key of the large files of a result. `out_key` is that of the job's tags, and None for a public job.
-    The list has the digest of each file, so another content always gets another key."""
+    """Return the key of a result's large files. `out_key` is the job's output key, or None for a public job.
+
+    `listed` has the digest of each file, so different contents always get different keys.
+    """
     return keyed(out_key or bytes(KEY_BYTES), "large result key", value_digest(listed))
 
 
 class DataCipher:
-    """The key of a data set of `size_bytes`."""
+    """Encrypts and decrypts one data set of `size_bytes`."""
 
     def __init__(self, key: bytes, size_bytes: int) -> None:
         self._cipher = AESGCM(key)
@@ -60,14 +63,14 @@ class DataCipher:
         )
 
     def open_block(self, number: int, sealed: bytes | memoryview) -> bytes:
-        """Raises BadSeal if the block is cut, altered, or from another place."""
+        """Decrypt block `number`. Raises BadSeal if it is truncated, altered, or from another position."""
         try:
             return self._cipher.decrypt(number.to_bytes(_NONCE_BYTES), sealed, self._associated)
         except InvalidTag:
             raise BadSeal(f"chunk {number // CHUNK_BLOCKS} of the data set cannot be decrypted", field="data") from None
 
     def check_chunk(self, number: int, sealed: bytes) -> None:
-        """Raises BadSeal unless all blocks of the chunk open."""
+        """Raise BadSeal unless all blocks of the chunk can be decrypted."""
         for _ in self.blocks_of(number, sealed):
             pass
 

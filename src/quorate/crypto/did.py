@@ -1,9 +1,8 @@
-"""did:key identifiers of identities: the whole public key bundle in text form (W3C did:key method; multicodec table;
-base58btc).
+"""Converts public key bundles to and from did:key identifiers (W3C did:key method; multicodec table; base58btc).
 
-A single Ed25519 key without a time has the standard code 0xed, and a single ML-DSA key the standard codes 0x1210 to
-0x1212. No standard code exists for a hybrid or for keys with a time: their canonical bundle stands under a code of the
-private-use range (0x300000 to 0x3fffff), so that other tools refuse it instead of reading half of it, and the
+A single Ed25519 key without a creation time has the standard code 0xed, and a single ML-DSA key one of the codes 0x1210
+to 0x1212. Hybrid keys and keys with a creation time have no standard code, so their canonical bundle gets a code from
+the private-use range (0x300000 to 0x3fffff). Other tools then reject it instead of reading half of it, and the
 identifier of one component never resolves to the hybrid.
 """
 
@@ -23,14 +22,13 @@ _DIGITS = {letter: value for value, letter in enumerate(_ALPHABET)}
 
 
 def did_key(bundle: KeyBundle) -> str:
-    """The did:key of a bundle."""
     code = BUNDLE_CODE if bundle.created_ms or bundle.dateless else _CODES.get(bundle.suite, BUNDLE_CODE)
     payload = encode(bundle) if code == BUNDLE_CODE else bundle.ed25519 or bundle.ml_dsa
     return PREFIX + _base58(_varint(code) + payload)
 
 
 def parse_did_key(text: str) -> KeyBundle:
-    """The bundle in a did:key. Raises MalformedBytes for another form, BadSignature for a key that is none."""
+    """Return the key bundle in a did:key. Raises MalformedBytes for bad syntax, and BadSignature for an invalid key."""
     if len(text) > DID_CHARS_MAX or not text.startswith(PREFIX):
         raise MalformedBytes(
             "the identifier is not a did:key of a known size", field="did", limit=f"{DID_CHARS_MAX} characters"

@@ -1,9 +1,8 @@
-"""Digests, each with a domain: BLAKE3-256 in derive-key mode, in keyed mode, and with extendable output (BLAKE3
-specification, 2.3 and 2.6).
+"""Domain-separated BLAKE3-256 digests, in derive-key, keyed and extendable modes (BLAKE3 specification, 2.3 and 2.6).
 
-The context string is `quorate v1 <domain>`, so that two type tags never have the same digest. The length of each part
-comes before it, in eight bytes, so that two different lists of parts never give the same bytes. Only `blob_digest` has
-no domain, so that other tools can compute the address of a blob. HKDF-SHA-256 is RFC 5869.
+The context string is `quorate v1 <domain>`, so that values of different types never have the same digest. Each part is
+preceded by its length in eight bytes, so that different lists of parts never give the same bytes. Only `blob_digest`
+has no domain, so that other tools can compute the address of a blob. HKDF-SHA-256 is RFC 5869.
 """
 
 from __future__ import annotations
@@ -24,18 +23,17 @@ _DOMAINS_MAX = 1024
 
 
 class _Hashers(dict[str, list[blake3]]):
-    """Idle hashers for each domain. Pop one, use it, reset it, return it: cheaper than copying a hasher, and much
-    cheaper than deriving the context key again."""
+    """A pool of idle hashers for each domain. Resetting a hasher is cheaper than copying it or deriving its key
+    again."""
 
     def __missing__(self, domain: str) -> list[blake3]:
-        if len(self) >= _DOMAINS_MAX:  # peers name domains too
+        if len(self) >= _DOMAINS_MAX:  # bounded, because peers can choose domains
             self.clear()
         return self.setdefault(domain, [])
 
 
 class _Lengths(dict[int, bytes]):
-    """The length prefix of a part, eight bytes. Prefixes of short parts are made once, since most parts are digests,
-    names and small values."""
+    """The eight-byte length prefix for each size. Small sizes are precomputed, because most parts are short."""
 
     def __missing__(self, size: int) -> bytes:
         return size.to_bytes(8, "big")
@@ -51,7 +49,7 @@ def _fresh(domain: str) -> blake3:
 
 
 def _framed(parts: tuple[bytes, ...]) -> bytes:
-    """All parts with their length prefixes, joined. One update of the hasher costs less than two for each part."""
+    """Join the parts, each with its length prefix. One update of the hasher is cheaper than two for each part."""
     match parts:
         case (one,):
             return _LENGTHS[len(one)] + one
@@ -66,20 +64,20 @@ def _framed(parts: tuple[bytes, ...]) -> bytes:
 
 
 def digest(domain: str, *parts: bytes) -> Digest:
-    """The 32-byte digest of `parts` under `domain`."""
+    """Return the 32-byte digest of `parts` under `domain`."""
     hashers = _HASHERS[domain]
     try:
         hasher = hashers.pop()
     except IndexError:
         hasher = _fresh(domain)
-    found: Any = hasher.update(_framed(parts)).digest()  # `Digest(...)` would be one call more
+    found: Any = hasher.update(_framed(parts)).digest()  # typed Any to save the call of `Digest(...)`
     hasher.reset()
     hashers.append(hasher)
     return found  # type: ignore[no-any-return]
 
 
 def digest_of_pairs(domain: str) -> Callable[[bytes, bytes], Digest]:
-    """Returns a faster `digest` under `domain` for two parts that are digests. Merkle trees need it."""
+    """Return a faster equivalent of `digest` under `domain` for two parts that are digests, as in Merkle trees."""
     hashers = [_fresh(domain)]
 
     def digest_of_pair(one: bytes, two: bytes) -> Digest:
@@ -98,18 +96,17 @@ def digest_of_pairs(domain: str) -> Callable[[bytes, bytes], Digest]:
 
 
 def xof(domain: str, size: int, *parts: bytes) -> bytes:
-    """`size` bytes of output for `parts` under `domain`. `size` is not hashed, so a shorter output is the beginning of
-    a longer one."""
+    """Return a digest of `size` bytes. `size` is not hashed, so a shorter output is a prefix of a longer one."""
     return _fresh(domain).update(_framed(parts)).digest(length=size)
 
 
 def keyed(key: bytes, domain: str, *parts: bytes) -> Digest:
-    """The keyed digest (a MAC and a PRF) of `parts` under `domain`; `key` is 32 bytes."""
+    """Return the keyed digest (a MAC and a PRF) of `parts` under `domain`. `key` has 32 bytes."""
     return Digest(blake3(_framed((domain.encode(), *parts)), key=key).digest())
 
 
 def value_digest(value: Value) -> Digest:
-    """The digest of a value: its type tag is the domain, its canonical bytes the only part."""
+    """Return the digest of a value's canonical encoding, with its type tag as the domain."""
     return digest(type_tag(value), encode(value))
 
 
@@ -120,12 +117,12 @@ def remembered_digest(value: Value) -> Digest:
 
 
 def body_digest(tag: str, body: bytes) -> Digest:
-    """The digest of a value in its encoded form. It equals the `value_digest` of the decoded value."""
+    """Return the digest of an encoded value, which equals the `value_digest` of the decoded value."""
     return digest(tag, body)
 
 
 def blob_digest(data: bytes) -> Digest:
-    """Plain BLAKE3-256, the address of content."""
+    """Return the plain BLAKE3-256 digest, which is the content address of a blob."""
     return Digest(blake3(data).digest())
 
 
@@ -143,10 +140,8 @@ EMPTY_BLOB = blob_digest(b"")
 
 
 def hkdf(key: bytes, domain: str, size: int = DIGEST_BYTES) -> bytes:
-    """A key for another use, `size` bytes from a uniform `key`. The salt is empty because the input is already
-    uniform."""
-    # Imported only here, because the jailed workers need digests too, and this package would double their start-up
-    # time.
+    """Derive `size` bytes of key for another use. No salt is needed, because `key` must already be uniform."""
+    # Imported late, because jailed workers also import this file, and this package would double their start-up time.
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 

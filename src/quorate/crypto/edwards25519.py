@@ -36,7 +36,7 @@ def negate(a: Point) -> Point:
 
 
 def multiply(scalar: int, point: Point) -> Point:
-    """`scalar` times `point`, for a scalar of zero or more."""
+    """Return `scalar` times `point`. The scalar must not be negative."""
     total = IDENTITY
     for bit in bin(scalar)[2:]:
         total = add(total, total)
@@ -55,14 +55,14 @@ def is_identity(point: Point) -> bool:
 
 
 def encode(point: Point) -> bytes:
-    """The canonical 32 bytes."""
+    """Return the canonical 32-byte encoding of a point."""
     x, y, z, _ = point
     inverse = pow(z, -1, P)
     return (y * inverse % P | (x * inverse % P & 1) << 255).to_bytes(POINT_BYTES, "little")
 
 
 def _root(y: int) -> int | None:
-    """An x with (x, y) on the curve, or None."""
+    """Return an x for which (x, y) is on the curve, or None."""
     u, v = (y * y - 1) % P, (_D * y * y + 1) % P
     x = u * pow(v, 3, P) * pow(u * pow(v, 7, P), (P - 5) // 8, P) % P
     if (v * x * x - u) % P == 0:
@@ -72,7 +72,7 @@ def _root(y: int) -> int | None:
 
 
 def decode_any(data: bytes) -> Point | None:
-    """Decodes 32 bytes by the rules of ZIP-215: y may be above the field's prime, and x = 0 may have any sign."""
+    """Decode a point by the rules of ZIP-215: y may exceed the field's prime, and x = 0 may have either sign."""
     bits = int.from_bytes(data, "little")
     y, sign = bits % (1 << 255) % P, bits >> 255
     x = _root(y) if len(data) == POINT_BYTES else None
@@ -84,7 +84,7 @@ def decode_any(data: bytes) -> Point | None:
 
 
 def decode_canonical(data: bytes) -> Point | None:
-    """Decodes 32 bytes by RFC 8032, 5.1.3, which accepts only the canonical encoding."""
+    """Decode a point by RFC 8032, 5.1.3, which accepts only the canonical encoding."""
     point = decode_any(data)
     return point if point is not None and encode(point) == data else None
 

@@ -19,7 +19,7 @@ _SIGACTION_BYTES_MAX = 256
 def load_gmpy2() -> ModuleType:
     if sys.platform == "win32":  # wasmtime uses no signals there
         return import_module("gmpy2")
-    # The module `signal` cannot restore a handler that C has set.
+    # Python's `signal` module cannot restore a handler that was installed from C.
     sigaction = ctypes.CDLL(None).sigaction
     before = ctypes.create_string_buffer(_SIGACTION_BYTES_MAX)
     sigaction(signal.SIGFPE, None, before)

@@ -1,9 +1,9 @@
-"""Merkle trees over leaf digests, in the shape of RFC 6962 (section 2.1). Nodes have their own domain.
+"""Merkle trees over leaf digests, in the shape of RFC 6962 (section 2.1).
 
-A tree of n leaves splits at the largest power of two below n. Leaves are digests with another domain, so that nobody
-can present a node as a leaf. A path lists the siblings from the leaf up (RFC 9162, section 2.1.3.2).
+A tree of n leaves splits at the largest power of two below n. Inner nodes and leaves use different hash domains, so
+that nobody can present a node as a leaf. A path lists the siblings from the leaf up (RFC 9162, section 2.1.3.2).
 
-The log of an agent has the same shape with the RFC's own hashes, so that other tools can read it: see `SHA256`.
+An agent's audit log has the same shape but uses the RFC's own hashes (`SHA256`), so that other tools can read it.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from quorate.model.units import Digest
 
 NODE_DOMAIN = "merkle node"
 node_digest = digest_of_pairs(NODE_DOMAIN)
-"""The node above a left and a right one."""
+"""Hashes a left and a right child to their parent."""
 _OTHER_ROOT = "the Merkle path leads to another root"
 
 
 class TreeHashes(NamedTuple):
-    """How one kind of tree hashes a leaf and a pair of nodes, and its root while it is empty."""
+    """The hash functions of one kind of tree, for leaves and for pairs of nodes, and the root of the empty tree."""
 
     leaf: Callable[[bytes], Digest]
     node: Callable[[bytes, bytes], Digest]
@@ -39,14 +39,13 @@ SHA256 = TreeHashes(
 
 
 def levels(leaves: Sequence[Digest]) -> list[list[Digest]]:
-    """All levels, leaves first, root last. Pairing neighbours and lifting an odd last one unchanged gives the RFC's
-    shape."""
+    """Return all levels of the tree, from the leaves to the root. An unpaired last node moves up unchanged."""
     if not leaves:
         raise ValueError("a tree has at least one leaf")
     tree = [list(leaves)]
     while len(tree[-1]) > 1:
         below = tree[-1]
-        above = [*map(node_digest, below[::2], below[1::2])]  # the last node has no partner if their number is odd
+        above = [*map(node_digest, below[::2], below[1::2])]  # skips the last node if the count is odd
         if len(below) % 2:
             above.append(below[-1])
         tree.append(above)
@@ -58,7 +57,7 @@ def root(leaves: Sequence[Digest]) -> Digest:
 
 
 def path(tree: Sequence[Sequence[Digest]], index: int) -> tuple[Digest, ...]:
-    """The siblings of leaf `index` in a tree made by `levels`. A lifted node has no sibling and adds nothing."""
+    """Return the siblings on the path of leaf `index` in a tree from `levels`. An unpaired node contributes none."""
     siblings = []
     for level in tree[:-1]:
         beside = index ^ 1
@@ -75,8 +74,7 @@ def folded(
     siblings: Sequence[bytes],
     above: Callable[[bytes, bytes], Digest] = node_digest,
 ) -> Digest:
-    """The root that follows from `leaf` at `index` of `size` leaves and its path. Raises BadSignature if the path has a
-    wrong length."""
+    """Compute the root from leaf `index` of `size` and its path. Raises BadSignature for a bad index or path length."""
     if not 0 <= index < size:
         raise BadSignature(
             f"leaf {index} of {size} is outside the Merkle tree", field="index", limit=f"0 to {size - 1}"
@@ -100,14 +98,13 @@ def folded(
 
 
 def verify(expected_root: bytes, leaf: Digest, index: int, size: int, siblings: Sequence[bytes]) -> None:
-    """Raises BadSignature unless `leaf` stands at `index` of the `size` leaves under `expected_root`."""
+    """Raise BadSignature unless `leaf` is at `index` among the `size` leaves under `expected_root`."""
     if folded(leaf, index, size, siblings) != expected_root:
         raise BadSignature(_OTHER_ROOT, field="path")
 
 
 def has_grown(hashes: TreeHashes, old: tuple[int, bytes], new: tuple[int, bytes], proof: Sequence[bytes]) -> bool:
-    """Whether `proof` shows that the `new` tree begins with the leaves of the `old` one. Each tree is its size and its
-    root (RFC 9162, section 2.1.4.2)."""
+    """Return whether `proof` shows that tree `new` extends `old`. Each is (size, root). See RFC 9162, 2.1.4.2."""
     (old_size, old_root), (size, new_root) = old, new
     if old_size == 0 or old_size >= size:
         return not proof and (old == new or old == (0, hashes.empty))
@@ -135,9 +132,10 @@ KnownNodes = dict[tuple[int, int], bytes]
 
 
 def verify_known(known: KnownNodes, leaf: Digest, index: int, size: int, siblings: Sequence[bytes]) -> None:
-    """Like `verify`, but faster for many leaves of one tree. `known` must have the root at least, and gets the nodes of
-    each verified path. A known node is compared instead of hashed. Every sibling is still checked, so that this
-    function accepts exactly the paths that `verify` accepts."""
+    """Verify a path like `verify`, but skip hashing above nodes that are already `known`, and add new nodes to it.
+
+    `known` must contain at least the root. Every sibling is still checked, so both functions accept the same paths.
+    """
     if not 0 <= index < size:
         raise BadSignature(
             f"leaf {index} of {size} is outside the Merkle tree", field="index", limit=f"0 to {size - 1}"
@@ -180,5 +178,5 @@ def _is_known(known: KnownNodes, place: tuple[int, int], node: bytes) -> bool:
 
 
 def top(size: int) -> tuple[int, int]:
-    """The place of the root of a tree of `size` leaves."""
+    """Return the level and index of the root in a tree of `size` leaves."""
     return (size - 1).bit_length(), 0

@@ -1,4 +1,4 @@
-"""For each kind of gate: which operands and attributes it takes, and the shape and range of its result."""
+"""The rules for each kind of gate in a circuit: its valid operands, and the shape and range of its result."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def require(holds: bool, fault: str, limit: str = "") -> None:
 
 
 def common_shape(one: _Numbers, other: _Numbers) -> _Numbers:
-    """The shape to which numpy broadcasts the two."""
+    """Return the shape to which numpy broadcasts two shapes."""
     pairs = list(zip_longest(reversed(one), reversed(other), fillvalue=1))
     require(all(a == b or 1 in (a, b) for a, b in pairs), f"the shapes {one} and {other} do not fit together")
     return tuple(max(pair) for pair in reversed(pairs))
@@ -154,4 +154,4 @@ FORMS: dict[str, Callable[[Sequence[Gate], _Numbers], _Form]] = {
     "concatenate": _concatenate,
     "windows": _windows,
 }
-"""The checker has counted operands and attributes before. Afterwards it refuses lengths below 1."""
+"""Each kind's rule. The checker validates the counts of operands and attributes first, and the result's shape after."""

@@ -1,4 +1,4 @@
-"""Evaluates a circuit on plain integers. Three honest parties get the same, but for the last place of a `shift`."""
+"""Evaluates a circuit on plain integers. Honest parties get the same results, except for the rounding of `shift`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _ARITHMETIC: dict[str, Callable[..., Any]] = {
 
 
 def evaluate(circuit: Circuit, arrays: Sequence[NDArray[Any]]) -> list[NDArray[Any]]:
-    """The outputs: int64, or Python's integers where a range needs more than 64 bits."""
+    """Return the outputs as int64, or as Python integers where a range needs more than 64 bits."""
     require_inputs(circuit.plan, arrays)
     last_use = {at: number for number, gate in enumerate(circuit.gates) for at in gate.operands}
     last_use |= dict.fromkeys(circuit.outputs, -1)

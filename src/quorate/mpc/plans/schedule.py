@@ -1,6 +1,6 @@
-"""The order in which a party works through a circuit, and the sizes of what it gets and gives.
+"""The order in which a party evaluates a circuit, and the sizes of its input and result.
 
-The party follows this file, and `cost` counts by it.
+Both the party and the cost model (`cost.py`) follow this order.
 """
 
 from __future__ import annotations
@@ -12,19 +12,20 @@ from quorate.mpc.plans.circuit import MASKED, PRODUCTS, Circuit
 
 ELEMENT_BYTES = 8
 COIN_ELEMENTS = 4
-"""A coin seeds many weights. With one element, a liar could prepare errors for a noticeable part of all coins."""
+"""The size of a joint random seed. With one element, a cheater could prepare errors for a noticeable fraction of
+seeds."""
 FOLD = 8
-"""The check makes its vectors this many times shorter in each turn."""
+"""The factor by which each step of the product check (`mpc/cheat_detection.py`) shortens its vectors."""
 UNFOLDED_MAX = 2048
 """Vectors up to this length are checked directly."""
 BLOCK = 1000
-"""This many elements of a result have one tag."""
+"""The number of result elements that one authentication tag covers."""
 COMPARED_BITS_MIN = 3
-"""The adder of a comparison needs a position between its lowest and its highest."""
+"""The minimum width of a comparison, whose adder needs a bit between its lowest and its highest."""
 
 
 class GateGroup(NamedTuple):
-    """One local gate, or gates that share their rounds. Afterwards nothing needs the values in `spent`."""
+    """One local gate, or gates that share their communication rounds. The values in `spent` can be freed afterwards."""
 
     kind: Literal["local", "products", "masked"]
     gates: tuple[int, ...]
@@ -32,10 +33,10 @@ class GateGroup(NamedTuple):
 
 
 class GateOrder(NamedTuple):
-    """A `silent` circuit has only local gates, and its parties send nothing.
+    """The evaluation order of a circuit. A `silent` circuit has only local gates, so its parties send nothing.
 
-    A part holds the inputs and the result's key; for a silent circuit also each input times the key. A result holds the
-    outputs and one tag for each `key_elements` of them.
+    A party's input (its part) has shares of the inputs and of the key that authenticates the result. For a silent
+    circuit it also has each input times the key. A result has the outputs and one tag for each `key_elements` of them.
     """
 
     groups: tuple[GateGroup, ...]
@@ -57,9 +58,9 @@ class GateOrder(NamedTuple):
 
 
 def order_of(circuit: Circuit) -> GateOrder:
-    """Every gate runs as early as it can. Masked openings wait for each other, because a check comes before them."""
+    """Schedule every gate as early as possible, but batch masked openings, because each batch needs a check first."""
     gates = circuit.gates
-    levels: list[tuple[int, int]] = []  # the masked openings before a gate, and the products since the last of them
+    levels: list[tuple[int, int]] = []  # per gate: masked openings before it, and product rounds since the last
     turns: defaultdict[tuple[int, int, int], list[int]] = defaultdict(list)
     for number, gate in enumerate(gates):
         openings, products = max((levels[at] for at in gate.operands), default=(0, 0))

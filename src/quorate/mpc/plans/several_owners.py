@@ -1,6 +1,7 @@
-"""Plans whose inputs belong to several owners, and what their answer can show of one owner's rows.
+"""Builds plans whose inputs belong to several owners, and analyses what a result can reveal about an owner's rows.
 
-An owner can share numbers outside its range, and those would break a mask. So such a plan opens nothing before its end.
+An owner could submit shares of out-of-range numbers, which a mask would not hide. So such a plan must not open any
+masked value.
 """
 
 from __future__ import annotations
@@ -16,20 +17,25 @@ from quorate.mpc.plans.circuit import MASKED, Circuit, Gate
 from quorate.mpc.plans.schedule import order_of
 
 PRESENT = PlanInput((1,), 0, 1)
-"""The last input of each owner. It is 1, and operators take zeros for all inputs of an owner that has dropped out."""
+"""The last input of each owner, which is 1. Operators substitute zeros for all inputs of an owner that has dropped
+out."""
 FACTORS_MAX = 3
-"""With more factors, a plan could single out the rows that have one value."""
+"""The maximum factors of a term. With more, a plan could single out the rows that have a particular value."""
 TERMS_MAX = 4096
 TERMS_READ_MAX = 1 << 20
-"""In all steps together. Each step makes a new set of terms, so a small plan could fill the memory of an owner."""
+"""The limit on terms over all steps. Each step creates a set of terms, so a small plan could exhaust an owner's
+memory."""
 Term = tuple[int, ...]
-"""A product of columns in one row, by the numbers of their inputs."""
+"""A product of columns in one row, given as the input numbers of the columns."""
 _NO_COLUMN = frozenset[Term]({()})
 
 
 def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:
-    """Sorts the inputs by their owners, and adds the output that counts the owners. That count is a product, so even
-    the parties of a plain sum talk: they check the owners' shares, and make the tags of the result."""
+    """Return `plan` with its inputs grouped by owner, and with an extra output that counts the owners.
+
+    The count is a product, so that the parties communicate even for a plain sum. They then check the owners' shares and
+    compute the result's authentication tags.
+    """
     inputs: list[PlanInput] = []
     numbers: dict[int, int] = {}
     marks = []
@@ -48,7 +54,7 @@ def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:
 
 
 def sum_plan(owners: int, each: PlanInput) -> Plan:
-    """Adds one row of numbers from each owner. Only this plan keeps its meaning if an owner drops out."""
+    """Return the plan that sums one row from each owner. No other plan keeps its meaning if an owner drops out."""
     steps = PlanStep("concatenate", tuple(range(owners)), (0,)), PlanStep("sum", (owners,), (0,))
     return owned_plan(Plan((each,) * owners, (), steps, (owners + 1,)), [(at,) for at in range(owners)])
 
@@ -69,7 +75,8 @@ def require_closed(circuit: Circuit) -> None:
 
 
 class _Rows(NamedTuple):
-    """A value with one entry for each row of `table` along `axis`, made of these terms of that row alone."""
+    """A value with one entry along `axis` for each row of `table`. Each entry depends only on these `terms` of its
+    row."""
 
     table: int
     axis: int
@@ -77,8 +84,11 @@ class _Rows(NamedTuple):
 
 
 def sums_in(circuit: Circuit, tables: Sequence[int | None]) -> frozenset[Term]:
-    """Terms whose sums over all rows decide the whole answer. `tables` numbers the table of each input that is a
-    column. Raises RevealingPlan if the plan returns rows, or treats one row otherwise than the next."""
+    """Return the terms whose sums over all rows determine the plan's result.
+
+    `tables` has the table number of each input that is a column. Raises RevealingPlan if the plan returns single rows,
+    or treats some rows differently from others.
+    """
     walk, read = _Walk(circuit.gates), 0
     for gate in circuit.gates:
         table = tables[gate.attributes[0]] if gate.kind == "input" else None
@@ -99,7 +109,8 @@ def _require(
 
 
 class _Walk:
-    """`values` has None for a value without rows. Such a value follows from `sums` and from public numbers."""
+    """Tracks how each gate depends on rows. None in `values` marks a value that depends only on `sums` and public
+    data."""
 
     def __init__(self, gates: Sequence[Gate]) -> None:
         self._gates = gates
@@ -131,7 +142,7 @@ class _Walk:
 
 
 def _combined(given: Sequence[tuple[Gate, _Rows | None]], *, multiplies: bool) -> _Rows:
-    """Values that meet element by element. Their last axes are the same ones."""
+    """Return the rows of an element-wise operation, whose operands are aligned at their last axes."""
     places = {(rows.table, rows.axis - len(x.shape), x.shape[rows.axis]) for x, rows in given if rows}
     _require(len(places) == 1, "the plan combines different rows with each other")
     table, back, _ = places.pop()
