@@ -48,7 +48,7 @@ def is_on() -> bool:
     return _library is not None
 
 
-def _answer(name: str, size: int, *arguments: bytes | int) -> bytes | None:
+def _call(name: str, size: int, *arguments: bytes | int) -> bytes | None:
     if _library is None:
         return None
     out = ctypes.create_string_buffer(size)
@@ -56,7 +56,7 @@ def _answer(name: str, size: int, *arguments: bytes | int) -> bytes | None:
 
 
 def _of_elements(name: str, size: int, *elements: bytes) -> bytes | None:
-    return _answer(name, size, *elements) if set(map(len, elements)) == {_ELEMENT_BYTES} else None
+    return _call(name, size, *elements) if set(map(len, elements)) == {_ELEMENT_BYTES} else None
 
 
 def signing_key(seed: bytes) -> bytes | None:
@@ -65,7 +65,7 @@ def signing_key(seed: bytes) -> bytes | None:
 
 
 def sign(key: bytes, message: bytes) -> bytes | None:
-    return _answer("sign", _SIGNATURE_BYTES, key, message, len(message)) if len(key) == _SIGNING_KEY_BYTES else None
+    return _call("sign", _SIGNATURE_BYTES, key, message, len(message)) if len(key) == _SIGNING_KEY_BYTES else None
 
 
 def accepts(public: bytes, signature: bytes, message: bytes) -> bool:

@@ -55,8 +55,8 @@ def _plain_bundle(suite: Suite, key: bytes) -> KeyBundle:
     classical, quantum = (key, b"") if suite is Suite.ED25519 else (b"", key)
     try:
         return KeyBundle(suite=suite, created_ms=UNDATED_MS, ed25519=classical, ml_dsa=quantum)
-    except InvalidField as fault:
-        raise MalformedBytes(str(fault), field="did") from None
+    except InvalidField as error:
+        raise MalformedBytes(str(error), field="did") from None
 
 
 def _varint(number: int) -> bytes:

@@ -13,9 +13,9 @@ _Numbers = tuple[int, ...]
 _Form = tuple[_Numbers, int, int]
 
 
-def require(holds: bool, fault: str, limit: str = "") -> None:
+def require(holds: bool, message: str, limit: str = "") -> None:
     if not holds:
-        raise BadPlan(fault, limit=limit)
+        raise BadPlan(message, limit=limit)
 
 
 def common_shape(one: _Numbers, other: _Numbers) -> _Numbers:

@@ -61,11 +61,11 @@ def sum_plan(owners: int, each: PlanInput) -> Plan:
 
 def require_closed(circuit: Circuit) -> None:
     if any(gate.kind in MASKED for gate in circuit.gates):
-        said = (
+        message = (
             "the plan compares or rounds, which reveals masked values that an owner with out-of-range data could unmask"
         )
         fix = "use sums and products, narrower ranges, or for a condition or a median a column of 0 and 1 per limit"
-        raise BadPlan(said, field="plan", fix=fix)
+        raise BadPlan(message, field="plan", fix=fix)
     if order_of(circuit).silent:
         raise BadPlan(
             "the operators would not check the shares of the owners with this plan",
@@ -100,11 +100,11 @@ def sums_in(circuit: Circuit, tables: Sequence[int | None]) -> frozenset[Term]:
 
 
 def _require(
-    holds: object, fault: str = "the plan picks single rows, or treats some rows differently from the others"
+    holds: object, message: str = "the plan picks single rows, or treats some rows differently from the others"
 ) -> None:
     if not holds:
         raise RevealingPlan(
-            fault, field="plan", fix="change the study so that it only adds up all rows in the same way"
+            message, field="plan", fix="change the study so that it only adds up all rows in the same way"
         )
 
 
