@@ -1,4 +1,4 @@
-"""Makes the task of a script of Quorate itself, with a fixed clock and seed."""
+"""Creates the tasks that run Quorate's own scripts, with a fixed clock and seed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ print(*(f"{one:08x}" for one in sums))
 
 
 def make_processor_task() -> Task:
-    """Return the task that prints checksums of the instructions in which processors differ."""
+    """Return a task that prints checksums of the instructions whose results differ between processors."""
     library = RunFile("instructions.bin", (FOLDER / "instructions.bin").read_bytes())
     files = (RunFile("ask.py", _PROCESSOR_SCRIPT), library)
     return make_own_task(SECOND_EDITION.entry(), EnvironmentLock(conda=(), wheels=()), files, (), Limits(fuel=FUEL_MAX))
@@ -33,7 +33,7 @@ def make_processor_task() -> Task:
 def make_own_task(
     edition: str, lock: EnvironmentLock, files: tuple[RunFile, ...], arguments: tuple[str, ...], limits: Limits
 ) -> Task:
-    """The first of the `files` is the script. They are sorted by path."""
+    """Return a task that runs the first of `files` as a Python script. `files` must be sorted by path."""
     settings = RunSettings(
         steps=(Step("python", files[0].path, "", arguments, ()),),
         seed=bytes(32),
@@ -50,7 +50,7 @@ def make_own_task(
         file_times=(),
         observers=(),
         findings=(),
-        skips_missing=True,  # `configure` looks for many programs, and does without them
+        skips_missing=True,  # `configure` probes for many optional programs
     )
     module = encode(lock)
     files = (RunFile(SETTINGS_FILE, encode(settings)), *files)

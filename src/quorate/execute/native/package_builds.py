@@ -1,7 +1,7 @@
 """Builds packages from their sources. A build is a job whose result is a conda package.
 
-An entry of the store says which file a build has given. It is named by the build's recipe and never by its result, so
-no binary of a stranger can take its place. `guest/starter/package_build.py` is the code that runs in the sandbox.
+A cache entry records which file a build produced. The entry is named after the build's recipe, never its result, so a
+binary from someone else cannot replace it. `guest/starter/package_build.py` is the code that runs in the sandbox.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from quorate.model.serialization.codec import encode
 from quorate.model.units import HOUR_MS, MIB
 
 LIMITS = Limits(memory_bytes=4096 * MIB, fuel=FUEL_MAX, run_ms=HOUR_MS, output_bytes=1024 * MIB, allows_large=True)
-"""A build can see its memory and its one core, so they are the same on all machines."""
+"""A build can observe its memory limit and its single core, so these limits are the same on all machines."""
 PROGRESS_S = 30
 RESULT = "package.tar.bz2"
 _DESCRIPTION = "package.json"
@@ -53,13 +53,13 @@ _MISSING_LIBRARY = re.compile(
 
 
 class BuildFailed(MissingPackage):
-    """Raised if a source gives no package. With `is_final`, another try would fail in the same way."""
+    """Raised if a package cannot be built. `is_final` means that a retry would fail in the same way."""
 
     is_final = False
 
 
 class BuildRecipe(NamedTuple):
-    """All that the result of a build depends on."""
+    """Everything that the result of a build depends on."""
 
     edition: str
     source: SourceArchive
@@ -87,16 +87,16 @@ class BuildRecipe(NamedTuple):
         return None
 
     def is_confirmed(self, files: PackageFiles) -> bool:
-        """Return whether a second build on this machine has given the same bytes."""
+        """Return whether a second build on this machine produced the same bytes."""
         return (files.cache.folder / self.entry_name / _CONFIRMED).exists()
 
 
 RunBuild = Callable[[EnvironmentLock, Task], Awaitable[Execution]]
-"""Prepares the packages, waits for a free core, and runs the task."""
+"""A function that prepares the packages, waits for a free core, and runs the task."""
 
 
 class PackageBuilder:
-    """Builds what the store lacks. `on_build` is told the name of each package when its build has ended."""
+    """Builds the packages that are not in the store. `on_build` is called with the name of each built package."""
 
     def __init__(
         self,
@@ -112,7 +112,7 @@ class PackageBuilder:
         self._on_build = on_build
 
     async def build_lock(self, lock: SourceLock, *, confirms: bool = False) -> None:
-        """Put the result of each build among the store's files. Raises BuildFailed if one is not the stated one.
+        """Build the lock's packages into the store. Raises BuildFailed if a result differs from the locked one.
 
         With `confirms`, each package is also built a second time, unless that was done before.
         """
@@ -132,7 +132,7 @@ class PackageBuilder:
         await gather_or_cancel(list(builds.values()))
 
     async def build(self, recipe: BuildRecipe) -> CondaPackage:
-        """Return the package that the recipe gives, and keep it among the store's files. Raises a QuorateError."""
+        """Return the recipe's package, building and storing it if necessary. Raises a QuorateError."""
 
         async def fill(draft: Path) -> CacheRecord:
             package = await self._build_into(recipe, draft)
@@ -143,7 +143,7 @@ class PackageBuilder:
 
         while not (package := recipe.find_result(self._files)):
             with contextlib.ExitStack() as held, self._cache.typed_faults():
-                self._cache.discard(recipe.entry_name)  # its file may have been deleted
+                self._cache.discard(recipe.entry_name)  # the entry may remain after its package file was deleted
                 await self._cache.make(recipe.entry_name, held, fill)
         return package
 
@@ -158,7 +158,7 @@ class PackageBuilder:
         return True
 
     async def _build_into(self, recipe: BuildRecipe, draft: Path) -> CondaPackage:
-        """Run the build, write its package into the folder `draft`, and describe it."""
+        """Run the build, write the package file into the directory `draft`, and return its description."""
         source = recipe.source
         with contextlib.ExitStack() as held:
             path = await self._files.hold(source, held, self._elsewhere)
@@ -203,13 +203,13 @@ class PackageBuilder:
 
 
 class BuildNote(ProgressNote):
-    """Builds take minutes, so even a command that is silent about other waits prints this."""
+    """A progress note that even quiet commands print, because builds take minutes."""
 
     __slots__ = ()
 
 
 class BuildProgress:
-    """Says how many builds there are, and from time to time how many have ended."""
+    """Reports the number of builds at the start, and then periodically how many have finished."""
 
     def __init__(self, note: Callable[[str], None], count: int) -> None:
         self._note = note
@@ -233,7 +233,7 @@ def list_recipes(lock: SourceLock) -> list[BuildRecipe]:
 
 
 async def gather_or_cancel(running: Sequence[asyncio.Future[None]]) -> None:
-    """Wait for all. If one fails, cancel the others, wait until they have ended, and raise its error."""
+    """Wait for all futures. If one fails, cancel the others, wait until they have ended, and raise its error."""
     try:
         await asyncio.gather(*running)
     finally:

@@ -1,4 +1,4 @@
-"""The program of a native job. Its bytes are the lock of its packages, and its entry names its edition."""
+"""Describes the program of a native job. Its bytes are the encoded package lock, and `entry` names its edition."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def native_program(
 ) -> tuple[Program, bytes]:
     """Return the program and its bytes. An `EnvironmentLock` needs an `edition`."""
     if isinstance(lock, WheelLock):
-        edition = FIRST_EDITION  # no other edition reads it
+        edition = FIRST_EDITION  # no other edition supports a WheelLock
     assert edition is not None
     description = encode(lock)
     program = Program(
@@ -37,7 +37,7 @@ def native_program(
 
 
 def lock_of(description: bytes) -> EnvironmentLock:
-    """Return the packages that the bytes of a program of any edition name. Raises MalformedBytes."""
+    """Decode the package lock from the bytes of a native program of any edition. Raises MalformedBytes."""
     try:
         return EnvironmentLock(conda=(), wheels=decode(description, WheelLock).wheels)
     except MalformedBytes:

@@ -1,4 +1,4 @@
-"""Decides which files of its pinned conda packages the root has, and where. A released root must keep its bytes."""
+"""Selects and places the conda files that make up the root (a job's /usr). A released root must never change."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ OF_GLIBC = re.compile(r"lib64/.*|usr/lib64/(gconv|locale/C\.utf8)/.*|usr/bin/(ge
 KEPT = re.compile(r"(bin|lib|libexec|ssl|share/zoneinfo)/.*|share/terminfo/../(dumb|xterm)|include/.*/pyconfig\.h")
 LEFT_OUT = re.compile(r"\.(a|o|pyc)$|/(pkgconfig|cmake|idlelib|ensurepip|turtledemo|demos)/")
 LINKS = {"lib64": "lib", "bin/sh": "bash", "lib/libc.so": "libc.so.6", "lib/libm.so": "libm.so.6"}
-"""This glibc looks for libraries in lib64 only, and `ctypes.util.find_library` for names without a version."""
+"""This glibc searches only lib64 for libraries, and `ctypes.util.find_library` needs names without a version."""
 THREADS = 3
-"""Decompressing and writing release the interpreter's lock, and two packages have most of the bytes."""
+"""Decompressing and writing release the GIL. Few threads suffice, because two packages have most of the bytes."""
 
 
 class _SharedTree(Tree):
-    """A tree that several threads fill. No path may come twice, so their order does not matter."""
+    """A directory tree that several threads fill. Duplicate paths are errors, so the order does not matter."""
 
     _lock = threading.Lock()
 
@@ -38,7 +38,7 @@ class _SharedTree(Tree):
 
 
 def unpack_pinned(packages: Iterable[CondaPackage], files: PackageFiles, target: Path, prefix: bytes = b"/usr") -> None:
-    """Unpack the packages as one tree, for use at `prefix`. The release pins their hashes, so this needs no jail."""
+    """Unpack the packages into one tree for use at `prefix`. Their hashes are locked, so no jail is needed."""
     target.mkdir()
     tree = _SharedTree(str(target))
 
@@ -56,7 +56,7 @@ def add_links(target: Path) -> None:
 
 
 def _place(package: str, name: str) -> str:
-    """Return the path below /usr, or nothing for what only compilers and readers of manuals need."""
+    """Return a package file's path below /usr, or "" to omit the file, as for manuals and files for compilers."""
     if name.startswith(SYSROOT):
         inner = name.removeprefix(SYSROOT)
         return inner.removeprefix("usr/").replace("lib64/", "lib/") if OF_GLIBC.fullmatch(inner) else ""

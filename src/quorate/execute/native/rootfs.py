@@ -1,4 +1,4 @@
-"""The root: the interpreter and the system libraries that a native job sees below /usr. root.toml pins them."""
+"""Lists the packages of the root: the Python and system libraries in a native job's /usr. root.toml locks them."""
 
 from __future__ import annotations
 
@@ -12,19 +12,18 @@ from quorate.model.locks.wheel_lock import Wheel
 
 PYTHON_VERSION = "3.13"
 RECIPE = 1
-"""Raise it when the same packages give another tree or command, because such providers must not share a vote."""
+"""Increment this if the same packages yield a different tree or command. Old and new must not share a vote."""
 PINS = Path(__file__).with_name("root.toml")
 REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"
 
 
 @functools.cache
 def root_digest() -> bytes:
-    """Names all that decides the bytes of the root and of prepared wheels."""
+    """Return a digest of everything that determines the bytes of the root and of prepared wheels."""
     return hashlib.sha256(b"%d\n" % RECIPE + PINS.read_bytes() + REWRITER.read_bytes()).digest()
 
 
 def required_packages() -> list[Wheel | CondaPackage]:
-    """All files from which the root is made."""
     return [*tool_wheels(), *root_packages()]
 
 
@@ -36,7 +35,7 @@ def root_packages() -> list[CondaPackage]:
 
 
 def tool_wheels() -> list[Wheel]:
-    """What `jailed.py` imports."""
+    """Return the wheels of the libraries that `jailed.py` imports."""
     return [Wheel(path.name, sha256, size) for path, sha256, size in _pinned("tools")]
 
 

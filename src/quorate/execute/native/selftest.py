@@ -1,4 +1,4 @@
-"""The self-test of the native lane: the walls stand, and a script prints here what it prints everywhere."""
+"""The native sandbox's self-test. It checks isolation, and that a script prints the same here as on any machine."""
 
 from __future__ import annotations
 
@@ -42,19 +42,19 @@ CHECKS = {
         "0x1000009234e0 0x20000 0x18000",
     ),
     "stack": ("hex(ctypes.c_void_p.in_dll(libc, '__libc_stack_end').value >> 12)", "0x16fffffff"),
-    # An overlay cannot keep the numbers of a file system that uses all 64 bits for them.
+    # overlayfs cannot preserve inode numbers if the underlying file system uses all 64 bits for them.
     "inode numbers": (
         "{os.lstat(one).st_ino for one in os.scandir('/usr')} == {one.inode() for one in os.scandir('/usr')}",
         "True",
     ),
 }
-"""What the script prints, and the line that must come of it."""
+"""For each check, the expression that the test script prints and the expected line of output."""
 LATER_LINES = {"clock": "1700000000158136677"}
-"""The lines that differ from those of the first edition. In later ones, the seed moves the wall clock."""
+"""The expected lines that change after the first edition. In later editions, the seed shifts the wall clock."""
 
 
 async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
-    """Returns the fault, or an empty text."""
+    """Run the self-test, and return an error message, or "" if it passes."""
     try:
         return await _fault_of(store, supervisors)
     except (QuorateError, OSError) as fault:
@@ -62,7 +62,7 @@ async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
 
 
 async def self_test_once(store: NativeStore) -> str:
-    """Run the self-test for a client. A pass holds until the machine restarts, or the jail's back end changes."""
+    """Run `self_test` for a client. A pass is cached until the machine restarts or the jail's back end changes."""
     if await store.is_damaged():
         return LOST_FILES
     backend = choose_own_backend().describe()

@@ -1,9 +1,9 @@
 """Runs each step of a job in its own sandbox, if the job has SEPARATE_STEPS_FILE.
 
-A step finds the job's inputs and what the earlier steps have left. It has its own seed and clock, so its bytes do not
-depend on how an earlier step came to its files. That lets an author skip a step, and a reader still get the same bytes.
-With ARRAY_FILE, the first step runs once for each element, and no element sees the results of another.
-Results depend on all of this, so a change must apply only to the open edition.
+A step sees the job's inputs and the earlier steps' files. It has its own seed and clock, so its output does not depend
+on how those files were produced. An author can therefore skip a step, and a full rerun still gives the same bytes. With
+ARRAY_FILE, the first step runs once for each array element, and no element sees the results of another. Results depend
+on all of this, so a change must apply only to the unreleased edition.
 """
 
 from __future__ import annotations
@@ -51,19 +51,19 @@ from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_f
 from quorate.model.serialization.codec import decode, encode
 
 STEP_INTERVAL_MS = 60_000
-"""Each step's clock starts so much later than the one before, so that files named by the time do not collide."""
+"""The offset between the start clocks of consecutive steps, so that files named after the time do not collide."""
 _WORK_FOLDER = "dev"
-"""The steps' own folders in the result folder. No result can have this name."""
+"""The directory in the result directory that holds each step's large files. No result can have this name."""
 _TAKEN_NAME = f"quorate: an element wrote to {PRINTED_FILE} or outside/; fix: choose another name\n".encode()
 _CHANGED_ELEMENTS = f"quorate: a later step changed {ELEMENTS_FOLDER}/; fix: let it write elsewhere\n".encode()
-"""A reader who reruns a sample compares those files."""
+"""Later steps must not change the elements' results, because a verifier reruns some elements and compares them."""
 _MERGED_BYTES_MAX = 2**16
-"""A job controls its record, and does not pay for the time in which that is merged."""
+"""Larger records are not deduplicated, because a job controls its record and does not pay for that work."""
 _LOG_GAP = b"\n[...]\n"
 
 
 class JobTree(NamedTuple):
-    """The files that a step finds, their modification times, and the folders that exist even if they are empty."""
+    """The files that a step sees, their modification times, and the directories that exist even if empty."""
 
     files: Mapping[str, bytes | LocalFile]
     times_ns: Mapping[str, int]
@@ -107,7 +107,7 @@ def find_array(task: Task) -> StepArray | None:
 
 
 def list_outputs(done: Execution) -> dict[str, bytes | LargeFile]:
-    """Return the files of a sandbox's result, without its record."""
+    """Return a sandbox's result files by path, without RECORD, in which the starter reports on the run."""
     files = {file.path: file.content for file in done.files if file.path != RECORD}
     listing = files.pop(LARGE_RESULTS_FILE, None)
     return {**files, **{file.path: file for file in (decode(listing, LargeFiles).files if listing else ())}}
@@ -118,15 +118,15 @@ def read_record(done: Execution) -> bytes:
 
 
 def list_recorded(done: Execution, name: str) -> list[str]:
-    """Return the texts that the starter has recorded under a name."""
+    """Return the values that the starter (Quorate's code inside the sandbox) has recorded under `name`."""
     words = os.fsdecode(read_record(done)).split("\0")
     return [text for kind, text in zip(words[::2], words[1::2], strict=False) if kind == name]
 
 
 class StepChain:
-    """The state of a job between its sandboxes: call `add_step` for each task that was prepared, and then `finish`.
+    """The state of a job between its sandboxes. Call `add_step` for each prepared task, and then `finish`.
 
-    A job without separate steps is a chain of one sandbox. `outputs` has what the steps have written so far.
+    A job without separate steps is a chain of one sandbox. `outputs` holds the files that the steps have written.
     """
 
     def __init__(self, task: Task) -> None:
@@ -138,7 +138,7 @@ class StepChain:
         self.tree = read_tree(task)
         self._array = find_array(task)
         self.folders = self._array.folders if self._array else ()
-        """The folder of each element. They are the first of the `groups`."""
+        """The result directory of each array element. The elements are the first entries of `groups`."""
         if self._array:
             self.groups[:1] *= len(self.folders)
             self.tree = self.tree.without([ARRAY_FILE])
@@ -156,11 +156,11 @@ class StepChain:
         return self._count == len(self.groups) or self._total.status is not RunStatus.SUCCESS
 
     def prepare_step(self) -> Task:
-        """Return the task of the next step. A job that has outgrown its limits raises a UserError."""
+        """Return the task of the next step. Raises a UserError if the job's files now exceed its limits."""
         return self._prepare(self._count)
 
     def prepare_together(self, count_max: int = ELEMENTS_MAX) -> list[Task]:
-        """Return the tasks that can run now: all elements, or one step. Each element gets the job's whole time."""
+        """Return the tasks that can run now: array elements, each with the job's full time limit, or one step."""
         if self._count >= len(self.folders):
             return [self.prepare_step()]
         self._is_parallel = True
@@ -169,7 +169,7 @@ class StepChain:
 
     @property
     def next_folder(self) -> str:
-        """The folder for the results of the next step, if that is an element."""
+        """The result directory of the next array element, or "" if no element is left."""
         return self.folders[self._count] if self._count < len(self.folders) else ""
 
     def _number_step(self, index: int) -> int:
@@ -183,11 +183,11 @@ class StepChain:
         if self._array and not number:
             task = specialise(task, self._array, index)
             seed = named_seed(self._array.seeds[index]) if self._array.seeds else seed
-        if number:  # the first step draws the numbers that it would draw alone
+        if number:  # the first step keeps the seed, so it behaves as if it ran alone
             repeats = self.groups[index - number : index].count(group)
             seed = digest("step seed", seed, msgspec.msgpack.encode(group), bytes([repeats]))
         clock_ms = min(CLOCK_MS_MAX, (settings.clock_ms or task.started_ms) + number * STEP_INTERVAL_MS)
-        # An edit of another step's script must change nothing that this step is given, except that file.
+        # Omit the modification times of other steps' scripts, so that editing one changes only that file here.
         others = {step.path for step in settings.steps} - {step.path for step in group}
         times_ns = {path: time_ns for path, time_ns in tree.times_ns.items() if path not in others}
         step = replace(task, args=() if number else task.args, limits=self._left)
@@ -196,7 +196,7 @@ class StepChain:
         )
 
     def make_step_folder(self) -> str:
-        """Return a new folder for the large results of one sandbox, or "" if the job may have none."""
+        """Create and return a directory for one sandbox's large results, or "" if the job may have none."""
         if not self._task.result_folder:
             return ""
         parent = Path(self._task.result_folder, _WORK_FOLDER)
@@ -204,7 +204,7 @@ class StepChain:
         return tempfile.mkdtemp(dir=parent)
 
     def add_step(self, done: Execution, locate: Callable[[LargeFile], Path]) -> None:
-        """Take the result of the next step. `locate` returns the place of one of its large files."""
+        """Merge the next step's result into the job's state. `locate` returns the path of a large result file."""
         folder = self.next_folder
         self._count += 1
         self._add_record(read_record(done), is_element=bool(folder))
@@ -232,19 +232,18 @@ class StepChain:
             self.fail(RunStatus.OUTPUT_LIMIT)
 
     def fail(self, status: RunStatus, log: bytes = b"", exit_code: int = 0) -> None:
-        """End the job without a result."""
         self.outputs = {}
         self._record = b""
         self._total = replace(self._total, status=status, exit_code=exit_code, output=b"", log=log)
 
     def shift(self, seen: Glimpse) -> Glimpse:
-        """Turn a glimpse of the running step into one of the whole job."""
+        """Convert the running step's live output and processor time into those of the whole job."""
         stdout = Tail(len(self._total.output) + seen.stdout.end, seen.stdout.data)
         stderr = Tail(self._log_end + seen.stderr.end, seen.stderr.data)
         return seen._replace(cpu_ms=self._total.cpu_ms + seen.cpu_ms, stdout=stdout, stderr=stderr)
 
     def finish(self) -> Execution:
-        """Return the job's result. Its large files move into the result folder, unless they are not below it."""
+        """Return the job's result. Large files in the step directories are moved to their final paths."""
         files = [RunFile(path, content) for path, content in self.outputs.items() if isinstance(content, bytes)]
         large = tuple(content for _, content in sorted(self.outputs.items()) if isinstance(content, LargeFile))
         files += [RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=large)))] if large else []
@@ -261,7 +260,7 @@ class StepChain:
         return replace(self._total, files=tuple(sorted(files, key=lambda file: file.path)))
 
     def remove_replaced_files(self) -> None:
-        """Free the disk of the large files that a later step has replaced or removed."""
+        """Delete the large files that a later step has replaced or removed."""
         needed = {one.source for one in self.tree.files.values() if isinstance(one, LocalFile)}
         for folder, _, names in (
             os.walk(Path(self._task.result_folder, _WORK_FOLDER)) if self._task.result_folder else ()
@@ -274,7 +273,7 @@ class StepChain:
             shutil.rmtree(Path(self._task.result_folder, _WORK_FOLDER), ignore_errors=True)
 
     def _add_record(self, record: bytes, *, is_element: bool) -> None:
-        """Elements record nearly the same, which would crowd out the entries of later steps."""
+        """Append a record. Skip entries that array elements repeat, which would crowd out those of later steps."""
         if is_element and len(record) <= _MERGED_BYTES_MAX and len(self._record) <= 16 * _MERGED_BYTES_MAX:
             words = record.split(b"\0")
             entries = dict.fromkeys(b"%s\0%s\0" % one for one in zip(words[::2], words[1::2], strict=False))
@@ -312,12 +311,12 @@ class StepChain:
         )
 
     def _list_changed(self, done: Execution, name: str) -> set[str]:
-        """The job may have written anything into its record, so only valid paths count."""
+        """Return the paths recorded under `name`. The job controls its record, so invalid paths are dropped."""
         job = JobFolders(self._settings.folder, self._settings.home)
         return {path for path in map(job.path_of, filter(None, list_recorded(done, name))) if not path_fault(path)}
 
     def _has_room(self) -> bool:
-        """Return whether the results so far are within the job's limits, once some have been moved to the disk."""
+        """Return whether the results so far fit the job's limits, moving some from memory to disk if necessary."""
         printed_bytes = len(self._total.output)
         sizes = {path: len(one) if isinstance(one, bytes) else one.size_bytes for path, one in self.outputs.items()}
         total_bytes = printed_bytes + sum(len(path.encode()) + size for path, size in sizes.items())
@@ -345,7 +344,7 @@ class StepChain:
 
 
 def _are_valid(paths: Collection[str]) -> bool:
-    """A job controls its record, and so can leave a file where another step has left a folder."""
+    """Return whether the paths can coexist. A forged record can put a file where another step has a directory."""
     try:
         require_paths(sorted([*paths, RECORD, LARGE_RESULTS_FILE]))
     except InvalidField:

@@ -1,21 +1,20 @@
-"""The files of the native runtime, which all providers of a user share. Each is an entry of one cache:
+"""Stores the files of the native runtime in one cache, which all providers of a user share. Its entries are:
 
-    root-DIGEST      the interpreter and the system libraries
-    file-SHA256      a package as it was downloaded
-    wheel-DIGEST     a wheel, unpacked and prepared
-    conda-DIGEST     a conda package, unpacked and prepared
-    devel-DIGEST     the same with headers and static libraries, for a job with compilers
-    debian-DIGEST    a package of TeX Live, unpacked and prepared
-    formats-DIGEST   the formats, font maps and commands of TeX Live
-    build-DIGEST     a package that was built from its source
-    bytecode-DIGEST  the .pyc files that the Python of a job has written for one package
-    tools-DIGEST     what unpacks the packages for /usr/local
-    env-DIGEST       the /usr of a job: hard links into the root and its packages
+- root-DIGEST: the interpreter and the system libraries
+- file-SHA256: a package as it was downloaded
+- wheel-DIGEST: a wheel, unpacked and prepared
+- conda-DIGEST: a conda package, unpacked and prepared
+- devel-DIGEST: the same with headers and static libraries, for a job with compilers
+- debian-DIGEST: a package of TeX Live, unpacked and prepared
+- formats-DIGEST: the formats, font maps and commands of TeX Live
+- build-DIGEST: a package that was built from its source
+- bytecode-DIGEST: the .pyc files that a job's Python has written for one package
+- tools-DIGEST: the tools that unpack the packages for /usr/local
+- env-DIGEST: the /usr of a job, made of hard links into the root and its packages
 
-`sandbox/install.py` adds the program that builds the jails, if the system has none that fits.
-
-Each DIGEST covers the root's, so two versions of Quorate can share the folder. An entry that has lost files is made
-again when a job needs it.
+`sandbox/install.py` adds the program that builds the jails, if the system has no suitable one. Each DIGEST includes the
+root's digest, so two versions of Quorate can share the directory. An entry that has lost files is rebuilt when a job
+needs it.
 """
 
 from __future__ import annotations
@@ -63,14 +62,14 @@ class NativeStore:
 
     @property
     def switch(self) -> Path:
-        """It exists while the operator lets others use this root."""
+        """The marker file that exists while the operator lets other people's jobs use this root."""
         return self.root / "on"
 
     def has_root(self) -> bool:
         return os.path.isdir(self.root / TREE)
 
     def is_installed(self) -> bool:
-        """Whether all that a script needs is there."""
+        """Return whether both the root and the jail's back end are available."""
         return self.has_root() and not diagnose_backend(self.folder)
 
     async def is_damaged(self) -> bool:
@@ -83,14 +82,14 @@ class NativeStore:
             return self.root.exists() and await in_thread(check)
 
     def is_being_repaired(self) -> bool:
-        """Whether a root is being made, or its making was interrupted. A job then waits for it, or finishes it."""
+        """Return whether the root is being built or its build was interrupted. A job then waits or completes it."""
         return os.path.isdir(f"{self.root}{DRAFT}")
 
     def is_turned_on(self) -> bool:
         return os.path.exists(self.switch)
 
     def name_entry(self, lock: WheelLock | EnvironmentLock) -> str:
-        """Return the name of the entry that has the /usr of a job with this lock."""
+        """Return the name of the cache entry that holds the /usr of a job with this lock."""
         if isinstance(lock, EnvironmentLock) and lock.conda:
             return name_environment(lock)
         return name_root_entry("env", *lock.wheels) if lock.wheels else self.root.name
@@ -116,9 +115,9 @@ class NativeStore:
         return True
 
     def _find_overwritten_files(self, name: str) -> list[Path]:
-        """Return the files of an environment and its parts that lack the time which unpacking gives them.
+        """Return the files of an environment and its packages whose modification time changed after unpacking.
 
-        Those of the environment are last, so that the next check finds what a killed repair has left.
+        The environment's own files come last, so that the next check still detects an interrupted repair.
         """
         if all(status.st_mtime in _UNPACKED_TIMES_S for _, status in _list_files(self.folder / name / TREE)):
             return []
@@ -127,7 +126,7 @@ class NativeStore:
         for entry in (*self.cache.records().get(name, CacheRecord()).needs, name):
             files = dict(_list_files(self.folder / entry / TREE))
             changed = {path: one.st_ino for path, one in files.items() if one.st_mtime not in _UNPACKED_TIMES_S}
-            if len(changed) == len(files):  # the entry is a copy, so its times say nothing
+            if len(changed) == len(files):  # the whole entry was copied, so its times are meaningless
                 copied_inodes.update(changed.values())
             overwritten += [Path(path) for path, inode in changed.items() if inode not in copied_inodes]
         return overwritten
@@ -140,8 +139,11 @@ class NativeStore:
         elsewhere: PackageSource | None = None,
         allowance: Allowance | None = None,
     ) -> AsyncIterator[tuple[JailMount, ...]]:
-        """Fetches and prepares what is missing, and keeps it from eviction. Raises a UserError for a package that no
-        provider would take, and a WorldError if this one cannot get it. The caller has run the builds of the lock."""
+        """Download and prepare the lock's environment, protect it from eviction, and yield its mounts.
+
+        The caller must already have run the lock's builds. Raises a UserError for a package that every provider would
+        refuse, and a WorldError if this machine cannot get a package.
+        """
         if isinstance(lock, WheelLock):
             lock = EnvironmentLock(conda=(), wheels=lock.wheels)
         name = self.name_entry(lock)
@@ -158,7 +160,7 @@ class NativeStore:
             yield mount_entry(name)
 
     async def _require_can_prepare(self, lock: EnvironmentLock, allowance: Allowance | None) -> None:
-        """Raise, before anything is downloaded, if the root, the allowance or a wheel's platform rules the lock out."""
+        """Raise an error if the root is damaged, the allowance is used up, or a wheel is for another platform."""
         if await self.is_damaged():  # a damaged root could refuse a good package
             raise deleted_meanwhile()
         if allowance:
@@ -172,7 +174,7 @@ def mount_entry(name: str) -> tuple[JailMount, ...]:
 
 
 def _list_files(top: Path) -> Iterator[tuple[str, os.stat_result]]:
-    """Yield the regular files below a directory, which may be absent or be discarded meanwhile."""
+    """Yield the regular files below a directory, which may be absent or be deleted concurrently."""
     waiting = [str(top)]
     while waiting:
         with contextlib.suppress(FileNotFoundError):

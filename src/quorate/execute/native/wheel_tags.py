@@ -1,4 +1,4 @@
-"""The tags of the wheels that the runtime native can run."""
+"""The compatibility tags of the wheels that the native runtime can run."""
 
 from __future__ import annotations
 

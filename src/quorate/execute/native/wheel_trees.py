@@ -1,4 +1,4 @@
-"""Makes the trees of the store: one by `jailed.py` in a jail, or one of hard links into others."""
+"""Builds the store's directory trees, either by running `jailed.py` in a jail or by hard-linking other trees."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from quorate.model.runs.workspace import RunFile
 from quorate.model.units import KIB, MIB
 
 TREE, PLAIN, TOOLS = "usr", "plain", "tools"
-"""Jobs see the TREE of an entry. `jailed.py` runs in the root's PLAIN tree, which is not rewritten, so it needs no
-shim. TOOLS in it has the libraries that it imports."""
+"""Directory names. Jobs see a cache entry's TREE. `jailed.py` runs in the root's PLAIN tree, whose machine code is not
+rewritten, so it needs no determinism shim. PLAIN/TOOLS holds the libraries that it imports."""
 LIMITS = Limits(memory_bytes=2048 * MIB, fuel=FUEL_MAX, run_ms=900_000, output_bytes=256 * KIB)
 TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
 
@@ -28,8 +28,10 @@ TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
 async def prepare(
     supervisors: JailSupervisors, root: Path, target: Path, words: Sequence[str], wheel: Path | None = None
 ) -> int:
-    """Let `jailed.py` fill `target`, and return its number. `words` are the arguments of the Python that runs it.
-    Raises InvalidField if it refuses, and WorldError."""
+    """Run `jailed.py` to fill `target`, and return the size that it prints. `args` are passed to Python.
+
+    Raises the same errors as `read_size`.
+    """
     base = root.parent
     target.mkdir(exist_ok=True)
     normalise(target, 0o755)
@@ -47,7 +49,7 @@ async def prepare(
 
 
 def read_size(ended: Execution) -> int:
-    """Return the number that an unpacker has printed. Raises InvalidField if it refused, OSError and WorldError."""
+    """Return the size that an unpacker printed. Raises InvalidField for a bad package, OSError or WorldError."""
     said = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
     if ended.status is RunStatus.SUCCESS and said.isdecimal():
         return int(said)
@@ -60,7 +62,7 @@ def read_size(ended: Execution) -> int:
 
 
 def link_trees(sources: Sequence[str | Path], target: str | Path) -> None:
-    """Merges the sources into `target`. Of two that have one path, the first wins. No symbolic link is followed."""
+    """Hard-link the sources into `target`. For a duplicate path, the first source wins. Symlinks aren't followed."""
     found: dict[str, list[os.DirEntry[str]]] = {}
     for source in sources:
         for entry in os.scandir(source):
@@ -76,7 +78,7 @@ def link_trees(sources: Sequence[str | Path], target: str | Path) -> None:
 
 
 def normalise(path: str | Path, mode: int) -> None:
-    """A job sees the same owner, mode and time, whoever has made the file, and with whatever umask."""
+    """Set a fixed owner, mode and time, so that a job sees the same whichever user and umask created the file."""
     if not os.path.islink(path):
         os.chmod(path, mode)
     if os.geteuid() == 0:

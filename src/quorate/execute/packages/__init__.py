@@ -1,1 +1,1 @@
-"""The files of wheels and conda packages: where they come from, and the cache that keeps them."""
+"""Downloads and caches the files of wheels and conda packages."""

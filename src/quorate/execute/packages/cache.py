@@ -1,10 +1,10 @@
-"""A folder of entries that several processes share, with a limit on their size.
+"""A size-limited cache directory that several processes share.
 
-An entry is a folder KIND-NAME. It is made as a draft, synced and renamed, so not even a power cut leaves half of it.
-flock(2) on the folder says who needs it: users share the lock, and who makes or evicts it has it alone. The kernel
-drops the locks of a killed process, so a draft without a lock is rubbish.
+An entry is a directory KIND-NAME. It is written as a draft, synced and renamed, so it is atomic even in a power cut.
+Readers hold a shared flock(2) on the directory, and a process that creates or evicts it holds an exclusive one. The
+kernel releases the locks of a killed process, so an unlocked draft is abandoned and can be deleted.
 
-Machines that share the folder do not see each other's locks. Each has its own drafts, and the first rename wins.
+Machines that share the cache do not see each other's locks. Each has its own drafts, and the first rename wins.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.model.units import MIB
 LIMIT_VARIABLE = "QUORATE_WHEEL_CACHE_MIB"
 LIMIT_MIB = 20_480
 SPARE_BYTES = 256 * MIB
-"""The stores of nodes may lie on the same disk."""
+"""The disk space that must stay free, because the databases of nodes may be on the same disk."""
 DISK_FIX = "free some disk space, or move QUORATE_RUNTIMES"
 DRAFT, RECORD = ".draft", "record.json"
 POLL_S = 0.02
@@ -40,11 +40,11 @@ Made = TypeVar("Made")
 
 class CacheRecord(msgspec.Struct, frozen=True):
     size_bytes: int = 0
-    """For a draft, the room that it has reserved."""
+    """The entry's size or, for a draft, the space that it has reserved."""
     needs: tuple[str, ...] = ()
-    """The entries to whose files it has hard links. Evicting them first would free nothing."""
+    """The entries into which this entry has hard links. Evicting them first would free no space."""
     is_permanent: bool = False
-    """A part of a runtime. It is never evicted, and does not count towards the limit."""
+    """Whether the entry is part of a runtime. If so, it is never evicted and does not count towards the limit."""
 
 
 class FolderCache:
@@ -53,16 +53,16 @@ class FolderCache:
         self._known: dict[tuple[str, int], CacheRecord] = {}
 
     def hold(self, name: str, held: contextlib.ExitStack) -> bool:
-        """Whether the entry is there. If so, it is not evicted until `held` is closed."""
+        """Return whether the entry exists. If so, protect it from eviction until `held` is closed."""
         lock = locked(self.folder / name, fcntl.LOCK_SH)
         if lock is None:
             return False
         held.callback(os.close, lock)
-        os.utime(lock, ns=(0, time.time_ns()))  # the kernel's own stamps are too coarse for an order
+        os.utime(lock, ns=(0, time.time_ns()))  # the kernel's timestamps are too coarse for LRU ordering
         return True
 
     async def make(self, name: str, held: contextlib.ExitStack, fill: Callable[[Path], Awaitable[CacheRecord]]) -> None:
-        """Holds the entry. If it is absent, one process lets `fill` make it in an empty folder, and the others wait."""
+        """Hold the entry. If it is absent, one process calls `fill` on an empty directory while the others wait."""
         while not self.hold(name, held):
             async with self.draft(name) as draft:
                 if not (self.folder / name).exists():
@@ -72,7 +72,7 @@ class FolderCache:
 
     @contextlib.asynccontextmanager
     async def draft(self, name: str) -> AsyncIterator[Path]:
-        """An empty folder, which one task has at a time. Faults of the disk become a WorldError."""
+        """Yield an empty, exclusively locked directory. An OSError is converted to a WorldError."""
         path = self.folder / f"{name}{mark_of_machine(self.folder)}{DRAFT}"
         with self.typed_faults():
             lock = await self._new_folder(path)
@@ -87,17 +87,17 @@ class FolderCache:
                     os.close(lock)
 
     async def reserve(self, draft: Path, record: CacheRecord, what: str) -> None:
-        """Evicts the least recently used entries until the draft has room. Raises DiskFull."""
-        _write_record(draft, record)  # first, so that two processes never count on the same room
+        """Evict the least recently used entries until the draft fits. Raises DiskFull."""
+        _write_record(draft, record)  # written first, so that two processes never reserve the same space
         await in_thread(lambda: self._make_room(record, what))
 
     def discard(self, name: str) -> None:
-        """Nobody finds the entry from now on. If it is in use, its files stay until room is made the next time."""
+        """Remove the entry from the cache. If it is in use, its files stay until space is next reserved."""
         with contextlib.suppress(FileNotFoundError):
             self.evict(name if name.endswith(DRAFT) else _set_aside(self.folder / name).name)
 
     def evict(self, name: str) -> bool:
-        """Returns False if the entry is in use."""
+        """Delete the entry and return True, or return False if it is in use."""
         if name.endswith(DRAFT) and is_of_other_machine(self.folder / name):
             return False
         lock = locked(self.folder / name, fcntl.LOCK_EX)
@@ -110,7 +110,7 @@ class FolderCache:
         return True
 
     def records(self) -> dict[str, CacheRecord]:
-        """All entries and drafts, the least recently used first."""
+        """Return the records of all entries and drafts, the least recently used first."""
         found = []
         for path in filter(Path.is_dir, self.folder.glob("*[-.]*")):
             with contextlib.suppress(FileNotFoundError):
@@ -131,7 +131,7 @@ class FolderCache:
     async def _new_folder(self, path: Path) -> int:
         self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.folder.mkdir(exist_ok=True)
-        self.folder.chmod(0o755)  # the jails of root are another user
+        self.folder.chmod(0o755)  # if Quorate runs as root, its jails run as another user
         while True:
             with contextlib.suppress(FileExistsError):
                 path.mkdir()
@@ -147,9 +147,9 @@ class FolderCache:
                 return lock
 
     def _scan_quickly(self) -> dict[str, CacheRecord]:
-        """Return the records in no order, and remove abandoned drafts. An environment reserves room hundreds of times.
-        The record of a finished entry never changes, so it is read only once."""
-        earlier = self._known  # other threads replace it
+        """Return the records in any order, and remove abandoned drafts. One environment calls this hundreds of times,
+        so the record of a finished entry, which never changes, is read only once."""
+        earlier = self._known  # other threads may replace the attribute
         known, records = {}, {}
         for entry in list(os.scandir(self.folder)):
             key = (entry.name, entry.inode())
@@ -179,7 +179,7 @@ class FolderCache:
     def _lack(
         self, records: dict[str, CacheRecord], wanted: CacheRecord, what: str, if_emptied: bool = False
     ) -> DiskFull | None:
-        """`if_emptied` asks whether evicting can help at all, so that a hopeless wish does not empty the cache."""
+        """Return an error if space is short. `if_emptied` assumes an emptied cache, to test if eviction can help."""
         drafts = [record for name, record in records.items() if name.endswith(DRAFT)]
         used_bytes = counted_bytes(records.values())
         freed_bytes = used_bytes - counted_bytes(drafts) if if_emptied else 0
@@ -210,7 +210,7 @@ def counted_bytes(records: Iterable[CacheRecord]) -> int:
 
 
 async def in_thread(work: Callable[[], Made]) -> Made:
-    """A cancelled caller waits for the thread, which must not outlive the lock of the folder that it writes to."""
+    """Run `work` in a thread. Wait for it even if cancelled, so it cannot outlive the caller's directory lock."""
     done = asyncio.get_running_loop().run_in_executor(None, work)
     try:
         return await asyncio.shield(done)
@@ -218,11 +218,11 @@ async def in_thread(work: Callable[[], Made]) -> Made:
         while not done.done():
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.wait([done])
-        done.exception()  # or asyncio prints the error that a cancelled caller has not taken
+        done.exception()  # otherwise asyncio logs an error that a cancelled caller never retrieved
 
 
 async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[object]], at_once: int) -> None:
-    """The first error cancels the rest, and is raised as it is."""
+    """Run `work` on the items, `at_once` at a time. The first error cancels the rest and is raised unwrapped."""
     waiting = iter(items)
 
     async def worker() -> None:
@@ -238,19 +238,19 @@ async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[objec
 
 
 async def side_by_side(*stages: Callable[[], Awaitable[object]]) -> None:
-    """Run the stages of a pipeline at once. The first error cancels the rest, and is raised as it is."""
+    """Run the stages of a pipeline concurrently. The first error cancels the rest and is raised unwrapped."""
     await for_each(stages, lambda stage: stage(), len(stages))
 
 
 def locked(path: Path, mode: int) -> int | None:
-    """A descriptor that holds the lock of the folder. None if another has it, or the folder is gone."""
+    """Lock the directory and return the descriptor, or None if the lock is taken or the directory is gone."""
     try:
         lock = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     except FileNotFoundError:
         return None
     with contextlib.suppress(BlockingIOError):
         fcntl.flock(lock, mode | fcntl.LOCK_NB)
-        if _is_at(lock, path):  # the last holder may have renamed it
+        if _is_at(lock, path):  # the previous holder may have renamed the directory
             return lock
     os.close(lock)
     return None
@@ -289,8 +289,8 @@ def _read_record(folder: Path) -> CacheRecord:
 
 
 def _sync(folder: Path) -> None:
-    """One syncfs(2) is much faster than an fsync for each of thousands of files. Only Linux has it. It also waits for
-    the files of all other drafts, so an entry without folders syncs only its own."""
+    """Flush a draft to disk. One syncfs(2), which only Linux has, is much faster than thousands of fsync calls.
+    However, it also waits for all other drafts, so a draft without subdirectories uses fsync."""
     paths = list(folder.iterdir())
     if not any(path.is_dir() for path in paths):
         for path in (*paths, folder):

@@ -1,7 +1,7 @@
-"""Downloads packages of conda-forge and bioconda, and other files of mirrors.
+"""Downloads packages of conda-forge and bioconda, and other files from mirrors.
 
-rattler tries first, because it knows the channel's address and conda's logins, and shares its connections. It neither
-resumes nor reads Retry-After, so `transfers` takes over after a failure that may pass.
+The rattler library is tried first, because it has the channel's address and conda's logins, and reuses connections. It
+neither resumes downloads nor reads Retry-After, so `transfers` takes over after a transient failure.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class _BoundedWriter(NamedTuple):
 
 @functools.cache
 def _make_client() -> Client:
-    """A new client loads all certificates and connects again, which takes longer than most downloads."""
+    """Return the shared client. A new one would reload certificates and reconnect, which outlasts most downloads."""
     from rattler import Client
 
     wait_for_foreign_threads_at_exit()
@@ -50,9 +50,9 @@ def _make_client() -> Client:
 
 
 def locate_channel(name: str) -> str:
-    """Return the channel's mirror, or else its name. Return nothing if this machine may not contact the channel.
+    """Return the channel's mirror, or else its name. Return "" if this machine may not contact the channel.
 
-    A machine that takes conda-forge from a mirror does not turn to a public server for bioconda.
+    A machine that gets conda-forge from a mirror does not fall back to a public server for bioconda.
     """
     mirror = os.environ.get(MIRROR_VARIABLES[name], "")
     if name == BIOCONDA and (mirror == "off" or (not mirror and os.environ.get(MIRROR_VARIABLE))):
@@ -61,7 +61,7 @@ def locate_channel(name: str) -> str:
 
 
 async def download(package: CondaPackage, folder: Path) -> str:
-    """Puts the file into `folder`. Returns why that failed, or nothing. A full disk is an OSError."""
+    """Download the package into `folder`, and return an error message or "". Raises OSError if the disk is full."""
     from rattler import Channel
 
     channel = locate_channel(package.channel)
@@ -78,10 +78,10 @@ async def download(package: CondaPackage, folder: Path) -> str:
 
 
 async def download_address(address: str, target: Path, bytes_max: int) -> str:
-    """Write the response for an address to `target`. Return why that failed, or nothing."""
+    """Download the URL to `target`, and return an error message, or "" on success."""
     from rattler.package_streaming import download_to_writer
 
-    from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S  # a client needs only the names of packages
+    from quorate.execute.packages.pip import NO_ANSWER, SILENCE_S  # lazy: a client needs only package names
 
     with target.open("wb") as file:
         writer = _BoundedWriter(file, bytes_max)
@@ -116,7 +116,7 @@ async def _download_again(address: str, target: Path, bytes_max: int, first_caus
             cause = index.name_cause(fault)
             if cause == pip.NOT_FOUND or getattr(fault, "errno", 0) in DISK_FULL_CODES:
                 return str(fault)
-            # A refusal may only mean that rattler has a login which is unknown here.
+            # If access is refused, report the first error, because rattler may have a login that this code lacks.
             return {pip.ALTERED: _CUT_OFF, pip.REFUSED: first_cause}.get(cause, cause)
         return ""
 
