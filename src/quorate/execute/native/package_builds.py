@@ -118,14 +118,14 @@ class PackageBuilder:
         """
         builds: dict[str, asyncio.Future[None]] = {}
 
-        async def build(recipe: BuildRecipe, needs: Collection[str], stated: CondaPackage) -> None:
+        async def build(recipe: BuildRecipe, needs: Collection[str], expected: CondaPackage) -> None:
             for name in needs:
                 if name in builds:
                     await builds[name]
-            if await self.build(recipe) != stated or (confirms and not await self._confirm(recipe, stated)):
-                said = f"building {recipe.source.package} {recipe.source.version} again gave other bytes"
+            if await self.build(recipe) != expected or (confirms and not await self._confirm(recipe, expected)):
+                message = f"building {recipe.source.package} {recipe.source.version} again gave other bytes"
                 fix = "its build is not reproducible, so the author must pin another version"
-                raise BuildFailed(said, field="packages", fix=fix)
+                raise BuildFailed(message, field="packages", fix=fix)
 
         for one, recipe in zip(lock.builds, list_recipes(lock), strict=True):
             builds[one.result.package] = asyncio.ensure_future(build(recipe, one.needs, one.result))
@@ -147,11 +147,11 @@ class PackageBuilder:
                 await self._cache.make(recipe.entry_name, held, fill)
         return package
 
-    async def _confirm(self, recipe: BuildRecipe, stated: CondaPackage) -> bool:
+    async def _confirm(self, recipe: BuildRecipe, expected: CondaPackage) -> bool:
         if recipe.is_confirmed(self._files):
             return True
         async with self._cache.draft(os.urandom(8).hex()) as draft:
-            if await self._build_into(recipe, draft) != stated:
+            if await self._build_into(recipe, draft) != expected:
                 return False
         with contextlib.suppress(OSError):  # the entry may have been evicted
             (self._cache.folder / recipe.entry_name / _CONFIRMED).touch()
@@ -167,7 +167,7 @@ class PackageBuilder:
             done = await self._run(recipe.environment, _make_task(recipe, path, results))
         content = list_outputs(done).get(RESULT) if done.status is RunStatus.SUCCESS else None
         if content is None:
-            raise self._explain(source, done)
+            raise self._explain_failure(source, done)
         if isinstance(content, bytes):
             (draft / RESULT).write_bytes(content)
         else:
@@ -175,7 +175,7 @@ class PackageBuilder:
         self._on_build(source.package)
         return await in_thread(lambda: _describe(source, draft / RESULT))
 
-    def _explain(self, source: SourceArchive, done: Execution) -> BuildFailed | WorldError:
+    def _explain_failure(self, source: SourceArchive, done: Execution) -> BuildFailed | WorldError:
         name = f"{source.package} {source.version}"
         if done.failure:
             return WorldError(f"the sandbox for building {name} failed: {done.failure}", fix="run quorate doctor")
@@ -195,11 +195,11 @@ class PackageBuilder:
             first_error = _ERROR_LINE.search(log)
             cause = printable(" ".join(first_error[0].split())[:300]) if first_error else f"exit code {done.exit_code}"
         with contextlib.suppress(OSError):
-            (place := self._cache.folder / f"build_{source.package}_log").write_bytes(done.log)
-            cause += f" (the log is {place})"
-        fault = BuildFailed(f"{name} could not be built: {cause}", field="packages", fix=fix)
-        fault.is_final = done.status is RunStatus.NONZERO_EXIT
-        return fault
+            (log_path := self._cache.folder / f"build_{source.package}_log").write_bytes(done.log)
+            cause += f" (the log is {log_path})"
+        error = BuildFailed(f"{name} could not be built: {cause}", field="packages", fix=fix)
+        error.is_final = done.status is RunStatus.NONZERO_EXIT
+        return error
 
 
 class BuildNote(ProgressNote):
@@ -228,8 +228,8 @@ class BuildProgress:
 
 def list_recipes(lock: SourceLock) -> list[BuildRecipe]:
     packages = [*lock.conda, *lock.tools, *(build.result for build in lock.builds)]
-    seen = (select_for_build(packages, build.needs, build.wheels) for build in lock.builds)
-    return [BuildRecipe(lock.edition, build.source, each) for build, each in zip(lock.builds, seen, strict=True)]
+    locks = (select_for_build(packages, build.needs, build.wheels) for build in lock.builds)
+    return [BuildRecipe(lock.edition, build.source, each) for build, each in zip(lock.builds, locks, strict=True)]
 
 
 async def gather_or_cancel(running: Sequence[asyncio.Future[None]]) -> None:

@@ -43,19 +43,19 @@ def unpack_pinned(packages: Iterable[CondaPackage], files: PackageFiles, target:
     tree = _SharedTree(str(target))
 
     def add(package: PinnedPackage) -> None:
-        unpack(str(files.path(package.sha256)), tree, Layout(prefix, functools.partial(_place, package.package)))
+        unpack(str(files.path(package.sha256)), tree, Layout(prefix, functools.partial(_map_path, package.package)))
 
     with ThreadPoolExecutor(THREADS) as threads:
         list(threads.map(add, sort_largest_first(packages)))
 
 
 def add_links(target: Path) -> None:
-    for name, goal in LINKS.items():
+    for name, destination in LINKS.items():
         with contextlib.suppress(FileExistsError):
-            (target / name).symlink_to(goal)
+            (target / name).symlink_to(destination)
 
 
-def _place(package: str, name: str) -> str:
+def _map_path(package: str, name: str) -> str:
     """Return a package file's path below /usr, or "" to omit the file, as for manuals and files for compilers."""
     if name.startswith(SYSROOT):
         inner = name.removeprefix(SYSROOT)

@@ -30,15 +30,15 @@ def required_packages() -> list[Wheel | CondaPackage]:
 def root_packages() -> list[CondaPackage]:
     return [
         CondaPackage("noarch" if path.parent.name == "noarch" else "linux-64", path.name, sha256, size)
-        for path, sha256, size in _pinned("packages")
+        for path, sha256, size in _read_locked_files("packages")
     ]
 
 
 def tool_wheels() -> list[Wheel]:
     """Return the wheels of the libraries that `jailed.py` imports."""
-    return [Wheel(path.name, sha256, size) for path, sha256, size in _pinned("tools")]
+    return [Wheel(path.name, sha256, size) for path, sha256, size in _read_locked_files("tools")]
 
 
-def _pinned(table: str) -> list[tuple[Path, bytes, int]]:
+def _read_locked_files(table: str) -> list[tuple[Path, bytes, int]]:
     rows = tomllib.loads(PINS.read_text())[table]
     return [(Path(row["path"]), bytes.fromhex(row["sha256"]), row["size_bytes"]) for row in rows]

@@ -56,9 +56,9 @@ LATER_LINES = {"clock": "1700000000158136677"}
 async def self_test(store: NativeStore, supervisors: JailSupervisors) -> str:
     """Run the self-test, and return an error message, or "" if it passes."""
     try:
-        return await _fault_of(store, supervisors)
-    except (QuorateError, OSError) as fault:
-        return str(fault) or type(fault).__name__
+        return await _run_checks(store, supervisors)
+    except (QuorateError, OSError) as error:
+        return str(error) or type(error).__name__
 
 
 async def self_test_once(store: NativeStore) -> str:
@@ -73,17 +73,17 @@ async def self_test_once(store: NativeStore) -> str:
     if has_passed(note, tested):
         return ""
     with JailSupervisors(is_own=True) as supervisors:
-        fault = await self_test(store, supervisors)
-    if not fault:
+        error = await self_test(store, supervisors)
+    if not error:
         note_pass(note, tested)
-    return fault
+    return error
 
 
-async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
+async def _run_checks(store: NativeStore, supervisors: JailSupervisors) -> str:
     if await store.is_damaged():
         return LOST_FILES
-    if not supervisors.is_traced and (fault := await probe_walls(supervisors, store.folder)):
-        return fault
+    if not supervisors.is_traced and (error := await probe_walls(supervisors, store.folder)):
+        return error
     script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())
     async with store.environment(NO_PACKAGES, supervisors) as mounts:
         command = JailCommand(
@@ -93,20 +93,20 @@ async def _fault_of(store: NativeStore, supervisors: JailSupervisors) -> str:
             mounts=mounts,
             links=LINKS,
         )
-        if supervisors.is_traced and (fault := await probe_traced_walls(supervisors, store.folder, command)):
-            return fault
+        if supervisors.is_traced and (error := await probe_traced_walls(supervisors, store.folder, command)):
+            return error
         for edition in EDITIONS:
             done = await supervisors.run(store.folder, pinned(command, b"self-test", edition.number))
-            if fault := _fault_of_run(done, edition):
-                return fault
+            if error := _check_output(done, edition):
+                return error
     return ""
 
 
-def _fault_of_run(done: Execution, edition: Edition) -> str:
+def _check_output(done: Execution, edition: Edition) -> str:
     lines = done.output.decode(errors="replace").splitlines()
     if done.status != RunStatus.SUCCESS or len(lines) != len(CHECKS):
-        said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
-        why = said or f"{done.status.value}, exit code {done.exit_code}"
+        last_line = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
+        why = last_line or f"{done.status.value}, exit code {done.exit_code}"
         return f"Python does not run in the jail ({why}); fix: quorate runtime add native"
     for (subject, (_, usual)), line in zip(CHECKS.items(), lines, strict=True):
         expected = LATER_LINES.get(subject, usual) if edition.has_starter else usual

@@ -96,8 +96,8 @@ def with_tree(task: Task, tree: JobTree, settings: RunSettings) -> Task:
 
 
 def has_separate_steps(task: Task) -> bool:
-    is_asked = any(file.path == SEPARATE_STEPS_FILE for file in task.workspace.files)
-    return is_asked and require_edition(task.entry).number > SECOND_EDITION.number
+    is_requested = any(file.path == SEPARATE_STEPS_FILE for file in task.workspace.files)
+    return is_requested and require_edition(task.entry).number > SECOND_EDITION.number
 
 
 def find_array(task: Task) -> StepArray | None:
@@ -144,7 +144,7 @@ class StepChain:
             self.tree = self.tree.without([ARRAY_FILE])
         self._inputs = self.tree
         self._entries: set[bytes] = set()
-        self._left = task.limits
+        self._remaining = task.limits
         self._is_parallel = False
         self._count = 0
         self._record = b""
@@ -190,7 +190,7 @@ class StepChain:
         # Omit the modification times of other steps' scripts, so that editing one changes only that file here.
         others = {step.path for step in settings.steps} - {step.path for step in group}
         times_ns = {path: time_ns for path, time_ns in tree.times_ns.items() if path not in others}
-        step = replace(task, args=() if number else task.args, limits=self._left)
+        step = replace(task, args=() if number else task.args, limits=self._remaining)
         return with_tree(
             step, tree._replace(times_ns=times_ns), replace(settings, steps=group, seed=seed, clock_ms=clock_ms)
         )
@@ -236,11 +236,11 @@ class StepChain:
         self._record = b""
         self._total = replace(self._total, status=status, exit_code=exit_code, output=b"", log=log)
 
-    def shift(self, seen: Glimpse) -> Glimpse:
+    def shift(self, glimpse: Glimpse) -> Glimpse:
         """Convert the running step's live output and processor time into those of the whole job."""
-        stdout = Tail(len(self._total.output) + seen.stdout.end, seen.stdout.data)
-        stderr = Tail(self._log_end + seen.stderr.end, seen.stderr.data)
-        return seen._replace(cpu_ms=self._total.cpu_ms + seen.cpu_ms, stdout=stdout, stderr=stderr)
+        stdout = Tail(len(self._total.output) + glimpse.stdout.end, glimpse.stdout.data)
+        stderr = Tail(self._log_end + glimpse.stderr.end, glimpse.stderr.data)
+        return glimpse._replace(cpu_ms=self._total.cpu_ms + glimpse.cpu_ms, stdout=stdout, stderr=stderr)
 
     def finish(self) -> Execution:
         """Return the job's result. Large files in the step directories are moved to their final paths."""
@@ -283,8 +283,8 @@ class StepChain:
 
     def _add_totals(self, done: Execution, folder: str) -> None:
         if not (folder and self._is_parallel):
-            fuel = max(1, self._left.fuel - done.cpu_ms * FUEL_PER_CPU_MS)
-            self._left = replace(self._left, fuel=fuel, run_ms=max(1, self._left.run_ms - done.wall_ms))
+            fuel = max(1, self._remaining.fuel - done.cpu_ms * FUEL_PER_CPU_MS)
+            self._remaining = replace(self._remaining, fuel=fuel, run_ms=max(1, self._remaining.run_ms - done.wall_ms))
         total = self._total
         log = total.log + done.log
         self._log_end += len(done.log)
@@ -293,8 +293,8 @@ class StepChain:
             name = (step.path or step.kind) + (folder and f" for {folder}")
             name = "".join(letter if letter.isprintable() else "?" for letter in name)
             place = f"{self._number_step(self._count - 1) + 1} of {len(self._settings.steps)}"
-            said = f"quorate: step {place} ({name}) failed with exit code {done.exit_code}\n"
-            log += b"" if done.log.rstrip().rpartition(b"\n")[2].startswith(b"quorate: ") else said.encode()
+            message = f"quorate: step {place} ({name}) failed with exit code {done.exit_code}\n"
+            log += b"" if done.log.rstrip().rpartition(b"\n")[2].startswith(b"quorate: ") else message.encode()
         if len(log) > (size_bytes := self._task.limits.log_bytes):
             log = log[: size_bytes // 2] + _LOG_GAP + log[len(log) - size_bytes // 2 + len(_LOG_GAP) :]
         self._total = replace(

@@ -26,7 +26,7 @@ TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
 
 
 async def prepare(
-    supervisors: JailSupervisors, root: Path, target: Path, words: Sequence[str], wheel: Path | None = None
+    supervisors: JailSupervisors, root: Path, target: Path, args: Sequence[str], wheel: Path | None = None
 ) -> int:
     """Run `jailed.py` to fill `target`, and return the size that it prints. `args` are passed to Python.
 
@@ -38,7 +38,7 @@ async def prepare(
     sources = {"/usr": root / PLAIN} | ({"/in": wheel.parent} if wheel else {})
     mounts = [JailMount(str(source.relative_to(base)), place) for place, source in sources.items()]
     command = JailCommand(
-        argv=("/usr/bin/python3", "-SB", "-Wignore", "-Xutf8", *words),
+        argv=("/usr/bin/python3", "-SB", "-Wignore", "-Xutf8", *args),
         limits=LIMITS,
         environment=("PYTHONHASHSEED=0", f"PYTHONPATH=/usr/{TOOLS}"),
         files=tuple(RunFile(path.name, path.read_bytes()) for path in (REWRITER, Path(jailed.__file__))),
@@ -50,15 +50,15 @@ async def prepare(
 
 def read_size(ended: Execution) -> int:
     """Return the size that an unpacker printed. Raises InvalidField for a bad package, OSError or WorldError."""
-    said = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
-    if ended.status is RunStatus.SUCCESS and said.isdecimal():
-        return int(said)
+    output = "".join(filter(str.isprintable, (ended.output[:200] or ended.log[-200:]).decode(errors="replace")))
+    if ended.status is RunStatus.SUCCESS and output.isdecimal():
+        return int(output)
     if ended.exit_code == jailed.DISK_FULL:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     if ended.exit_code == jailed.REFUSED or ended.status is RunStatus.MEMORY_LIMIT:
-        raise InvalidField(said or f"it takes more than {LIMITS.memory_bytes // MIB:,} MiB of memory")
+        raise InvalidField(output or f"it takes more than {LIMITS.memory_bytes // MIB:,} MiB of memory")
     fix = "try again; the operator can repair a damaged runtime with: quorate runtime add native"
-    raise WorldError(f"unpacking a package failed with status {ended.status} {said}", field="runtime", fix=fix)
+    raise WorldError(f"unpacking a package failed with status {ended.status} {output}", field="runtime", fix=fix)
 
 
 def link_trees(sources: Sequence[str | Path], target: str | Path) -> None:

@@ -75,7 +75,7 @@ class FolderCache:
         """Yield an empty, exclusively locked directory. An OSError is converted to a WorldError."""
         path = self.folder / f"{name}{mark_of_machine(self.folder)}{DRAFT}"
         with self.typed_faults():
-            lock = await self._new_folder(path)
+            lock = await self._create_draft(path)
             try:
                 path.chmod(0o755)
                 yield path
@@ -121,14 +121,14 @@ class FolderCache:
     def typed_faults(self) -> Iterator[None]:
         try:
             yield
-        except OSError as fault:
-            message = f"{self.folder}: {fault.strerror}"
-            if fault.errno in DISK_FULL_CODES:
+        except OSError as error:
+            message = f"{self.folder}: {error.strerror}"
+            if error.errno in DISK_FULL_CODES:
                 raise DiskFull(message, field="runtime", fix=DISK_FIX) from None
             fix = "make that directory writable for you, or set QUORATE_RUNTIMES to another one"
             raise WorldError(message, field="runtime", fix=fix) from None
 
-    async def _new_folder(self, path: Path) -> int:
+    async def _create_draft(self, path: Path) -> int:
         self.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self.folder.mkdir(exist_ok=True)
         self.folder.chmod(0o755)  # if Quorate runs as root, its jails run as another user
@@ -163,20 +163,20 @@ class FolderCache:
         return records
 
     def _make_room(self, wanted: CacheRecord, what: str) -> None:
-        if self._lack(self._scan_quickly(), wanted, what) is None:
+        if self._check_space(self._scan_quickly(), wanted, what) is None:
             return
         records = {name: one for name, one in self.records().items() if not (name.endswith(DRAFT) and self.evict(name))}
-        if fault := self._lack(records, wanted, what, if_emptied=True):
-            raise fault
-        while fault := self._lack(records, wanted, what):
+        if error := self._check_space(records, wanted, what, if_emptied=True):
+            raise error
+        while error := self._check_space(records, wanted, what):
             needed = {name for record in records.values() for name in record.needs}
             unneeded = (name for name, record in records.items() if not record.is_permanent and name not in needed)
             evicted = next(filter(self.evict, unneeded), None)
             if evicted is None:
-                raise fault
+                raise error
             del records[evicted]
 
-    def _lack(
+    def _check_space(
         self, records: dict[str, CacheRecord], wanted: CacheRecord, what: str, if_emptied: bool = False
     ) -> DiskFull | None:
         """Return an error if space is short. `if_emptied` assumes an emptied cache, to test if eviction can help."""
@@ -233,8 +233,8 @@ async def for_each(items: Iterable[Made], work: Callable[[Made], Awaitable[objec
         async with asyncio.TaskGroup() as group:
             for _ in range(at_once):
                 group.create_task(worker())
-    except ExceptionGroup as faults:
-        raise faults.exceptions[0] from None
+    except ExceptionGroup as errors:
+        raise errors.exceptions[0] from None
 
 
 async def side_by_side(*stages: Callable[[], Awaitable[object]]) -> None:
@@ -265,8 +265,8 @@ def _is_at(lock: int, path: Path) -> bool:
 def _rename_unless_taken(draft: Path, entry: Path) -> None:
     try:
         draft.rename(entry)
-    except OSError as fault:
-        if fault.errno not in (errno.ENOTEMPTY, errno.EEXIST):
+    except OSError as error:
+        if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
             raise
 
 

@@ -27,7 +27,7 @@ BIOCONDA_IS_OFF = "bioconda is turned off on this machine"
 BIOCONDA_FIX = f"set {BIOCONDA_VARIABLE} to the address of bioconda or of a mirror"
 _CUT_OFF = "the download was cut off"
 _BROKEN_BODY = "error decoding response body"
-_MAY_PASS = re.compile(rf"^Request failed|error sending request|{_BROKEN_BODY}|\((408|429|5\d\d) ")
+_TRANSIENT_ERROR = re.compile(rf"^Request failed|error sending request|{_BROKEN_BODY}|\((408|429|5\d\d) ")
 
 
 class _BoundedWriter(NamedTuple):
@@ -70,11 +70,11 @@ async def download(package: CondaPackage, folder: Path) -> str:
     if channel == package.channel:
         channel = Channel(channel).base_url
     address = f"{channel.rstrip('/')}/{package.subdir}/{package.file_name}"
-    fault = await download_address(address, folder / package.file_name, package.size_bytes)
+    error = await download_address(address, folder / package.file_name, package.size_bytes)
     for code in DISK_FULL_CODES:
-        if os.strerror(code) in fault:  # rattler keeps only the text of the writer's error
+        if os.strerror(code) in error:  # rattler keeps only the text of the writer's error
             raise OSError(code, os.strerror(code))
-    return fault
+    return error
 
 
 async def download_address(address: str, target: Path, bytes_max: int) -> str:
@@ -85,19 +85,19 @@ async def download_address(address: str, target: Path, bytes_max: int) -> str:
 
     with target.open("wb") as file:
         writer = _BoundedWriter(file, bytes_max)
-        coming = asyncio.create_task(download_to_writer(_make_client(), address, writer))
+        transfer = asyncio.create_task(download_to_writer(_make_client(), address, writer))
         try:
-            while not coming.done():
+            while not transfer.done():
                 before = file.tell()
-                await asyncio.wait([coming], timeout=SILENCE_S)
-                if file.tell() == before and not coming.done():
+                await asyncio.wait([transfer], timeout=SILENCE_S)
+                if file.tell() == before and not transfer.done():
                     break
-            fault = str(coming.exception() or "") if coming.done() else _BROKEN_BODY if file.tell() else NO_ANSWER
+            error = str(transfer.exception() or "") if transfer.done() else _BROKEN_BODY if file.tell() else NO_ANSWER
         finally:
-            coming.cancel()
-    cause = NO_ANSWER if fault.startswith("Request failed") else fault.partition(" for url")[0][:160]
-    cause = _CUT_OFF if _BROKEN_BODY in fault else cause
-    if _MAY_PASS.search(fault) and address.startswith(("http:", "https:")):
+            transfer.cancel()
+    cause = NO_ANSWER if error.startswith("Request failed") else error.partition(" for url")[0][:160]
+    cause = _CUT_OFF if _BROKEN_BODY in error else cause
+    if _TRANSIENT_ERROR.search(error) and address.startswith(("http:", "https:")):
         return await _download_again(address, target, bytes_max, cause)
     return cause
 
@@ -112,10 +112,10 @@ async def _download_again(address: str, target: Path, bytes_max: int, first_caus
             settings = connections.connection_settings(pip_settings.read_pip_options(), os.environ)
             send = functools.partial(connections.open_address, address, settings, sources=(), silence_s=pip.SILENCE_S)
             transfers.write_file(send, file, bytes_max)
-        except (OSError, HTTPException, ValueError, WorldError) as fault:
-            cause = index.name_cause(fault)
-            if cause == pip.NOT_FOUND or getattr(fault, "errno", 0) in DISK_FULL_CODES:
-                return str(fault)
+        except (OSError, HTTPException, ValueError, WorldError) as error:
+            cause = index.name_cause(error)
+            if cause == pip.NOT_FOUND or getattr(error, "errno", 0) in DISK_FULL_CODES:
+                return str(error)
             # If access is refused, report the first error, because rattler may have a login that this code lacks.
             return {pip.ALTERED: _CUT_OFF, pip.REFUSED: first_cause}.get(cause, cause)
         return ""
