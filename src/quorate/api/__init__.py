@@ -1,6 +1,5 @@
-"""The HTTP API of a node, and the process that serves it.
+"""A node's HTTP API, and the process that serves it (`node_process`).
 
-`endpoints/` declares what a node can be asked, `products` lists all of it, and `handlers` builds what does the work.
-A request passes `uvicorn_server`, `routes` and `Endpoint.call`. `openapi`, `docs_page` and `graphql/` are made from
-`description`. `node_process` starts a node with its API.
+`endpoints/` declares the endpoints, `products` lists them, and `handlers` builds the objects that implement them. A
+request passes through `uvicorn_server`, `routes` and `Endpoint.call`. `description` feeds OpenAPI, /docs and GraphQL.
 """

@@ -1,4 +1,4 @@
-"""Reads and sends bodies within bounds, so that slow callers fill neither memory nor disk."""
+"""Reads and sends HTTP bodies within limits, so that slow callers fill neither memory nor disk."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from quorate.errors import TooFast, TooLarge
 from quorate.model.units import KIB
 
 FREE_BYTES = 32 * KIB
-"""A body of this size is not counted, so that large ones never lock out small ones. Connections are limited too."""
+"""Bodies up to this size are not counted, so large ones cannot starve small ones. The connection limit bounds them."""
 SENT_BYTES = 256 * KIB
 STORED_BYTES = 192 * KIB
 
 
 class SharedBytes:
-    """Bytes that requests in progress share. One tenant gets at most half of them."""
+    """A byte budget for requests in progress. One `space` (a tenant or address) may use at most half of it."""
 
     def __init__(self, bytes_max: int, field: str) -> None:
         self._bytes_max = bytes_max
@@ -28,7 +28,7 @@ class SharedBytes:
         self._taken = Counter[bytes]()
 
     def take(self, space: bytes, size: int, held: ExitStack) -> None:
-        """Takes `size` bytes until `held` is closed. Raises TooFast."""
+        """Reserve `size` bytes until `held` is closed. Raises TooFast."""
         self.require_share(space, size)
         self._require(self._taken.total() + size, self._bytes_max)
         self.note(space, size, held)
@@ -47,24 +47,24 @@ class SharedBytes:
             ).after(1)
 
     def note(self, space: bytes, size: int, held: ExitStack) -> None:
-        """Counts bytes that cannot be refused any more."""
+        """Count bytes until `held` is closed, without checking the limit."""
         self._taken[space] += size
         held.callback(self._give_back, space, size)
 
     def _give_back(self, space: bytes, size: int) -> None:
-        """The visitors of a gateway choose the spaces, so an empty one must not stay."""
+        """Release bytes, and drop an empty counter, because a gateway's visitors can create any number of them."""
         self._taken[space] -= size
         if not self._taken[space]:
             del self._taken[space]
 
 
 def declared_size(request: Request) -> int | None:
-    """None if the body comes in chunks, because then `Content-Length` does not count."""
+    """Return the body's `Content-Length`, or None for a chunked body, to which that header does not apply."""
     return None if "transfer-encoding" in request.headers else int(request.headers.get("content-length", 0))
 
 
 async def whole_body(request: Request, limit: int, room: SharedBytes, space: bytes, held: ExitStack) -> bytes:
-    """Refuses a body above `limit`: at once if its length is declared, else as soon as it is too long."""
+    """Read the body, counting it against `room`. Raise TooLarge as soon as it is known to exceed `limit`."""
     refuse_above(limit, declared_size(request) or 0)
     body, granted = bytearray(), FREE_BYTES
     async for part in request.stream():
@@ -78,7 +78,7 @@ async def whole_body(request: Request, limit: int, room: SharedBytes, space: byt
 
 
 def with_body(request: Request, body: bytes) -> Request:
-    """The request with a body that has been read, for a handler that reads it again."""
+    """Return a copy of the request from which the already consumed `body` can be read again."""
 
     async def replay() -> Message:
         return {"type": "http.request", "body": body}
@@ -87,7 +87,7 @@ def with_body(request: Request, body: bytes) -> Request:
 
 
 async def pieces_of(request: Request) -> AsyncGenerator[bytes, None]:
-    """The body in pieces that are worth a write."""
+    """Yield the body in pieces that are large enough for efficient disk writes."""
     piece = bytearray()
     async for part in request.stream():
         piece += part
@@ -105,7 +105,7 @@ def refuse_above(limit: int, size: int, fix: str = "send the data in several req
 
 
 async def send_paced(answer: Response, send: Send) -> None:
-    """Returns only when the reader has taken nearly all, or is gone."""
+    """Send a response in pieces. Return only when the client has read nearly all of it, or has disconnected."""
     await send({"type": "http.response.start", "status": answer.status_code, "headers": answer.raw_headers})
     for start in range(0, len(answer.body), SENT_BYTES):
         await send({"type": "http.response.body", "body": answer.body[start : start + SENT_BYTES], "more_body": True})

@@ -1,7 +1,4 @@
-"""Describes the endpoints, with their values, views and errors, as plain data (docs/spec/values.md).
-
-OpenAPI, the page /docs, the GraphQL schema and the types of the SDKs are all made from this description.
-"""
+"""Describes the API as plain data (docs/spec/values.md), from which OpenAPI, /docs, GraphQL and SDK types are built."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ PLAIN_BODIES = {bytes: "bytes", str: "text", bool: "status"}
 
 
 def whole_description(values: Iterable[type[Value]]) -> dict[str, Any]:
-    """`values` are described also if no endpoint takes or gives them."""
+    """Return the description of the API, including the types in `values` even if no endpoint uses them."""
     describer = Describer()
     for kind in (*values, error_codes.Problem):
         describer.form(kind)
@@ -43,7 +40,7 @@ def api_description() -> dict[str, Any]:
 
 @cache
 def parameters_of(endpoint: Endpoint[Any, Any]) -> dict[str, Any]:
-    """The form of each part of the path and of the query."""
+    """Return the description of each path and query parameter of an endpoint."""
     fields = msgspec.structs.fields(endpoint.takes) if issubclass(endpoint.takes, Parameters) else ()
     return {
         field.name: Describer().field(field) | {"in": "path" if f"{{{field.name}}}" in endpoint.path else "query"}

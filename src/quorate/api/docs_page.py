@@ -1,4 +1,4 @@
-"""The page /docs, made from the description of endpoints. It has no script, and loads nothing."""
+"""The /docs page, generated from the API's description. It has no scripts, and loads no other resources."""
 
 from __future__ import annotations
 

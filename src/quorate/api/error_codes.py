@@ -1,22 +1,18 @@
-"""The table of errors: for each class of `quorate.errors`, the exit code of the command line and the HTTP status.
+"""The exit code and the HTTP status of each class of `quorate.errors`.
 
-The HTTP API sends errors as problem details (RFC 9457, `application/problem+json`). The client raises the same class
-again.
+The HTTP API sends errors as problem details (RFC 9457), from which the client raises the same class again. An exit code
+is never reused, even after its class is removed. Its range shows who caused the error:
 
-Exit codes, in bands that say who is at fault:
-
-     0       done
-     2       wrong usage of the command line
-    10-12    outcomes of `quorate verify`
-    20-49    the caller can fix it; also 90-125
-    50-59    the job ended without a result; also 13-19
-    60-69    disk, network, clock, another process; also 71-79
-    70       a bug in this program
-    80-89    another party broke a rule; also 3-9
-   130       interrupted by the user
-   160-254   the caller can fix it, or evidence was refused
-
-A code is never given to another class, even after its class is removed.
+      0       success
+      2       wrong usage of the command line
+     10-12    outcomes of `quorate verify`
+     20-49    the caller can fix it; also 90-125
+     50-59    the job ended without a result; also 13-19
+     60-69    disk, network, clock, another process; also 71-79
+     70       a bug in this program
+     80-89    another party broke a rule; also 3-9
+    130       interrupted by the user
+    160-254   the caller can fix it, or evidence was refused
 """
 
 from __future__ import annotations
@@ -41,8 +37,6 @@ MEDIA_TYPE: Final = "application/problem+json"
 
 
 class ErrorCodes(NamedTuple):
-    """One class of errors, with its exit code and HTTP status."""
-
     exit_code: int
     status: int
 
@@ -240,7 +234,7 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 def row_of(error: BaseException) -> ErrorCodes:
-    """The row of the error's nearest listed class. Any other exception is a bug in this program."""
+    """Return the codes of the error's nearest listed class. Any other exception counts as a bug in this program."""
     return next((TABLE[kind] for kind in type(error).__mro__ if kind in TABLE), TABLE[QuorateError])
 
 
@@ -249,7 +243,7 @@ def exit_code(error: BaseException) -> int:
 
 
 def problem_of(error: BaseException) -> Problem:
-    """`error` as problem details. The message of an unexpected exception is hidden, because it may quote a secret."""
+    """Convert an error to problem details. An unexpected exception's message is hidden, since it may quote a secret."""
     if not isinstance(error, QuorateError):
         error = QuorateError("the node had an internal error", fix="see the node's log, then report it")
     kind = next(kind for kind in type(error).__mro__ if kind in TABLE)
@@ -267,8 +261,7 @@ def problem_of(error: BaseException) -> Problem:
 
 
 def error_named(name: str, detail: str, *, field: str = "", limit: str = "", fix: str = "") -> QuorateError:
-    """Makes the error whose class has this name. Job states and problems carry such names. An unknown name is a fault
-    of the other side."""
+    """Build an error from its class name, as found in job states and problems. Unknown names give a QuorateError."""
     kind = _BY_NAME.get(name, QuorateError)
     error: QuorateError = kind.__new__(kind)
     QuorateError.__init__(error, detail, field=field, limit=limit, fix=fix)
@@ -278,7 +271,7 @@ def error_named(name: str, detail: str, *, field: str = "", limit: str = "", fix
 
 
 def error_of(body: bytes, status: int) -> QuorateError:
-    """The error in an answer of the node. Any body gives an error, also one that cannot be read."""
+    """Return the error in a node's response. A body that cannot be parsed gives a generic QuorateError."""
     try:
         problem = msgspec.json.decode(body, type=Problem)
     except msgspec.DecodeError:
@@ -301,6 +294,6 @@ class ListedError(msgspec.Struct, frozen=True):
 
 
 def listing() -> list[ListedError]:
-    """The table as data, for the API and the docs."""
+    """Return the table as data for the API and the docs, sorted by exit code."""
     rows = sorted(TABLE.items(), key=lambda item: item[1].exit_code)
     return [ListedError(kind.__name__, row.status, row.exit_code) for kind, row in rows]

@@ -1,4 +1,4 @@
-"""Makes the HTTP answer for an error."""
+"""Builds the HTTP response for an error."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.model.serialization.json_form import to_json
 
 
 def refusal(error: Exception, status: int = 0) -> Response:
-    """`status` replaces that of the error's class, where HTTP itself has a more exact one."""
+    """Return the response for an error. Pass `status` if HTTP has a more specific one than the error's class."""
     problem = error_codes.problem_of(error)
     problem = msgspec.structs.replace(problem, status=status or problem.status)
     headers = dict(PRIVATE)
@@ -25,7 +25,7 @@ def refusal(error: Exception, status: int = 0) -> Response:
 
 
 def last_words(error: Exception) -> bytes:
-    """The whole answer, for a connection that is closed without a complete request."""
+    """Return the raw bytes of an error response, for a connection that is closed before its request is complete."""
     answer = refusal(error)
     first = f"HTTP/1.1 {answer.status_code} {HTTPStatus(answer.status_code).phrase}".encode()
     return b"\r\n".join([first, *map(b": ".join, answer.raw_headers), b"connection: close", b"", answer.body])

@@ -1,4 +1,4 @@
-"""`handlers_of`: builds the handler of each role that a node has."""
+"""Builds the API handlers for the roles that a node has."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""The HTTP forms of requests and answers. Their types decide them, for the API, its description and the client.
+"""How requests and responses are encoded in HTTP, for the API, its description and the client. The type decides:
 
-| type               | travels as                       |
-| ------------------ | -------------------------------- |
-| a `Value`          | canonical CBOR, or JSON if asked |
-| `Parameters`       | parts of the path, and the query |
-| `bytes`, `str`     | themselves                       |
-| `None`             | nothing                          |
-| `bool`             | the status: 200 or 404           |
-| `JobChanges`       | server-sent events               |
-| a view, or a list  | JSON                             |
+| type               | is sent as                         |
+| ------------------ | ---------------------------------- |
+| a `Value`          | canonical CBOR, or JSON on request |
+| `Parameters`       | path and query parameters          |
+| `bytes`, `str`     | the raw body                       |
+| `None`             | no body                            |
+| `bool`             | the status: 200 or 404             |
+| `JobChanges`       | server-sent events                 |
+| any other struct or list | JSON                         |
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ TEXT = "text/plain"
 EVENTS = "text/event-stream"
 BODY = "body"
 _MAKING = Lock()
-"""Two threads must not make decoders at once: msgspec would hand one a half-made type, and the process would crash."""
+"""Serializes the creation of decoders: msgspec could give a second thread a half-built type, and crash the process."""
 PRIVATE = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}
-"""The headers of every answer. A browser must not take the output of a guest for a page."""
+"""The headers of every response. `nosniff` keeps a browser from rendering a job's output as a page."""
 
 JobChanges: TypeAlias = AsyncGenerator[JobChange, None]
 
 
 class Parameters(msgspec.Struct, frozen=True):
-    """Base of a request that is no document. A field is a part of the path if the path names it, and else a part of
-    the query, where it needs a default. A field named `body` has the bytes of the body."""
+    """The base class of requests that are sent as parameters. A field is in the path if the path mentions it, and
+    otherwise in the query, where it needs a default. A field named `body` holds the raw body."""
 
 
 class Upload(msgspec.Struct, frozen=True):
@@ -55,7 +55,7 @@ class Upload(msgspec.Struct, frozen=True):
 
 
 class BodyForm(NamedTuple):
-    """The form of one type in a body. `media` is None if there is no body. `read` raises MalformedBytes."""
+    """The encoding of one type as a body. `media` is None if there is no body. `read` raises MalformedBytes."""
 
     media: str | None
     write: Callable[[Any], bytes]
@@ -64,7 +64,7 @@ class BodyForm(NamedTuple):
 
 @cache
 def form_of(kind: Any, as_json: bool = False) -> BodyForm:
-    """Only a value has two forms, between which `as_json` chooses."""
+    """Return the encoding of the type `kind`. `as_json` matters only for a `Value`, which defaults to CBOR."""
     if kind is NoneType:
         return BodyForm(None, lambda nothing: b"", lambda body: None)
     if kind is bytes:

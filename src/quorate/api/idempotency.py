@@ -1,7 +1,7 @@
-"""The header `Idempotency-Key`: a request that is sent again gets its first answer, and nothing is done twice.
+"""Implements the `Idempotency-Key` header: a repeated request gets the first response, and is not executed again.
 
-Answers stay in memory only, because some hold a secret. Jobs and moves of money are safe over a restart without this:
-they are signed values, which the node knows again.
+Responses are kept only in memory, because some contain a secret. Jobs and payments remain safe to repeat after a
+restart, because they are signed values, which the node recognizes as duplicates.
 """
 
 from __future__ import annotations
@@ -26,7 +26,6 @@ ENTRY_BYTES = 2 * KIB
 
 
 def require_valid_key(key: str) -> None:
-    """Raise InvalidField unless `key` is a valid value of the header."""
     if not KEY.fullmatch(key):
         raise InvalidField(
             "the header's value is not a valid idempotency key",
@@ -42,14 +41,14 @@ class _First(NamedTuple):
 
 
 class IdempotencyKeys:
-    """Keys belong to one person or token. A refusal is not remembered, so its key can be used again."""
+    """The stored responses, by person or token and key. An error is not stored, so its key can be used again."""
 
     def __init__(self) -> None:
         self._firsts: dict[tuple[bytes, str, str], _First] = {}
         self._bytes = Counter[bytes]()
 
     async def once(self, caller: Caller, key: str, request: bytes, run: Callable[[], Awaitable[Response]]) -> Response:
-        """`request` is a digest of all that was asked. A repeat waits for a first request that is still running."""
+        """Call `run`, or await the result of the first call with this key. `request` is a digest of the request."""
         require_valid_key(key)
         name = (caller.party, caller.holder, key)
         if (first := self._firsts.get(name)) is None:

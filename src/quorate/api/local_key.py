@@ -1,4 +1,4 @@
-"""The key of `quorate api`. Requests spend the user's credits, so it keeps web pages and other local users out."""
+"""Checks the key of `quorate api`, which keeps web pages and other local users from spending the user's credits."""
 
 from __future__ import annotations
 

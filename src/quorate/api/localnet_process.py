@@ -1,8 +1,7 @@
-"""Starts all processes of a local network, and then becomes their supervisor: `python -m quorate.api.localnet_process
-HOME`.
+"""Starts a local network's processes, and then becomes their supervisor: `python -m quorate.api.localnet_process HOME`.
 
-Loading the code is most of what a start costs. So it is loaded once, and each process is a fork. No key is
-read and no thread is started before the forks. After any trouble here, the supervisor starts each process alone.
+Imports dominate the startup time, so they are done once, and each process is a fork. No key is read and no thread is
+started before the forks. After any error here, the supervisor starts each process separately.
 """
 
 from __future__ import annotations
@@ -23,20 +22,20 @@ LATE_IMPORTS = ("cryptography.hazmat.backends.openssl.backend", "quorate.enclave
 
 
 def _loaded() -> Callable[[], object]:
-    """The `main` of a process."""
+    """Import everything that a node process needs, and return its `main`."""
     from quorate.api import node_process
     from quorate.crypto import ristretto
 
     for name in LATE_IMPORTS:
         import_module(name)
     ristretto.library()
-    gc.freeze()  # a search for garbage among the inherited objects would copy every page
+    gc.freeze()  # otherwise garbage collection would copy every inherited page
     return node_process.main
 
 
 def _fork_all(home: Path) -> Path | None:
-    """Returns in each fork with its folder, and here with None. Forks that cannot be recorded are killed, because
-    `down` would not find them."""
+    """Fork the nodes. Return its directory in each child, and None in the parent. If the process ids cannot be
+    recorded, the children are killed, because `quorate down` could not find them."""
     started: list[Process] = []
     try:
         for one in recorded(home):
@@ -54,7 +53,7 @@ def _fork_all(home: Path) -> Path | None:
 
 
 def main() -> None:
-    gc.disable()  # as in `node_process.py`
+    gc.disable()  # garbage collection would only slow down the imports
     obey_signals()
     home, folder = Path(sys.argv[1]), None
     try:

@@ -1,4 +1,4 @@
-"""Starts one process of a network: `python -m quorate.api.node_process FOLDER/config.json`. SIGTERM and SIGINT stop it
+"""Runs one node process: `python -m quorate.api.node_process FOLDER/config.json`. SIGTERM or SIGINT stops it
 cleanly."""
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 if __name__ == "__main__":
-    gc.disable()  # until the node stands: loading makes no garbage, and the search for some takes a tenth of its time
+    gc.disable()  # until the node is built: imports create no garbage, and collections would add a tenth to their time
 
 import uvloop
 
@@ -37,17 +37,19 @@ from quorate.node.wiring import build
 
 NodeChange = Callable[[Node], None]
 LAST_LINES_S = 1
-"""How long a node that stops waits until its access log is saved."""
+"""How long a stopping node waits for its access log to be saved."""
 
 
 async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
-    """Runs the node until it is asked to stop (0) or fails (1). `change` gets the node before it starts.
-    Raises OtherVersion when its network has left this release behind. A sequencer that has handed over starts again."""
+    """Run the node, and return 0 if it was told to stop or 1 if it failed. `change` may modify it before it starts.
+
+    Raises OtherVersion if the network needs a newer release. A sequencer restarts after handing over to validators.
+    """
     stop = asyncio.Event()
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, stop.set)
-    ristretto.library()  # now, because loading it writes a file, and the disk may be full at the first private job
+    ristretto.library()  # load it now: that writes a file, and the disk may be full by the first private job
     take_staged(config.folder)
     node = build(config)
     if "sequencer" in config.roles and node.validator_history.has_validators:
@@ -59,7 +61,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
         sequencer.on_handed_over = handed_over.set
     if change:
         change(node)
-    # Searching for cyclic garbage as often as usual would cost more than the jobs themselves.
+    # Garbage collection at the default frequency would cost more than the jobs themselves.
     gc.freeze()
     gc.set_threshold(50_000, 20, 20)
     gc.enable()
@@ -90,13 +92,13 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     if waits[1] in done and isinstance(too_old := waits[1].result(), OtherVersion):
         raise too_old
     if handed_over.is_set() and not stop.is_set():
-        # The process keeps its id, so its supervisor sees no failure.
+        # Restart with exec, which keeps the process id, so that the supervisor sees no failure.
         os.execv(sys.executable, [sys.executable, *ENTRY, str(config.folder / "config.json")])
     return 0 if asked else 1
 
 
 def _profiled(config: NodeConfig) -> int:
-    """For `bench/`: writes a profile of the whole run into the folder that QUORATE_PROFILE names."""
+    """Run the node under cProfile for `bench/`, and write the profile to the directory in QUORATE_PROFILE."""
     import cProfile
 
     profile = cProfile.Profile()

@@ -1,4 +1,4 @@
-"""The API document of the HTTP API (OpenAPI 3.1), made from the description of endpoints, values and views."""
+"""The OpenAPI 3.1 document of the HTTP API, generated from `description`."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ LAST_EVENT = {
     "schema": {"type": "string"},
 }
 CHANGING = ("POST", "DELETE")
-"""The methods that a second request could apply a second time. What PUT stores is named by its digest."""
+"""The methods that are not idempotent. PUT is, because it stores content under its digest."""
 IDEMPOTENCY_KEY = {
     "name": idempotency.HEADER,
     "in": "header",
@@ -71,7 +71,7 @@ def _problem() -> dict[str, Any]:
 
 
 def _refusals(errors: dict[str, Any]) -> dict[str, Any]:
-    """One answer for each status that an error has."""
+    """Return an OpenAPI response for each HTTP status that an error can have."""
     found: dict[str, Any] = {}
     for status in sorted({row["status"] for row in errors.values()}):
         titles = ", ".join(title for title, row in errors.items() if row["status"] == status)

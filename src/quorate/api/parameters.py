@@ -1,4 +1,4 @@
-"""Reads the parameters of an endpoint from texts, and holds them to their description."""
+"""Parses the path and query parameters of an endpoint, and validates them against its description."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ FIX = "see /docs for the parameters"
 
 
 def read_parameters(endpoint: Endpoint[Any, Any], texts: Iterable[tuple[str, str]]) -> dict[str, Any]:
-    """Raises InvalidField, also for an unknown name: a misspelt filter must not look like no filter."""
+    """Parse (name, text) pairs. Raises InvalidField, even for an unknown name, so a misspelt filter is not ignored."""
     forms, found = parameters_of(endpoint), {}
     for name, text in texts:
         if name not in forms:

@@ -1,4 +1,4 @@
-"""`ApiPlugin`: what a product adds to the API."""
+"""`ApiPlugin`: the endpoints and handlers that an optional product adds to the API."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from quorate.node.node import Node
 
 class ApiPlugin(NamedTuple):
     modules: tuple[ModuleType, ...]
-    """Those that declare the product's endpoints, and their guards."""
+    """The modules that declare the product's endpoints and their access checks."""
     add_handlers: Callable[[Node, Handlers], None] | None = None
-    """Runs after the kernel's handlers are built, also in a simulated node."""
+    """Runs after the core handlers are built, even in a simulated node."""
     start: Callable[[NodeConfig, Handlers, AsyncExitStack], None] | None = None
     """Adds the handlers that need the files or sockets of a real process. The stack is closed with the API."""

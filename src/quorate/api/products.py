@@ -44,4 +44,4 @@ ENDPOINTS = (
     *sorted((one for one in DECLARED if one.module.startswith("quorate.api.")), key=lambda one: one.module),
     *(one for plugin in PLUGINS for module in plugin.modules for one in DECLARED if one.module == module.__name__),
 )
-"""Whatever serves or describes the API reads this. Its order does not depend on which module was imported first."""
+"""All endpoints, for serving and describing the API. Their order does not depend on the order of imports."""

@@ -1,7 +1,7 @@
-"""Serves the HTTP API on a Unix socket that only its owner can open, and on TCP if asked. `routes` has the answers.
+"""Serves the HTTP API on a Unix socket that only its owner can open, and optionally on TCP. `routes` handles requests.
 
-The socket has mode 0600 from its first moment. A socket of a dead process is replaced; a socket that answers is not.
-The node handles signals itself. Cancel `serve` to stop the server: open requests then have one second to finish.
+The socket is created with mode 0600. A dead process's socket is replaced, but a live one is not. The node handles
+signals itself. Cancel `serve` to stop the server: open requests then have one second to finish.
 """
 
 from __future__ import annotations
@@ -26,18 +26,15 @@ OTHERS = 0o177
 
 
 async def serve(handlers: Handlers, socket_path: Path, tcp: TcpListener | None = None) -> None:
-    """Serves until it is cancelled. Removes the socket at the end.
-
-    Raises PathTooLong, NetworkRunning if another process answers there, WorldError, or the errors of
-    `open_tcp_listener`.
-    """
+    """Serve until cancelled, and then remove the socket. Raises PathTooLong, WorldError, the errors of
+    `open_tcp_listener`, or NetworkRunning if another process listens on the socket."""
     with ExitStack() as held:
         listener = held.enter_context(listen_unix(socket_path))
         held.callback(socket_path.unlink, missing_ok=True)
         handlers[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(handlers, socket_path.parent, tcp, held)
         if REQUESTER not in handlers and not opened:
-            # Other roles are seldom called, and the HTTP stack costs time and memory. The node works on meanwhile.
+            # Other roles seldom get requests, so load the costly HTTP stack on first use, without blocking the node.
             await _first_caller(listener)
             for name in ("routes", "uvicorn_server"):
                 await asyncio.to_thread(importlib.import_module, f"quorate.api.{name}")
@@ -56,7 +53,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpListener | None =
 
 
 def _open_tcp(handlers: Handlers, folder: Path, tcp: TcpListener | None, held: ExitStack) -> OpenListener | None:
-    """Also tells invitations and commands where the listener is."""
+    """Open the TCP listener, if one is configured, and record its address for invitations and commands."""
     if not (tcp and tcp.address):
         (folder / API_URL).unlink(missing_ok=True)
         return None

@@ -1,7 +1,7 @@
 """The routes of the HTTP API: one for each endpoint, and /openapi.json, /docs and /graphql.
 
-A route finds out who calls and whether they may. Only then does it read the request, call the endpoint and write its
-answer, as `http_forms.py` says. Errors are sent as problem details.
+A route first authenticates and authorizes the caller. Only then does it read the request, call the endpoint and write
+the response, in the encodings of `http_forms.py`. Errors are sent as problem details.
 """
 
 from __future__ import annotations
@@ -46,16 +46,16 @@ log = logging.getLogger("quorate.node")
 SMALL_BODY_MAX = MIB
 BODIES_BYTES_MAX = 256 * MIB
 STRANGERS_BYTES_MAX = 128 * MIB
-"""For the large answers that strangers are still reading, such as the files of a log. One address gets half."""
+"""The budget for large responses that anonymous callers are still reading, such as log files. One address gets half."""
 UPLOADS_BYTES_MAX = 4_096 * MIB
 BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
-"""In progress at once. A request that waits keeps its connection, and a tenant must not get all of them."""
+"""The most concurrent requests of one tenant. Each holds a connection, and one tenant must not take them all."""
 FOR_SCRIPTS = f"start quorate api and send your script to {ADDRESS}{RUNS}, because a node cannot sign for you"
 _CREDENTIAL = re.compile(rb"q[ts]1_")
 
 _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
-"""What a handler puts on the stack is held until its answer is sent."""
+"""Resources that a handler puts on the ExitStack are held until its response has been sent."""
 
 
 class ApiApp:
@@ -82,7 +82,7 @@ class ApiApp:
             paths.setdefault(endpoint.route, {})[endpoint.method] = partial(self._endpoint, endpoint)
         for methods in paths.values():
             if "GET" in methods:
-                methods.setdefault("HEAD", methods["GET"])  # the server leaves out the body
+                methods.setdefault("HEAD", methods["GET"])  # the server omits the body
         self._fixed = {path: methods for path, methods in paths.items() if "{" not in path}
         self._patterns = [(_pattern_of(path), methods) for path, methods in paths.items() if "{" in path]
 
@@ -122,7 +122,7 @@ class ApiApp:
         with self._in_progress(caller):
             answer = await methods[request.method](request, caller, held)
         if len(answer.body) > bodies.SENT_BYTES and caller.credential:
-            # Another method may have changed something by now. Its answer is sent, and the next request has to wait.
+            # Only a GET may be refused here: other methods may already have had effects, so their bytes just count.
             (self._answers.take if request.method == "GET" else self._answers.note)(
                 caller.party, len(answer.body), held
             )
@@ -187,12 +187,12 @@ class ApiApp:
         try:
             return read(body)
         except QuorateError as error:
-            if body.startswith(b"--"):  # the boundary of a form
+            if body.startswith(b"--"):  # a multipart form, meant for `quorate api`
                 error.fix = FOR_SCRIPTS
             raise self._handlers[ACCESS].turn_away(caller, endpoint.name, error) from None
 
     async def _run(self, endpoint: Endpoint[Any, Any], caller: Caller, request: Any, as_json: bool) -> Response:
-        # A blob is in memory before its size is known and counted.
+        # Limit concurrent blob reads, because a blob is loaded into memory before its size can be counted.
         async with self._reading if endpoint.gives is bytes else nullcontext():
             answer = await endpoint.call(self._handlers, caller, request)
         if endpoint.gives is bool:
@@ -208,14 +208,14 @@ class ApiApp:
     async def _bytes(
         self, endpoint: Endpoint[Any, Any], request: Request, caller: Caller, held: ExitStack
     ) -> bytes | Upload:
-        """A large blob must declare its size, so that the quota is checked before the first byte is stored."""
+        """Read or stream a raw body. A large blob must declare its size, so that the quota is checked first."""
         size = bodies.declared_size(request) or 0
         if endpoint is not put_blob or size <= SMALL_BODY_MAX:
             limit = min(SMALL_BODY_MAX, self._blob_bytes_max) if endpoint is put_blob else SEALED_CHUNK_BYTES
             return await self._body(request, limit, caller, held)
         bodies.refuse_above(self._blob_bytes_max, size)
         self._uploads.take(caller.party, size, held)
-        self._questions.take(caller.party, MIB, held)  # for the pieces on their way to the disk
+        self._questions.take(caller.party, MIB, held)  # for the pieces that are not yet written to disk
         return Upload(size, bodies.pieces_of(request))
 
     async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
@@ -242,7 +242,7 @@ class ApiApp:
 
 
 def _party(caller: Caller) -> bytes:
-    """A stranger's name is its address."""
+    """Return the key under which a caller's bytes are counted. For an anonymous caller, it is the address."""
     return caller.name.encode() if caller.via == "stranger" else caller.party
 
 
@@ -258,13 +258,14 @@ def _parameters(endpoint: Endpoint[Any, Any], request: Request) -> dict[str, Any
         and "after" in parameters_of(endpoint)
         and (seen := request.headers.get("last-event-id"))
     ):
-        # A browser comes back with its first address, so the header is newer.
+        # A browser reconnects with the original URL, so the header takes precedence over `after`.
         query = [*(pair for pair in query if pair[0] != "after"), ("after", seen)]
     return read_parameters(endpoint, [*request.path_params.items(), *query])
 
 
 def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
-    """A value that asks for more than the usual room gets it. In JSON, its bytes take twice as much."""
+    """Return the size limit of a request body. A type with its own limit gets twice that in JSON, where bytes are
+    hex."""
     if endpoint.scope is access.Scope.PUBLIC and not endpoint.pool:
         return bodies.FREE_BYTES
     if is_value(endpoint.takes) and (endpoint.pool or endpoint.takes.size_max > Value.size_max):
