@@ -49,9 +49,9 @@ class SharedBytes:
     def note(self, space: bytes, size: int, held: ExitStack) -> None:
         """Count bytes until `held` is closed, without checking the limit."""
         self._taken[space] += size
-        held.callback(self._give_back, space, size)
+        held.callback(self._release, space, size)
 
-    def _give_back(self, space: bytes, size: int) -> None:
+    def _release(self, space: bytes, size: int) -> None:
         """Release bytes, and drop an empty counter, because a gateway's visitors can create any number of them."""
         self._taken[space] -= size
         if not self._taken[space]:
@@ -104,9 +104,9 @@ def refuse_above(limit: int, size: int, fix: str = "send the data in several req
         )
 
 
-async def send_paced(answer: Response, send: Send) -> None:
+async def send_paced(response: Response, send: Send) -> None:
     """Send a response in pieces. Return only when the client has read nearly all of it, or has disconnected."""
-    await send({"type": "http.response.start", "status": answer.status_code, "headers": answer.raw_headers})
-    for start in range(0, len(answer.body), SENT_BYTES):
-        await send({"type": "http.response.body", "body": answer.body[start : start + SENT_BYTES], "more_body": True})
+    await send({"type": "http.response.start", "status": response.status_code, "headers": response.raw_headers})
+    for start in range(0, len(response.body), SENT_BYTES):
+        await send({"type": "http.response.body", "body": response.body[start : start + SENT_BYTES], "more_body": True})
     await send({"type": "http.response.body"})

@@ -100,8 +100,8 @@ def _shape(form: dict[str, Any]) -> str:
         case "map":
             return f'<a href="#{form["type"]}">{form["type"]}</a>'
         case "integer":
-            least, most = int(form["least"]), int(form["most"])
-            return "integer as a string" if is_wide(least, most) else f"number from {least:,} to {most:,}"
+            low, high = int(form["least"]), int(form["most"])
+            return "integer as a string" if is_wide(low, high) else f"number from {low:,} to {high:,}"
         case "bytes":
             return f"{form['length_min']} bytes" if form["length_min"] == form["length_max"] else "bytes"
         case "list" | "table":

@@ -26,6 +26,6 @@ def refusal(error: Exception, status: int = 0) -> Response:
 
 def last_words(error: Exception) -> bytes:
     """Return the raw bytes of an error response, for a connection that is closed before its request is complete."""
-    answer = refusal(error)
-    first = f"HTTP/1.1 {answer.status_code} {HTTPStatus(answer.status_code).phrase}".encode()
-    return b"\r\n".join([first, *map(b": ".join, answer.raw_headers), b"connection: close", b"", answer.body])
+    response = refusal(error)
+    first = f"HTTP/1.1 {response.status_code} {HTTPStatus(response.status_code).phrase}".encode()
+    return b"\r\n".join([first, *map(b": ".join, response.raw_headers), b"connection: close", b"", response.body])

@@ -73,14 +73,14 @@ class IdempotencyKeys:
 
     async def _remembered(self, name: tuple[bytes, str, str], run: Callable[[], Awaitable[Response]]) -> Response:
         try:
-            answer = await run()
+            response = await run()
         except BaseException:
             self._forget(name, 0)
             raise
-        size = ENTRY_BYTES + len(answer.body)
+        size = ENTRY_BYTES + len(response.body)
         self._bytes[name[0]] += size
         asyncio.get_running_loop().call_later(KEPT_S, self._forget, name, size)
-        return answer
+        return response
 
     def _forget(self, name: tuple[bytes, str, str], size: int) -> None:
         del self._firsts[name]

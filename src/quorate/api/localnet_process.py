@@ -21,7 +21,7 @@ from quorate.node.deployment.supervisor import obey_signals
 LATE_IMPORTS = ("cryptography.hazmat.backends.openssl.backend", "quorate.enclave.launcher")
 
 
-def _loaded() -> Callable[[], object]:
+def _preload() -> Callable[[], object]:
     """Import everything that a node process needs, and return its `main`."""
     from quorate.api import node_process
     from quorate.crypto import ristretto
@@ -57,7 +57,7 @@ def main() -> None:
     obey_signals()
     home, folder = Path(sys.argv[1]), None
     try:
-        run = _loaded()
+        run = _preload()
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})  # until the supervisor handles it
         folder = _fork_all(home)
     except Exception:

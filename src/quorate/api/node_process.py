@@ -78,14 +78,14 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     waits: list[asyncio.Future[Any]] = [asyncio.ensure_future(stop.wait()), asyncio.ensure_future(node.failed()), api]
     waits.append(asyncio.ensure_future(handed_over.wait()))
     done, _ = await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-    asked = waits[0] in done
+    is_stopped = waits[0] in done
     if api in done and api.exception() is not None:
         print(f"quorate: {api.exception()}", file=sys.stderr)
     api.cancel()
     await asyncio.gather(api, closing.aclose(), return_exceptions=True)
     for wait in waits:
         wait.cancel()
-    if asked or handed_over.is_set():
+    if is_stopped or handed_over.is_set():
         with contextlib.suppress(TimeoutError, QuorateError):  # a full disk must not keep the node from stopping
             await asyncio.wait_for(handlers[REGISTRY].saved(), LAST_LINES_S)
     await node.close()
@@ -94,7 +94,7 @@ async def serve(config: NodeConfig, change: NodeChange | None = None) -> int:
     if handed_over.is_set() and not stop.is_set():
         # Restart with exec, which keeps the process id, so that the supervisor sees no failure.
         os.execv(sys.executable, [sys.executable, *ENTRY, str(config.folder / "config.json")])
-    return 0 if asked else 1
+    return 0 if is_stopped else 1
 
 
 def _profiled(config: NodeConfig) -> int:
@@ -115,10 +115,10 @@ def main(change: NodeChange | None = None) -> None:
     try:
         config = load_config(Path(sys.argv[1]))
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))
-    except QuorateError as fault:
-        error = LastError(type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+    except QuorateError as exc:
+        error = LastError(type(exc).__name__, exc.message, exc.field, exc.limit, exc.fix)
         leave_error(Path(sys.argv[1]).parent, error)
-        sys.exit(f"quorate: {error.kind}: {fault}")
+        sys.exit(f"quorate: {error.kind}: {exc}")
     sys.exit(code)
 
 

@@ -189,10 +189,10 @@ def _shape(form: dict[str, Any]) -> dict[str, Any]:
         case "boolean":
             return {"type": "boolean"}
         case "integer":
-            least, most = int(form["least"]), int(form["most"])
-            if is_wide(least, most):
-                return SIGNED_DECIMAL if least < 0 else DECIMAL
-            return {"type": "integer", "minimum": least, "maximum": most}
+            low, high = int(form["least"]), int(form["most"])
+            if is_wide(low, high):
+                return SIGNED_DECIMAL if low < 0 else DECIMAL
+            return {"type": "integer", "minimum": low, "maximum": high}
         case "bytes":
             digits = {key: 2 * size for key, size in _lengths(form, "minLength", "maxLength").items()}
             return {"type": "string", "contentEncoding": "base16", "pattern": "^([0-9a-f]{2})*$", **digits}
@@ -210,6 +210,6 @@ def _shape(form: dict[str, Any]) -> dict[str, Any]:
     return {"type": "string", "enum": form["words"]}
 
 
-def _lengths(form: dict[str, Any], least: str, most: str) -> dict[str, int]:
-    found = {least: form["length_min"] or None, most: form["length_max"]}
+def _lengths(form: dict[str, Any], low: str, high: str) -> dict[str, int]:
+    found = {low: form["length_min"] or None, high: form["length_max"]}
     return {key: size for key, size in found.items() if size is not None}

@@ -84,10 +84,10 @@ def listen_unix(path: Path) -> socket.socket:
     try:
         listener.bind(os.fspath(path))
         listener.listen(1024)
-    except OSError as fault:
+    except OSError as error:
         listener.close()
         raise WorldError(
-            f"the node cannot listen on {path}: {fault.strerror}",
+            f"the node cannot listen on {path}: {error.strerror}",
             field="socket",
             fix="check that the socket's directory exists and belongs to you",
         ) from None

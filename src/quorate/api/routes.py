@@ -64,13 +64,13 @@ class ApiApp:
     def __init__(self, handlers: Handlers) -> None:
         self._handlers = handlers
         self._blob_bytes_max: int = handlers[EVERY_NODE].genesis.caps.blob_bytes
-        self._questions = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
+        self._requests = bodies.SharedBytes(BODIES_BYTES_MAX, "body")
         self._own_pools = {one: bodies.SharedBytes(one.pool.bytes_max, one.pool.field) for one in ENDPOINTS if one.pool}
         self._answers = bodies.SharedBytes(max(BODIES_BYTES_MAX, 2 * self._blob_bytes_max), "answers")
         self._public = bodies.SharedBytes(STRANGERS_BYTES_MAX, "answers")
         self._uploads = bodies.SharedBytes(UPLOADS_BYTES_MAX, "uploads")
         self._reading = asyncio.Semaphore(BLOBS_READ_AT_ONCE)
-        self._asking = Counter[bytes]()
+        self._active = Counter[bytes]()
         self._repeats = idempotency.IdempotencyKeys()
         self._queries: Any = None
         paths: dict[str, dict[str, _Handler]] = {
@@ -95,17 +95,17 @@ class ApiApp:
     async def _serve(self, request: Request, address: str | None, send: Send) -> None:
         with ExitStack() as held:
             try:
-                answer = await self._answer(request, address, held)
+                response = await self._answer(request, address, held)
             except ClientDisconnect:
                 return
             except Exception as error:
                 if not isinstance(error, QuorateError):
                     log.exception("the API failed")
-                answer = refusal(error)
-            if len(answer.body) > bodies.SENT_BYTES:
-                await bodies.send_paced(answer, send)
+                response = refusal(error)
+            if len(response.body) > bodies.SENT_BYTES:
+                await bodies.send_paced(response, send)
             else:
-                await answer(request.scope, request.receive, send)
+                await response(request.scope, request.receive, send)
 
     async def _answer(self, request: Request, address: str | None, held: ExitStack) -> Response:
         path, gate = request.scope["path"], self._handlers[ACCESS]
@@ -120,29 +120,29 @@ class ApiApp:
         if caller.credential and request.method != "GET":
             self._answers.require_share(caller.party, 0)
         with self._in_progress(caller):
-            answer = await methods[request.method](request, caller, held)
-        if len(answer.body) > bodies.SENT_BYTES and caller.credential:
+            response = await methods[request.method](request, caller, held)
+        if len(response.body) > bodies.SENT_BYTES and caller.credential:
             # Only a GET may be refused here: other methods may already have had effects, so their bytes just count.
             (self._answers.take if request.method == "GET" else self._answers.note)(
-                caller.party, len(answer.body), held
+                caller.party, len(response.body), held
             )
-        elif len(answer.body) > bodies.SENT_BYTES and caller.via == "stranger":
-            self._public.take(_party(caller), len(answer.body), held)
-        return answer
+        elif len(response.body) > bodies.SENT_BYTES and caller.via == "stranger":
+            self._public.take(_party(caller), len(response.body), held)
+        return response
 
     @contextmanager
     def _in_progress(self, caller: Caller) -> Iterator[None]:
-        if caller.space and self._asking[caller.party] >= TENANT_QUESTIONS_MAX:
+        if caller.space and self._active[caller.party] >= TENANT_QUESTIONS_MAX:
             limit, fix = f"{TENANT_QUESTIONS_MAX} for each tenant", "wait for many jobs in one request"
             error = TooFast(
                 "your tenant has too many requests in progress at once", field="questions", limit=limit, fix=fix
             ).after(1)
             raise self._handlers[ACCESS].turn_away(caller, "", error)
-        self._asking[caller.party] += 1
+        self._active[caller.party] += 1
         try:
             yield
         finally:
-            self._asking[caller.party] -= 1
+            self._active[caller.party] -= 1
 
     def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
         if path in self._fixed:
@@ -163,7 +163,7 @@ class ApiApp:
         body: Any = b""
         if not issubclass(endpoint.takes, Parameters):
             if (form := form_of(endpoint.takes, sends_json)).media:
-                room = self._own_pools.get(endpoint, self._questions)
+                room = self._own_pools.get(endpoint, self._requests)
                 body = await bodies.whole_body(request, _body_max(endpoint, sends_json), room, _party(caller), held)
             params = self._read(endpoint, caller, form.read, body)
         elif BODY in endpoint.takes.__struct_fields__:
@@ -180,8 +180,8 @@ class ApiApp:
                 fix="omit the header",
             )
         self._handlers[ACCESS].charge(caller, endpoint.name, 1)
-        asked = digest("request", msgspec.json.encode([endpoint.name, given, wants_json], order="sorted"), body)
-        return await self._repeats.once(caller, key, asked, run)
+        fingerprint = digest("request", msgspec.json.encode([endpoint.name, given, wants_json], order="sorted"), body)
+        return await self._repeats.once(caller, key, fingerprint, run)
 
     def _read(self, endpoint: Endpoint[Any, Any], caller: Caller, read: Callable[[bytes], Any], body: bytes) -> Any:
         try:
@@ -194,16 +194,16 @@ class ApiApp:
     async def _run(self, endpoint: Endpoint[Any, Any], caller: Caller, request: Any, as_json: bool) -> Response:
         # Limit concurrent blob reads, because a blob is loaded into memory before its size can be counted.
         async with self._reading if endpoint.gives is bytes else nullcontext():
-            answer = await endpoint.call(self._handlers, caller, request)
+            result = await endpoint.call(self._handlers, caller, request)
         if endpoint.gives is bool:
-            return Response(status_code=endpoint.status if answer else HTTPStatus.NOT_FOUND, headers=PRIVATE)
+            return Response(status_code=endpoint.status if result else HTTPStatus.NOT_FOUND, headers=PRIVATE)
         if endpoint.gives == JobChanges:
-            return EventStream(written_events(answer))
+            return EventStream(written_events(result))
         form = form_of(endpoint.gives, as_json)
-        return Response(form.write(answer), endpoint.status, PRIVATE, form.media)
+        return Response(form.write(result), endpoint.status, PRIVATE, form.media)
 
     async def _body(self, request: Request, limit: int, caller: Caller, held: ExitStack) -> bytes:
-        return await bodies.whole_body(request, limit, self._questions, caller.party, held)
+        return await bodies.whole_body(request, limit, self._requests, caller.party, held)
 
     async def _bytes(
         self, endpoint: Endpoint[Any, Any], request: Request, caller: Caller, held: ExitStack
@@ -215,7 +215,7 @@ class ApiApp:
             return await self._body(request, limit, caller, held)
         bodies.refuse_above(self._blob_bytes_max, size)
         self._uploads.take(caller.party, size, held)
-        self._questions.take(caller.party, MIB, held)  # for the pieces that are not yet written to disk
+        self._requests.take(caller.party, MIB, held)  # for the pieces that are not yet written to disk
         return Upload(size, bodies.pieces_of(request))
 
     async def _page(self, made: Callable[[], Response], request: Request, caller: Caller, held: ExitStack) -> Response:
@@ -275,12 +275,12 @@ def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
 
 def _no_route(method: str, path: str, allowed: str) -> Response:
     status = HTTPStatus.METHOD_NOT_ALLOWED if allowed else HTTPStatus.NOT_FOUND
-    said = f"{status.phrase}: {method[:16]} {path[:80]!a}"
+    message = f"{status.phrase}: {method[:16]} {path[:80]!a}"
     fix = FOR_SCRIPTS if path.startswith(RUNS) else "see /docs for the list of paths"
-    answer = refusal(UserError(said, field="path", limit=allowed, fix=fix), status.value)
+    response = refusal(UserError(message, field="path", limit=allowed, fix=fix), status.value)
     if allowed:
-        answer.headers["Allow"] = allowed
-    return answer
+        response.headers["Allow"] = allowed
+    return response
 
 
 @cache
