@@ -1,7 +1,6 @@
 """Frames (MessagePack with a length prefix), and the messages between the pool and its workers.
 
-The pool does not trust its workers. The size of a frame is limited, decoding is strict, and a worker that sends a wrong
-frame is killed.
+Workers are untrusted: frame size is limited, decoding is strict, and a worker that sends an invalid frame is killed.
 """
 
 from __future__ import annotations
@@ -20,10 +19,10 @@ from quorate.model.units import KIB, MIB
 
 FRAME_BYTES_MAX = 128 * MIB
 UNANSWERED = 0
-"""The number of frames that need no answer. No step has it."""
+"""The `number` of a request that needs no response. No step uses this number."""
 READ_BYTES = 64 * KIB
-"""Small enough for the heap of the C library. A larger buffer would be mapped and unmapped at each read, which costs as
-much as half of a small run."""
+"""Small enough for the C library's heap. Mapping a larger buffer at each read would cost half as much as a small
+run."""
 EXIT_REFUSED = 65
 """The exit code of a compiler process whose output is a RefusedTask."""
 PREFIX_BYTES = 4
@@ -31,12 +30,12 @@ ANY_SIZE = 256**PREFIX_BYTES
 
 
 class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unknown_fields=True):
-    """Base of every message. `number` names the step that it starts or ends."""
+    """The base of all messages. A `number` field identifies the step (one load or run) that the message is about."""
 
 
 class Setup(Frame, frozen=True):
-    """The first message to a worker: how to jail itself, and which engine runs bytecode contracts. `prepared` has the
-    descriptors that the worker has inherited, by program and name. `shared_buffer` is a descriptor too."""
+    """The first message to a worker: its jail settings, and the engine for bytecode contracts. `prepared` holds the
+    file descriptors that the worker has inherited, by program digest and name. `shared_buffer` is a descriptor too."""
 
     parent: int
     data_bytes: int
@@ -47,8 +46,7 @@ class Setup(Frame, frozen=True):
 
 
 class CompileOrder(Frame, frozen=True):
-    """The only message to a compiler process: how to jail itself, the size of the module that follows, and the
-    newest `engine` that the module may need."""
+    """A compiler's order: jail settings, the size of the module that follows, and the newest `engine` allowed."""
 
     parent: int
     data_bytes: int
@@ -61,8 +59,8 @@ class CompileOrder(Frame, frozen=True):
 
 
 class LoadModule(Frame, frozen=True):
-    """Load a module. `artefact` is compiled code that the pool has verified; if it is empty, the worker compiles the
-    module. A load with the number UNANSWERED gets no answer."""
+    """A request to load a module. `artefact` is compiled code that the pool has verified; if it is empty, the worker
+    compiles the module. A request with the number UNANSWERED gets no response."""
 
     number: int
     digest: bytes
@@ -72,7 +70,7 @@ class LoadModule(Frame, frozen=True):
 
 
 class RunTask(Frame, frozen=True):
-    """Run a loaded module. `dependencies` has the digests of the other loaded modules that belong to the program."""
+    """A request to run a loaded module. `dependencies` holds the digests of the program's other loaded modules."""
 
     number: int
     digest: bytes
@@ -91,13 +89,13 @@ class RunTask(Frame, frozen=True):
 
 
 class RunBatch(RunTask, frozen=True):
-    """Run one program several times, in order, each time with another input. `stdin` is empty."""
+    """A request to run one program once for each input, in order. `stdin` is empty."""
 
     inputs: tuple[bytes, ...]
 
 
 class Withdraw(Frame, frozen=True):
-    """Do not start this run, unless it has already started."""
+    """A request to drop a queued run. It has no effect if the run has already started."""
 
     number: int
 
@@ -107,13 +105,13 @@ class Forget(Frame, frozen=True):
 
 
 class DataBlock(Frame, frozen=True):
-    """The answer to `AskBlock`."""
+    """The response to `AskBlock`."""
 
     plaintext: bytes
 
 
 class AskBlock(Frame, frozen=True):
-    """The running guest waits for a block of the data set at `place` in its workspace."""
+    """A running guest's request for a block of the data set at index `place` in its workspace."""
 
     number: int
     place: int
@@ -121,20 +119,20 @@ class AskBlock(Frame, frozen=True):
 
 
 class Saved(Frame, frozen=True):
-    """The guest of a stoppable run has saved. If it is stopped now, this is how it has ended."""
+    """Reports that a stoppable guest has saved its state. `end` is the run's result if it is stopped now."""
 
     number: int
     end: RunEnd
 
 
 class Repeating(Frame, frozen=True):
-    """A guest has crashed, and the worker needs more time to find its bill. It says so once for each step."""
+    """Requests more time to repeat a crashed run and measure its fuel. A worker sends it at most once per step."""
 
     number: int
 
 
 class WorkerReady(Frame, frozen=True):
-    """The first message from a worker: it is in its jail, and these layers are active."""
+    """The first message from a worker. It reports that the worker is jailed, and which jail layers are active."""
 
     layers: tuple[str, ...]
     engine_version: str
@@ -148,7 +146,7 @@ class Unfit(Frame, frozen=True):
 
 
 class Loaded(Frame, frozen=True):
-    """The module is compiled, or it is invalid. Runs of an invalid module are refused."""
+    """The response to `LoadModule`, also for an invalid module. That error is reported when a run is requested."""
 
     number: int
     artefact: bytes
@@ -159,7 +157,7 @@ class Withdrawn(Frame, frozen=True):
 
 
 class RefusedTask(Frame, frozen=True):
-    """The run can never succeed. `kind` is the class of the UserError."""
+    """Reports that the run can never succeed. `kind` is the class name of the UserError."""
 
     number: int
     kind: str
@@ -184,7 +182,7 @@ class DoneTask(Frame, frozen=True):
 
 
 class DoneBatch(Frame, frozen=True):
-    """The results of the first inputs of a batch: at least one, maybe not all."""
+    """The results of the first inputs of a batch: at least one, but not necessarily all."""
 
     number: int
     ends: tuple[RunEnd, ...]
@@ -228,7 +226,7 @@ class FrameReader:
         self._buffer += data
 
     def missing_bytes(self) -> int:
-        """What the first frame lacks at least. Once this has returned 0, `take` the frame."""
+        """Return the minimum number of bytes that the next frame still needs. If that is 0, call `take`."""
         if len(self._buffer) < PREFIX_BYTES:
             return 1
         size = int.from_bytes(self._buffer[:PREFIX_BYTES], "little")
@@ -254,7 +252,7 @@ class FrameReader:
             del self._buffer[: self._end]
 
     def feed(self, data: bytes) -> Iterator[Frame]:
-        """Yields the frames that `data` completes."""
+        """Buffer `data`, and yield each frame that is now complete."""
         self._buffer += data
         while self._buffer and not self.missing_bytes():
             yield self.take(self._decoder)

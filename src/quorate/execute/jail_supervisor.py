@@ -1,8 +1,8 @@
-"""A supervisor is the process that unpacks one image, or runs one command in a jail. It has no key, and it is never
-root when it reads its order. With the argument `tracer` it has no namespaces, and stays the user who has started it.
+"""The fork server for supervisors. A supervisor is a process that unpacks one image or runs one command in a jail.
 
-This program forks one for each message on its standard input. A message brings two descriptors: a socket to the
-provider, and the base folder of the order. A third is the list of processes of a control group.
+A supervisor holds no keys, and is never root when it reads its order. With the argument `tracer` it uses no namespaces
+and keeps its user. The server forks one for each message on its standard input. A message carries descriptors: a socket
+to the provider, the order's base directory and, optionally, the process list of a control group to join.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ from quorate.model.units import MIB
 ORDER_BYTES_MAX = 256 * MIB
 UNPACKING_MEMORY_BYTES = 1024 * MIB
 _reader = frames.FrameReader(messages.ToSupervisor, ORDER_BYTES_MAX)
-"""Made before the fork, because it takes milliseconds."""
+"""Created before the fork, because creating it takes milliseconds."""
 
 
 def main() -> None:
     control = socket.socket(fileno=0)
     signal.signal(signal.SIGCHLD, _reap)
     signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C reaches the provider too, which ends its runs
-    syscall_filter.jail_filter(worker_jail.machine_name())  # once for all supervisors
+    syscall_filter.jail_filter(worker_jail.machine_name())  # cache the filter for all supervisors
     gc.freeze()
     while descriptors := socket.recv_fds(control, 1, 3)[1]:
-        with contextlib.suppress(OSError):  # the provider sees a line that closes without an answer
+        with contextlib.suppress(OSError):  # if the fork fails, the provider sees its socket close
             if not os.fork():
                 _become_supervisor(*descriptors)
         for descriptor in descriptors:
@@ -58,7 +58,7 @@ def _become_supervisor(line: int, folder: int, group: int | None = None) -> None
             os.write(group, b"0")
             os.close(group)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        os.dup2(line, 0)  # it must not hear of other supervisors' lines
+        os.dup2(line, 0)  # replace the control socket, which carries other supervisors' sockets
         os.fchdir(folder)
         os.close(folder)
         _answer(socket.socket(fileno=line))
@@ -74,7 +74,7 @@ def _answer(line: socket.socket) -> None:
     except WorldError as fault:
         answer = messages.SupervisorBroke(str(fault))
     except OSError as fault:
-        answer = messages.SupervisorBroke(os.strerror(fault.errno or 0))  # its own text may name a file of the job
+        answer = messages.SupervisorBroke(os.strerror(fault.errno or 0))  # str(error) may name a job's file
     line.sendall(frames.encode(answer))
 
 
@@ -83,7 +83,7 @@ def _work(line: socket.socket) -> frames.Frame:
     os.umask(0o022)
     (traced_folder if sys.argv[1:] == [TRACER] else namespaces).enter(line.fileno())
     data, handles, _, _ = socket.recv_fds(line, PIECE_BYTES, len(JailHandles._fields))
-    if not handles:  # they come with a byte of their own
+    if not handles:  # descriptors arrive with a dummy byte, which is not part of the order
         orders += _reader.feed(data)
     while not orders and (data := line.recv(PIECE_BYTES)):
         orders += _reader.feed(data)
@@ -98,7 +98,7 @@ def _work(line: socket.socket) -> frames.Frame:
 
 
 def _unpacked(order: messages.UnpackImage, handles: list[int]) -> messages.ImageUnpacked:
-    """Even a mistake in the handling of paths could not write outside: the folder is the root of this process."""
+    """Unpack the image inside a chroot, so that even a bug in path handling cannot write outside the directory."""
     here = PROCESSORS[worker_jail.machine_name()]
     os.chroot(".")
     worker_jail.drop_privileges()

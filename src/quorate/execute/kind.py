@@ -1,8 +1,7 @@
-"""A kind of program says what a provider needs for a run, and how it shows that it can. Each one is a file in
-`execute/kinds/`.
+"""The base class for kinds of program. A kind defines what a provider needs for a run, and the self-tests for it.
 
-`ProgramKind` describes the plainest kind: a program reads its input and leaves nothing behind. A kind overrides what
-differs. Admission, matching, members, ledger and receipt ask this object. They never ask for its name.
+`ProgramKind` describes the simplest kind: a program that reads its input and keeps no state. Each module in
+`execute/kinds/` overrides what differs. Other code calls these methods, and never branches on the kind's name.
 """
 
 from __future__ import annotations
@@ -29,11 +28,11 @@ if TYPE_CHECKING:
 SELF_TEST_LIMITS = Limits(memory_bytes=MIB, fuel=10**6, run_ms=30_000)
 """The time is generous, because the machine may be busy while a provider starts."""
 ALL_CALLERS = b"callers"
-"""Calls of contracts are public, so they share workers among themselves. No id of a requester is this short."""
+"""The shared requester id of contract calls, which are public and so may share workers. No real id is this short."""
 
 
 class KnownProgram(NamedTuple):
-    """A program with a known result. If its output `is_right`, the machine has the capability `word`."""
+    """A self-test with a known result. If `is_right` accepts its output, the machine has the capability `word`."""
 
     word: str
     task: Task
@@ -41,8 +40,8 @@ class KnownProgram(NamedTuple):
 
 
 class Guest(NamedTuple):
-    """Everything that a run needs beside the job: the modules (first the program's own), the input of each element,
-    the bytes of the kind's further `blobs`, and what a `RunInput` adds."""
+    """The data that a run needs besides the job: the modules (main module first), the input of each element, the
+    content of the kind's extra `blobs`, and the workspace and arguments of a `RunInput`."""
 
     modules: tuple[Module, ...]
     inputs: tuple[bytes, ...]
@@ -52,13 +51,13 @@ class Guest(NamedTuple):
     blocks: BlockSource | None = None
     trio: Trio | None = None
     engine: str = ""
-    """What the agreement names, if all members must have the same."""
+    """The engine version in the agreement, if all members must use the same version."""
     bills_crashes_by_use: bool = False
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
-    """The guest of a job whose opened input is `plaintext`. Raises MalformedBytes if the input has another form, or
-    another number of elements, than the job says."""
+    """Build the `Guest` of a job from its decrypted input. Raise MalformedBytes if the input's format or number of
+    elements differs from what the job declares."""
     if core.input_media == RUN_INPUT:
         given = decode(plaintext, RunInput)
         guest = Guest(modules, given.inputs, blobs, given.workspace, given.arguments)
@@ -75,25 +74,25 @@ def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs
 
 
 class ProgramKind:
-    """A program is of this kind if it has this `word` and one of these `profiles`."""
+    """A kind of program. A program belongs to it if its kind name is `word` and its profile is one of `profiles`."""
 
     word: str
     profiles: tuple[str, ...]
     suffix: str
-    """How the names of its files end."""
+    """The file name extension of such programs."""
     is_module = False
     """Whether providers compile it as a WebAssembly module, so that a client can validate it first."""
     reads_data = False
-    """Whether its guests can read data sets."""
+    """Whether such programs can read data sets."""
     copies_data = False
     """Whether its engine reads all of a data set before the run."""
     has_wheels = False
-    """Whether the bytes of its program are a `WheelLock`."""
+    """Whether the program's bytes are a `WheelLock`."""
     runs_in_enclave = False
     """Whether the workers of an enclave can run it."""
     is_judged = False
-    """Whether a jury may judge it. The engine itself must make each run exact. A promise of the program's author is not
-    enough: it could be made to take the bond of an honest member."""
+    """Whether a jury may rerun it in a dispute. This requires that the engine enforces determinism. If only the author
+    promised it, a nondeterministic program could be used to take the bond of an honest member."""
     repeats_crashes = False
     """Whether its engine can repeat a crashed run, to find the fuel that it used."""
     any_engine = False
@@ -101,42 +100,42 @@ class ProgramKind:
     other_engines = (
         "Members may have run different engines. Bytecode has the same result on each, unless one has a fault."
     )
-    """What a receipt says if `any_engine` holds."""
+    """The note that a receipt includes if `any_engine` is true."""
     caveats: tuple[str, ...] = ()
-    """What a requester has to know before paying. Quote and receipt say it."""
+    """Warnings that a requester must see before paying. The quote and the receipt include them."""
     differs = ""
-    """Why a program is not `is_repeatable`. It continues "a container ..."."""
+    """The reason why results can vary. It completes a sentence that begins with the kind, such as "a container ..."."""
     has_own_prices = False
-    """Whether providers name a price for the program, and not for what it uses."""
+    """Whether providers set a price per program, instead of charging for the resources used."""
     runs_in_client = True
-    """Whether its jail is good enough that a client may run a job again unasked, for a spot check."""
+    """Whether its jail is safe enough for a client to rerun a job as a spot check without asking the user."""
     instead_of_votes = ""
-    """The fix for a job that asks for votes on such a program."""
+    """The fix to suggest when a job requests a vote on a program that is not repeatable."""
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        """A provider runs these at each start, and offers only what has passed. They run in the pool: a kind with
-        an engine of its own is tested there."""
+        """Return the tests that a provider runs in its worker pool at startup. It offers only the capabilities that
+        pass. A kind with its own engine is tested by that engine instead."""
         return ()
 
     def admit(self, core: JobCore) -> None:
-        """Raises a UserError if a program of this kind cannot do what the job asks for."""
+        """Raise a UserError if a program of this kind cannot do what the job requests."""
         self.require_options(core)
 
     def require_options(self, core: JobCore) -> None:
-        """Raises a UserError for an option that this kind cannot honour, whatever the limits are."""
+        """Raise a UserError for an option that this kind cannot honour, regardless of the limits."""
         return
 
     def is_repeatable(self, program: Program) -> bool:
-        """Whether honest members get the same result, so that they can vote."""
+        """Return whether honest members get the same result, so that they can vote."""
         return True
 
     def allows_large(self, program: Program) -> bool:
-        """Whether its jobs can have large files and more than 4 GiB of memory (docs/adr/jobs.md)."""
+        """Return whether jobs can have large files and more than 4 GiB of memory (docs/adr/jobs.md)."""
         return False
 
     def count_sealable(self, program: Program, output_media: str) -> int:
-        """Returns how many of `program.modules`, counted from the end, a private job can encrypt. The engine must not
-        write those to a disk in plaintext."""
+        """Return how many of `program.modules`, counted from the end, a private job can encrypt. The engine must not
+        write these modules to disk in plaintext."""
         return 0
 
     def estimate_unpacking_ms(self, module: bytes) -> int:
@@ -144,33 +143,33 @@ class ProgramKind:
         return 0
 
     def is_revised(self, program: Program) -> bool:
-        """Whether the program is a container with a revised entry (`execute/containers/task.py`)."""
+        """Return whether the program is a container with the `v2` behaviour (see `execute/containers/task.py`)."""
         return False
 
     def is_bare(self, program: Program) -> bool:
-        """Whether the program gets its input as it is, and no files."""
+        """Return whether the program gets only its raw input, and no files."""
         return False
 
     def compared(self, program: Program) -> str:
-        """What a spot check compares. It is empty if honest runs may differ in everything."""
+        """Describe what a spot check compares. Return "" if honest runs may differ in everything."""
         return "exit code, output and files, byte for byte" if self.is_repeatable(program) else ""
 
     def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
-        """How a provider's run differs from a known one in what is `compared`, or an empty text."""
+        """Describe how a provider's result differs from the known result in the `compared` parts, or return ""."""
         parts = (name for name in known.__struct_fields__ if getattr(given, name) != getattr(known, name))
         return next((f"the two runs differ in their {name.replace('_', ' ')}" for name in parts), "")
 
     def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:
-        """What the reader of a receipt has to trust because of this kind."""
+        """Return the extra trust assumptions that a receipt lists for this kind."""
         return ()
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        """What to do if no provider offers `program`. `offered` has the capabilities of all providers."""
+        """Return a hint for when no provider offers `program`. `offered` holds all providers' capabilities."""
         return ""
 
     def require_use(self, resources: Resources, stored_bytes: int) -> None:
-        """Raises ContradictoryOptions if the job asks for a GPU, or if the storage is less than
-        `stored_bytes`, which program, input and outputs can take."""
+        """Raise ContradictoryOptions if the job requests a GPU, or less storage than `stored_bytes`, which is the
+        maximum size of program, input and output together."""
         if resources.gpu_units:
             raise ContradictoryOptions(
                 f"the job requests {resources.gpu_units} GPU(s), but a program of kind {self.word} cannot use one",
@@ -187,7 +186,7 @@ class ProgramKind:
             )
 
     def require_data_use(self, program: Program, *, private: bool) -> None:
-        """Raises ContradictoryOptions unless a job of this program can have data sets."""
+        """Raise ContradictoryOptions unless a job of this program can have data sets."""
         for holds, what, fix in (
             (private, "a public job would publish the key of the data set", "omit --public"),
             (self.reads_data, f"a {self.word} program cannot read data sets", "send the files with --file or --dir"),
@@ -201,11 +200,11 @@ class ProgramKind:
                 raise ContradictoryOptions(what, field="data", fix=fix)
 
     def blobs(self, core: JobCore) -> dict[str, Digest]:
-        """The blobs that a run needs beside modules and input, by the names that errors use for them."""
+        """Return the blobs that a run needs besides modules and input, keyed by their names in error messages."""
         return {}
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        """What a worker runs: one run, or a batch with all elements of an array."""
+        """Build the task for a worker: one run, or a batch with all elements of an array."""
         program, *dependencies = guest.modules
         task = Task(
             id=key,
@@ -238,5 +237,5 @@ class ProgramKind:
         return Batch(**msgspec.structs.asdict(task), inputs=guest.inputs) if core.is_array else task
 
     def left_behind(self, guest: Guest, execution: Execution) -> bytes:
-        """The blob that the member keeps beside result and log, or nothing. Raises MalformedBytes."""
+        """Return the extra blob that a member stores with the result and log, or b"". May raise MalformedBytes."""
         return b""

@@ -1,4 +1,4 @@
-"""Landlock: gives up all access to files, TCP and outside processes. Only a GPU's devices can be excepted.
+"""Uses Landlock to drop all access to files, TCP and outside processes, with an optional exception for GPU devices.
 
 Source: Linux `Documentation/userspace-api/landlock.rst`, `linux/landlock.h`; the calls have the same numbers on every
 architecture. It restricts the calling thread and its later children: call it while the process has one thread.
@@ -21,14 +21,14 @@ _WRITE_READ_IOCTL = 1 << 1 | 1 << 2 | 1 << 15
 
 
 def abi() -> int:
-    """The version that the running kernel offers; 0 when it has none."""
+    """Return the kernel's Landlock ABI version, or 0 if it has no Landlock."""
     version = syscall(_CREATE_RULESET, None, 0, _VERSION_FLAG)
     return max(version, 0)
 
 
 def restrict(devices: tuple[str, ...] = ()) -> bool:
-    """Gives up every right that the kernel's version of Landlock controls. Returns False if there is no Landlock. Needs
-    no_new_privs. With `devices`, those stay usable and all threads are restricted, which fails below ABI 8."""
+    """Drop every right that the kernel's Landlock version controls, and return whether that worked. Set no_new_privs
+    first. If `devices` are given, they stay usable and all threads are restricted, which fails below ABI 8."""
     version = min(abi(), _ABI_KNOWN)
     if version == 0:
         return False

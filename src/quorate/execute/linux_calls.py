@@ -1,7 +1,7 @@
-"""Calls of Linux that many builds of Python lack.
+"""Wrappers for Linux system calls that many builds of Python lack. Each raises OSError on failure.
 
-Python has them only if it was compiled against a recent C library. The builds of conda, and others that are made to run
-everywhere, were not. So these go to the C library of this machine. Each raises OSError.
+Python has these calls only if it was compiled against a recent C library, which portable builds such as conda's were
+not. The wrappers therefore call this machine's C library directly.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ SEAL_SEAL, SEAL_SHRINK, SEAL_GROW, SEAL_WRITE = 1, 2, 4, 8
 _F_ADD_SEALS = 1033
 _MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
-"""The same on every processor."""
+"""These system call numbers are the same on every architecture."""
 
 
 def memfd_create(name: str) -> int:
-    """The descriptor of a new file in memory, which may be sealed."""
+    """Create an in-memory file that allows seals, and return its descriptor."""
     return _checked(_libc().memfd_create(name.encode(), _MFD_CLOEXEC | _MFD_ALLOW_SEALING))
 
 
@@ -37,9 +37,9 @@ def watch_child(pid: int) -> int:
     try:
         return pidfd_open(pid)
     except OSError as fault:
-        if fault.errno not in (errno.ENOSYS, errno.EPERM):  # an old container's filter refuses calls that it lacks
+        if fault.errno not in (errno.ENOSYS, errno.EPERM):  # old container filters deny unknown calls with EPERM
             raise
-    import threading  # the jailed workers that import this module do without it
+    import threading  # imported late, because jailed workers import this module but need no threads
 
     reader, writer = os.pipe()
 
@@ -56,12 +56,12 @@ def pidfd_send_signal(descriptor: int, signal: int) -> None:
 
 
 def inotify_init() -> int:
-    """Return the descriptor of a new queue of notices about files. Reading it never blocks."""
+    """Create a non-blocking queue of file events, and return its descriptor."""
     return _checked(_libc().inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
 
 
 def inotify_add_watch(queue: int, path: str, kinds: int) -> int:
-    """Ask for these kinds of notices about `path`, and return the number that they will carry."""
+    """Watch `path` for the events in the bit mask `kinds`, and return the watch descriptor."""
     return _checked(_libc().inotify_add_watch(queue, os.fsencode(path), kinds))
 
 

@@ -11,7 +11,7 @@ from quorate.execute import worker_jail
 
 
 def machine_report() -> dict[str, Any]:
-    """The report as data for JSON. A layer is `real`, with details, or `absent`. None is ever simulated."""
+    """Return the report as JSON data. Each jail layer is either `real`, with details, or `absent`, never simulated."""
     offered = worker_jail.layers()
     lacking = worker_jail.missing(offered) if worker_jail.machine_name() else ["Linux on x86-64 or aarch64"]
     return {

@@ -1,4 +1,4 @@
-"""A child's end of the channel to its parent (`child_process`). It blocks, and it trusts what it reads."""
+"""A child's end of the channel to its parent (see `child_process`). It uses blocking I/O, and trusts the parent."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from quorate.execute import frames
 
 
 class ToParent:
-    """Reads frames of the type `orders`. The process ends if the parent is gone, or is silent for a given `idle_s`."""
+    """Reads frames of type `orders`. The process exits if the parent is gone, or idle for a nonzero `idle_s`
+    seconds."""
 
     def __init__(self, orders: Any, idle_s: float = 0) -> None:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles an interrupt at the terminal.
@@ -19,7 +20,7 @@ class ToParent:
         self._idle_s = idle_s
 
     def read(self) -> Any:
-        signal.setitimer(signal.ITIMER_REAL, self._idle_s)  # its signal ends the process
+        signal.setitimer(signal.ITIMER_REAL, self._idle_s)  # on timeout, SIGALRM ends the process
         size = int.from_bytes(self.source.read(frames.PREFIX_BYTES), "little")
         signal.setitimer(signal.ITIMER_REAL, 0)
         if not size:

@@ -1,9 +1,9 @@
-"""Builds the system-call filter of a worker, as a classic BPF program. `jail` installs it.
+"""Builds the system-call filter of a worker, as a classic BPF program. `worker_jail` installs it.
 
-The filter is an allow-list. A worker in its jail may only compute, use its socket, map private memory and exit. All
-other calls fail with EPERM. The filter does not kill the process, so that a library which tries a call can continue
-without it. But a call in another calling convention ends the process, because its numbers mean other calls. Fork,
-threads, exec, sockets, files, ptrace and signals to others are denied by not being on the list.
+The filter is an allow-list. A jailed worker may only compute, use its socket, map private memory and exit. All other
+calls fail with EPERM instead of killing the process, so that a library which tries a call can continue without it. Only
+a call in a foreign calling convention kills the process, because its call numbers have different meanings. Fork,
+threads, exec, sockets, files, ptrace and signals to other processes are denied by not being on the list.
 
 Sources: Linux `Documentation/userspace-api/seccomp_filter.rst`; `struct seccomp_data` in `linux/seccomp.h`; call
 numbers from `arch/x86/entry/syscalls/syscall_64.tbl` and `include/uapi/asm-generic/unistd.h` (aarch64).
@@ -23,7 +23,7 @@ MAP_SHARED = 0x01
 
 
 class CallingConvention(NamedTuple):
-    """A calling convention: its audit number and its call numbers."""
+    """An architecture's AUDIT_ARCH value and its system call numbers."""
 
     audit: int
     calls: dict[str, int]
@@ -49,7 +49,7 @@ _AARCH64 = {
 }  # fmt: skip
 MACHINES = {"x86_64": CallingConvention(0xC000003E, _X86_64), "aarch64": CallingConvention(0xC00000B7, _AARCH64)}
 
-# What threads and a GPU's driver need besides, with the numbers on x86-64 and on aarch64.
+# The additional calls that threads and a GPU driver need, with their numbers on x86-64 and on aarch64.
 _THREAD_CALLS = {"clone": (56, 220), "clone3": (435, 435)}
 _GPU_CALLS = {
     "mmap": (9, 222), "ioctl": (16, 29), "openat": (257, 56), "fcntl": (72, 25), "eventfd2": (290, 19),
@@ -57,7 +57,7 @@ _GPU_CALLS = {
 }  # fmt: skip
 _ENOSYS, _CLONE_THREAD, _O_PATH, _F_SETFD = 0x00050000 | 38, 0x10000, 0o10000000, 2
 _FOREIGN_IOCTL = 0xFF00 & ~(ord("F") << 8)
-"""NVIDIA's requests have the type F or 0. Those for terminals, sockets and file attributes have one of these bits."""
+"""The ioctl bits to deny. NVIDIA's have type F or 0; terminal, socket and file attribute ioctls set one of these."""
 
 # struct seccomp_data: int nr; u32 arch; u64 instruction_pointer; u64 args[6]. Both machines are little-endian.
 _NUMBER_AT, _AUDIT_AT, _ARGS_AT = 0, 4, 16
@@ -74,7 +74,7 @@ class BpfInstruction(NamedTuple):
 
 
 def program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
-    """The filter for the process `own_pid` on `machine`."""
+    """Return the basic filter for the process `own_pid` on `machine`."""
     checked = {
         # No shared mappings: they would not count as this process's data.
         "mmap": _unless_bit(3, MAP_SHARED),
@@ -97,14 +97,14 @@ def threaded_program(machine: CallingConvention, own_pid: int) -> list[BpfInstru
     allow, deny = BpfInstruction(RETURN, 0, 0, ALLOW), BpfInstruction(RETURN, 0, 0, EPERM)
     checked = {
         "clone": [low_word(0), BpfInstruction(JUMP_ANY_BIT, 0, 1, _CLONE_THREAD), allow, deny],
-        # A filter cannot read its flags. With this error, libc tries `clone`.
+        # A filter cannot read the flags of `clone3`. On ENOSYS, libc falls back to `clone`.
         "clone3": [BpfInstruction(RETURN, 0, 0, _ENOSYS)],
     }
     return _answer_calls(machine, _THREAD_CALLS, checked) + program(machine, own_pid)
 
 
 def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool) -> list[BpfInstruction]:
-    """The weaker filter. Only Landlock can tell a device from another file, so without it nothing is opened."""
+    """Return the weaker filter for GPU use. It allows `openat` only with Landlock, which limits that to the devices."""
     deny = BpfInstruction(RETURN, 0, 0, EPERM)
     checked = {
         "ioctl": _unless_bit(1, _FOREIGN_IOCTL),
@@ -117,7 +117,7 @@ def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool)
 def _answer_calls(
     machine: CallingConvention, calls: dict[str, tuple[int, int]], checked: dict[str, list[BpfInstruction]]
 ) -> list[BpfInstruction]:
-    """Return the start of a filter, which allows `calls` unless they are `checked`, and passes all others on."""
+    """Return a filter prefix that runs each call's `checked` rule or allows it. Calls not in `calls` fall through."""
     allow = BpfInstruction(RETURN, 0, 0, ALLOW)
     steps = number_loaded(machine)
     for name, (x86_64, aarch64) in calls.items():
@@ -127,7 +127,7 @@ def _answer_calls(
 
 
 def number_loaded(machine: CallingConvention) -> list[BpfInstruction]:
-    """How every filter begins: it checks the calling convention, and loads the number of the call."""
+    """Return the start of every filter, which checks the calling convention and loads the system call number."""
     return [
         BpfInstruction(LOAD, 0, 0, _AUDIT_AT),
         BpfInstruction(JUMP_EQUAL, 1, 0, machine.audit),
@@ -137,7 +137,7 @@ def number_loaded(machine: CallingConvention) -> list[BpfInstruction]:
 
 
 def packed(steps: list[BpfInstruction]) -> bytes:
-    """The program as an array of `struct sock_filter`."""
+    """Return the program as an array of `struct sock_filter`."""
     return b"".join(struct.pack("=HBBI", *step) for step in steps)
 
 

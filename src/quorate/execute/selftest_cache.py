@@ -1,5 +1,5 @@
-"""Notes of passed self-tests, in the user's cache. Providers that start together take turns, so that all but the first
-find the note. A note that cannot be read or written only costs another test."""
+"""Records passed self-tests as files ("notes") in the user's cache. Providers that start together test under a lock, so
+that only the first runs the test. If a note cannot be read or written, the test is simply repeated."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ TURN_POLL_S = 0.05
 
 
 def pass_note(subject: str, version: bytes = b"") -> Path:
-    """One for each installation of Python, and for each machine that shares it."""
+    """Return the path of a test's note, which differs by Python installation and by machine."""
     version += mark_of_machine(cache_folder()).encode()
     return cache_folder() / f"{subject}-tested" / blob_digest(os.fsencode(sys.prefix) + version).hex()[:32]
 
@@ -38,7 +38,7 @@ async def turn_at(note: Path) -> AsyncIterator[None]:
 
 
 def circumstances(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
-    """All that a test depends on, until the machine restarts. A package gets a new time when it is installed again."""
+    """Return a fingerprint of all that a test depends on. It changes on reboot and when a package is reinstalled."""
     origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
     files = [os.path.realpath(sys.executable), *origins, worker_jail.__file__, *sorted(map(str, own))]
     changed = [(file, os.stat(file).st_mtime_ns) for file in files]

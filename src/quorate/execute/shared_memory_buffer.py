@@ -1,8 +1,8 @@
-"""A shared buffer is a little shared memory through which the pool sees what the guest of one worker does.
+"""A small shared memory area through which the pool observes the output and progress of one worker's guest.
 
-The worker copies the guest's output into two rings, and sends no message for it. The pool looks when it wants to. So a
-guest that prints without end costs the provider nothing more, a short run is never looked at, and the last line before
-a long silence is there at once. The pool does not trust what it sees: any numbers lead to at most two rings of bytes.
+The worker copies the guest's output into two ring buffers without sending messages, and the pool reads them on demand.
+Endless output thus costs the provider nothing extra, short runs are never read, and the latest line is visible at once.
+The pool does not trust the content: whatever the counters hold, it reads at most the two rings.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from quorate.model.runs.live_log import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 _STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _FUEL, _FUEL_CPU_MS, _WORDS = 0, 1, 2, 3, 5, 7, 8, 9, 10
-"""The words at the start. `_BEGUN` and `_DONE` have one for each stream: its length after the write that is under way,
-and after the last whole write. Only the pool writes `_NOTICE`: the step whose guest will be stopped. `_FUEL` and
-`_FUEL_CPU_MS` are the fuel and the worker's processor time at the last write."""
+"""Indexes of the header's 64-bit words. `_BEGUN` and `_DONE` have one word per stream: its length after the write in
+progress, and after the last completed write. Only the pool writes `_NOTICE`: the number of the run that it will stop.
+`_FUEL` and `_FUEL_CPU_MS` are the fuel and the worker's processor time at the last write."""
 _OWN_RATE_AFTER_MS = 250
 _HEAD_BYTES = 8 * _WORDS
 SHARED_BUFFER_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES
@@ -31,7 +31,7 @@ _NO_STEP, _NO_PROGRESS = 0, PROGRESS_MAX + 1
 
 @contextmanager
 def new_shared_buffer() -> Iterator[int]:
-    """The descriptor of new memory for a shared buffer. Nobody can change its size, so that reading it never faults."""
+    """Create a shared buffer and yield its descriptor. Its size is sealed, so that reading can never raise SIGBUS."""
     try:
         with open(linux_calls.memfd_create("shared buffer"), "wb", buffering=0) as memory:
             memory.truncate(SHARED_BUFFER_BYTES)
@@ -43,7 +43,7 @@ def new_shared_buffer() -> Iterator[int]:
 
 
 class SharedBuffer:
-    """One side of a shared buffer. The caller may close the descriptor afterwards."""
+    """The worker's or the pool's mapping of a shared buffer. The caller may close the descriptor after construction."""
 
     def __init__(self, descriptor: int) -> None:
         memory = memoryview(mmap.mmap(descriptor, SHARED_BUFFER_BYTES))
@@ -63,7 +63,7 @@ class SharedBuffer:
         self._words[_FUEL] = fuel
 
     def wrote(self, descriptor: int, data: bytes) -> None:
-        """The guest has written to standard output (1) or standard error (2)."""
+        """Append the guest's output to the ring of standard output (1) or standard error (2)."""
         stream = descriptor - 1
         end = self._words[_BEGUN + stream] = self._words[_DONE + stream] + len(data)
         ring, kept = self._rings[stream], data[-TAIL_BYTES:]
@@ -80,7 +80,7 @@ class SharedBuffer:
         return self._words[_NOTICE] == step
 
     def end(self) -> None:
-        """Wipes what the guest wrote, because the next guest may be somebody else's."""
+        """Erase the guest's output, because the next guest may belong to someone else."""
         self._words[_STEP] = _NO_STEP
         for stream, ring in enumerate(self._rings):
             if used := min(self._words[_BEGUN + stream], TAIL_BYTES):
@@ -93,8 +93,8 @@ class SharedBuffer:
         self._words[_NOTICE] = step
 
     def glimpse(self, step: int, worker_cpu_ms: int) -> Glimpse:
-        """What the guest of `step` has done so far. The worker goes on meanwhile, so the words are read before and
-        after the rings: bytes that it may have overwritten in between are left out."""
+        """Return a snapshot of the guest of run number `step`. The worker keeps writing, so the header is read before
+        and after the rings, and bytes that may have been overwritten in between are left out."""
         before = self._words.tolist()
         rings = [bytes(ring) for ring in self._rings]
         after = self._words.tolist()
@@ -108,8 +108,8 @@ class SharedBuffer:
 
 
 def _fuel(known: int, known_at_ms: int, cpu_ms: int) -> int:
-    """The engine shows its fuel only when the guest calls the host. From the last write on, the guest's own rate so
-    far counts, or the usual one."""
+    """Estimate the fuel used so far. The engine reports fuel only when the guest calls the host, so extrapolate from
+    the last report at the guest's own rate, or at the default rate early in the run."""
     rate = known // known_at_ms if known_at_ms >= _OWN_RATE_AFTER_MS else FUEL_PER_CPU_MS
     return min(known + rate * max(0, cpu_ms - known_at_ms), AMOUNT_MAX)
 

@@ -1,4 +1,4 @@
-"""Joins the modules of `quorate.guest.starter` and their settings into the one file that runs in a script's place."""
+"""Packs the modules of `quorate.guest.starter` and their settings into one file, which a job runs to start a script."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.model.runs.workspace import PACKAGES, RunFile
 
 STARTER = PACKAGES + "start.py"
 GUEST_PACKAGE = PACKAGES + "quorate/"
-"""The folder of the package `quorate` as a job has it."""
+"""The directory of the package `quorate` inside a job."""
 _NAME = "_starter"
 _IN_EACH_RUN = ("working_folder", "lookups")
 _IN_BOTH = (
@@ -36,12 +36,12 @@ _NATIVE = (
     *("matplotlib_files", "for_matplotlib_font__manager", "for_matplotlib_style", "package_lookups", "latex"),
     "for_matplotlib_backends_backend__pdf",
 )
-"""All other modules imitate what WebAssembly lacks."""
+"""The modules for native scripts only. Modules in none of these lists emulate features that WebAssembly lacks."""
 
 
 class StarterSources(NamedTuple):
-    """`core` is the text of the first module, and `modules` has the others by name. `adapted` names the modules of
-    Python and of libraries that have an adapter."""
+    """The starter's source code. `core` is the text of its `__init__.py`, and `modules` holds the other modules by
+    name. `adapted` lists the Python and library modules that have an adapter (a module named `for_...`)."""
 
     core: str
     modules: dict[str, str]
@@ -64,8 +64,7 @@ def _adapted_module(adapter: str) -> str:
 
 @cache
 def packed_sources(is_native: bool) -> StarterSources:
-    """Return the sources for a job that carries its starter. The modules that few runs need are compressed, and stored
-    under the empty name."""
+    """Return the sources to embed in a job, with the rarely needed modules compressed under the key ""."""
     core, modules, adapted = plain_sources(is_native)
     rare = (text for pair in modules.items() if pair[0] not in _IN_EACH_RUN for text in pair)
     packed = base64.b64encode(zlib.compress("\0".join(rare).encode())).decode()
@@ -78,7 +77,7 @@ def join_starter(core: str, settings: Mapping[str, object]) -> RunFile:
 
 
 def join_loader(code: str, settings: Mapping[str, object]) -> RunFile:
-    """Like `join_starter`, but `code` is an expression that gives what `exec` runs to fill the first module."""
+    """Build the same file as `join_starter` from `code`, an expression that evaluates to the core module's code."""
     # The script will run in this namespace, so nothing may be left in it.
     module = f"__import__('sys').modules.setdefault({_NAME!a}, type(__import__('sys'))({_NAME!a}))"
     lines = (

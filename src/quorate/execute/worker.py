@@ -1,12 +1,11 @@
-"""A worker process: it imports everything it needs, warms up the engine, jails itself, and then runs one guest after
-another.
+"""The worker process, which imports what it needs, warms up the engine, jails itself, and runs guests one at a time.
 
-The pool starts it as `python -I -m quorate.execute.worker`. It has its end of a socket pair as standard input, and its
-shared buffer. A prepared worker also inherits the files of a large program, for reading. It ends when the pool closes
-the other end, when it is killed, or when the machine fails during a run. The pool watches the deadlines. The worker
-also sets an alarm of the kernel, in case the pool itself is stopped.
+The pool starts it as `python -I -m quorate.execute.worker`, with a socket as standard input and a shared buffer. A
+prepared worker also inherits read access to the files of a large program. It ends when the pool closes the socket, when
+it is killed, or when the machine fails during a run. The pool enforces the deadlines. The worker also sets a kernel
+alarm, in case the pool itself is suspended.
 
-Inside the jail, nothing can be imported or opened. So this file imports at its top even modules that are needed late.
+Inside the jail, nothing can be imported or opened, so even modules that are needed late are imported at the top.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 if __name__ == "__main__":
-    gc.disable()  # while it loads, which makes almost no garbage
+    gc.disable()  # imports create almost no garbage; `main` enables collection again
 
 
 from quorate.crypto.digests import blob_digest
@@ -65,12 +64,11 @@ _WARM_UP_LIMITS = Limits(fuel=10**6)
 Linked: TypeAlias = tuple[CompiledProgram, dict[Digest, CompiledProgram]]
 """A program and its dependencies."""
 SAVE_EVERY_S = 1.0
-"""A guest that saves in a tight loop must not keep the provider's process busy."""
+"""The minimum interval between saves, so that a guest that saves in a tight loop cannot keep the provider busy."""
 
 
 class SaveSender:
-    """The worker's side of a stoppable run: it sees the notice in the shared buffer, and sends the guest's saves to the
-    pool. Implements `SaveTaker` for the run with this `number`."""
+    """The `SaveTaker` of the stoppable run `number`. It reads the stop notice, and sends saves to the pool."""
 
     def __init__(
         self, number: int, shared_buffer: SharedBuffer, send: Callable[[frames.Frame], None], now_s: Callable[[], float]
@@ -83,7 +81,7 @@ class SaveSender:
         return self._shared_buffer.has_notice(self._number)
 
     def wants_save(self) -> bool:
-        """The first save after the notice is the last, because the provider then ends the run."""
+        """Return whether a save is due. Only one follows the stop notice, because the provider then ends the run."""
         return not self._is_final and (self.has_notice() or self._now_s() >= self._next_s)
 
     def take(self, save: RunEnd) -> None:
@@ -93,10 +91,9 @@ class SaveSender:
 
 
 class PeakMeter:
-    """Measures the peak of resident memory of this process. It is reset before each run (proc(5): clear_refs, VmHWM).
+    """Measures this process's peak resident memory, and is reset before each run (proc(5): clear_refs, VmHWM).
 
-    Both files are opened before the process is jailed. Without /proc, the peak is that of the whole life of the
-    process.
+    Both files are opened before the process is jailed. Without /proc, the peak covers the process's whole lifetime.
     """
 
     def __init__(self) -> None:
@@ -119,12 +116,11 @@ class PeakMeter:
 
 
 class Worker:
-    """Handles the frames of the pool. It keeps programs by digest until the pool tells it to forget them. For an
-    invalid module it keeps the error."""
+    """Handles the pool's frames. It caches each module's program, or its load error, until the pool sends `Forget`."""
 
     calls: CallRunner
     shared_buffer: SharedBuffer
-    """Both are set before the first frame is handled, as the pool asks."""
+    """`main` sets both attributes from the pool's `Setup` before any other frame is handled."""
 
     def __init__(self, engine: WasmtimeEngine, meter: PeakMeter) -> None:
         self._engine = engine
@@ -140,7 +136,7 @@ class Worker:
         self._poll.register(CHANNEL, select.POLLIN)
 
     def serve(self) -> None:
-        """Handles frames until the pool closes the socket."""
+        """Handle frames until the pool closes the socket."""
         while True:
             if not self._waiting or self._poll.poll(0):
                 data = os.read(CHANNEL, frames.READ_BYTES)
@@ -158,8 +154,8 @@ class Worker:
         return setup
 
     def adopt(self, digest: bytes, files: dict[str, int]) -> None:
-        """Maps the inherited files of a prepared program. The jail does not stand yet, so no guest may run here."""
-        # Other workers start sooner without these.
+        """Map the inherited files of a prepared program. The jail is not active yet, so no guest may run here."""
+        # Imported here, so that workers without a prepared program start faster.
         from quorate.execute.runtimes.mapped import MappedRuntime
         from quorate.execute.runtimes.published import runtime_of
 
@@ -170,7 +166,7 @@ class Worker:
         self._programs[digest] = program
 
     def preload_runtimes(self) -> None:
-        """This runs guests, so the jail must stand. It comes before the first task, whose clock it must not use."""
+        """Preload the runtimes now, so that no task is charged the time. This runs guests, so it needs the jail."""
         for digest, runtime in self._runtimes.items():
             program = self._programs[digest]
             assert isinstance(program, CompiledProgram)
@@ -180,7 +176,7 @@ class Worker:
         return self._runtimes.get(task.digest, self._engine)
 
     def _receive(self) -> None:
-        """Waits for more bytes. The process ends if the pool is gone."""
+        """Wait for more bytes from the pool. Exit the process if the pool is gone."""
         data = os.read(CHANNEL, frames.READ_BYTES)
         if not data:
             os._exit(0)
@@ -287,7 +283,7 @@ class Worker:
             return send(frames.refusal_of(order.number, fault, fault.field))
 
     def _announce_repeat(self, order: frames.RunTask) -> None:
-        """Extends the alarm, and asks the pool to extend its own clock."""
+        """Extend the alarm for repeating a crashed run, and ask the pool to extend its deadline too."""
         if self._repeating_number == order.number:
             return
         self._repeating_number = order.number
@@ -299,14 +295,15 @@ class Worker:
         return (partial(self._recent.mount, order.workspace.data, partial(self._block, order.number)),)
 
     def _block(self, number: int, place: int, block: int) -> bytes:
-        """Asks the pool for a block of a data set, and waits for it. Other frames wait for the end of the run."""
+        """Request a block of a data set from the pool, and wait for it. Other requests are queued until the run
+        ends."""
         send(frames.AskBlock(number, place, block))
         while not self._blocks:
             self._receive()
         return self._blocks.pop()
 
     def _found(self, order: frames.RunTask) -> Linked | frames.RefusedTask:
-        """The program and its dependencies, or the refusal if one of them is not a valid module."""
+        """Return the program and its dependencies, or a refusal if any of them is not a valid module."""
         found: dict[Digest, CompiledProgram] = {}
         for digest in (*order.dependencies, order.digest):
             program = self._programs.get(digest)
@@ -347,7 +344,7 @@ class Worker:
     def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)
         ended = run()
-        self.shared_buffer.end()  # so that nothing of a job is left once its result is out
+        self.shared_buffer.end()  # erase the job's output before its result is sent
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall
         signal.setitimer(signal.ITIMER_REAL, 0)
         return frames.DoneTask(
@@ -356,7 +353,7 @@ class Worker:
         )  # fmt: skip
 
     def _turn(self, order: frames.RunBatch, linked: Linked, task: Task) -> frames.DoneBatch:
-        """Runs inputs of a batch until its turn is over. Meters and alarm are set once for all of these runs."""
+        """Run inputs of a batch until its time slice is over. The meters and the alarm are set once for all runs."""
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
         ends = []
@@ -379,7 +376,7 @@ class Worker:
         return frames.DoneBatch(order.number, tuple(ends), self._meter.peak_bytes(), cpu // 1000, wall // 1000)
 
     def _begin(self, run_ms: int) -> tuple[int, int]:
-        """Resets the meter, sets the alarm, and returns the present clocks."""
+        """Reset the memory meter, set the alarm, and return the current wall and processor clocks in nanoseconds."""
         self._meter.reset()
         signal.setitimer(signal.ITIMER_REAL, run_ms / 1000 + ALARM_GRACE_S)
         return time.monotonic_ns(), time.process_time_ns()
@@ -392,8 +389,8 @@ def send(frame: frames.Frame) -> None:
 
 
 def warm_up(engine: WasmtimeEngine) -> None:
-    """Lets the engine run into every kind of end once, so that it loads nothing later inside the jail. A stack overflow
-    is left out: it traps as `unreachable` does, and its 8 MiB would stay in memory."""
+    """Trigger each way in which a run can end, so that the engine needs to load nothing inside the jail. A stack
+    overflow is left out: it traps as `unreachable` does, and its 8 MiB would stay in memory."""
     module = wat_to_wasm(_WARM_UP)
     digest, program = blob_digest(module), engine.compile(module)
     engine.load(module, engine.artefact(program))
@@ -406,7 +403,7 @@ def warm_up(engine: WasmtimeEngine) -> None:
 
 def main() -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The pool handles an interrupt at the terminal.
-    gc.freeze()  # so that the search below looks only at what the warm-up leaves
+    gc.freeze()  # so that `gc.collect` below scans only the objects from the warm-up
     try:
         ensure_stack()
         engine = WasmtimeEngine()

@@ -1,15 +1,15 @@
-"""Locks the calling process in: no files, no network, no other processes, no new privileges, bounded memory.
+"""Jails the calling process: no files, no network, no other processes, no new privileges, bounded memory.
 
-Layers, in the order in which they are put on:
+The jail consists of these layers:
 
 * `unprivileged`: no capabilities; a root process becomes user 65534.
-* `no_new_privs`: nothing executed can gain privileges; the two below need it.
-* `not_dumpable`: no core dumps, no ptrace by others of the same user, own /proc entries belong to root.
+* `no_new_privs`: nothing executed can gain privileges; `landlock` and `seccomp` require this.
+* `not_dumpable`: no core dumps, no ptrace by other processes of the user; its /proc entries belong to root.
 * `parent_death`: the kernel kills the process when its parent thread ends.
 * `rlimits`: no core file, no file growth, few descriptors, bounded private memory. The bound is RLIMIT_DATA, which
-  counts writable private pages and not address space, so that the engine keeps its guard regions.
-* `landlock`: no opening of any path, no TCP, no signals or abstract sockets out.
-* `seccomp`: the allow-list of `seccomp`.
+counts writable private pages and not address space, so that the engine keeps its guard regions.
+* `landlock`: no opening of any path, no TCP, no signals or abstract sockets to outside processes.
+* `seccomp`: only the system calls that the module `seccomp` allows.
 
 A layer is reported only after its effect was observed. `require` refuses a machine that lacks a layer of the caller's
 minimum, and names the layer. Supported: Linux on x86-64 and aarch64.
@@ -35,7 +35,7 @@ from quorate.model.units import MIB
 
 LAYERS = ("unprivileged", "no_new_privs", "not_dumpable", "parent_death", "rlimits", "landlock", "seccomp")
 MINIMUM_DEFAULT = ("rlimits", "seccomp|landlock")
-"""Every entry is required. A bar separates alternatives."""
+"""The layers that a machine must have. Every entry is required, and `|` separates alternatives."""
 NOBODY = 65_534
 GPU_OPEN_FILES = 1_024
 
@@ -58,7 +58,7 @@ _BUILDING_CALLS = {
 
 
 class JailPolicy(NamedTuple):
-    """What the jail allows. `parent` is the process that must still be the parent."""
+    """The limits of a jail. If `parent` is set, the process exits unless its parent still has that process id."""
 
     data_bytes: int = 768 * MIB
     open_files: int = 16
@@ -176,7 +176,7 @@ def drop_privileges() -> bool:
             os.setresgid(NOBODY, NOBODY, NOBODY)
             os.setresuid(NOBODY, NOBODY, NOBODY)
         except OSError:
-            pass  # This namespace does not have the user, so the process can only give up its capabilities.
+            pass  # The user does not exist in this namespace, so the process can only drop its capabilities.
     header = ctypes.create_string_buffer(struct.pack("=Ii", _CAPABILITY_VERSION_3, 0), 8)
     sets = ctypes.create_string_buffer(24)
     _call("capset", header, sets)
@@ -198,7 +198,7 @@ def forbid_dumps() -> bool:
 def die_with(parent: int) -> bool:
     _prctl(_PR_SET_PDEATHSIG, _SIGKILL)
     if parent and os.getppid() != parent:
-        os._exit(1)  # The parent ended before the signal was asked for.
+        os._exit(1)  # The parent ended before the death signal was set up.
     signal_set = ctypes.c_int(0)
     return _prctl(_PR_GET_PDEATHSIG, ctypes.addressof(signal_set)) == 0 and signal_set.value == _SIGKILL
 
@@ -223,7 +223,7 @@ def _limit_resources(policy: JailPolicy) -> bool:
 
 
 def lower_limits(wanted: dict[int, int]) -> bool:
-    """Lower resource limits irreversibly, and return whether all hold. One that is lower already stays."""
+    """Lower resource limits irreversibly, and return whether all took effect. Limits are never raised."""
     for kind, value in wanted.items():
         _, hard = resource.getrlimit(kind)
         bounded = value if hard == resource.RLIM_INFINITY else min(value, hard)
