@@ -199,8 +199,8 @@ FromWorker = (
 _encoder = msgspec.msgpack.Encoder()
 
 
-def refusal_of(number: int, fault: QuorateError, field: str) -> RefusedTask:
-    return RefusedTask(number, type(fault).__name__, fault.message, field, fault.limit, fault.fix)
+def refusal_of(number: int, error: QuorateError, field: str) -> RefusedTask:
+    return RefusedTask(number, type(error).__name__, error.message, field, error.limit, error.fix)
 
 
 def encode(frame: object) -> bytes:
@@ -243,9 +243,9 @@ class FrameReader:
         body = memoryview(self._buffer)[PREFIX_BYTES : self._end]
         try:
             return decoder.decode(body)
-        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as fault:
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
             raise MalformedBytes(
-                f"a worker's message cannot be parsed: {fault}", field="frame", evidence=bytes(body[:256])
+                f"a worker's message cannot be parsed: {error}", field="frame", evidence=bytes(body[:256])
             ) from None
         finally:
             body.release()

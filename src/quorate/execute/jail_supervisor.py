@@ -52,52 +52,52 @@ def _reap(*_: object) -> None:
             pass
 
 
-def _become_supervisor(line: int, folder: int, group: int | None = None) -> None:
+def _become_supervisor(channel: int, folder: int, group: int | None = None) -> None:
     try:
         if group is not None:
             os.write(group, b"0")
             os.close(group)
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-        os.dup2(line, 0)  # replace the control socket, which carries other supervisors' sockets
+        os.dup2(channel, 0)  # replace the control socket, which carries other supervisors' sockets
         os.fchdir(folder)
         os.close(folder)
-        _answer(socket.socket(fileno=line))
+        _respond(socket.socket(fileno=channel))
     finally:
         os._exit(0)
 
 
-def _answer(line: socket.socket) -> None:
+def _respond(channel: socket.socket) -> None:
     try:
-        answer = _work(line)
-    except UserError as fault:
-        answer = frames.refusal_of(0, fault, fault.field)
-    except WorldError as fault:
-        answer = messages.SupervisorBroke(str(fault))
-    except OSError as fault:
-        answer = messages.SupervisorBroke(os.strerror(fault.errno or 0))  # str(error) may name a job's file
-    line.sendall(frames.encode(answer))
+        response = _execute_order(channel)
+    except UserError as error:
+        response = frames.refusal_of(0, error, error.field)
+    except WorldError as error:
+        response = messages.SupervisorBroke(str(error))
+    except OSError as error:
+        response = messages.SupervisorBroke(os.strerror(error.errno or 0))  # str(error) may name a job's file
+    channel.sendall(frames.encode(response))
 
 
-def _work(line: socket.socket) -> frames.Frame:
+def _execute_order(channel: socket.socket) -> frames.Frame:
     orders: list[frames.Frame] = []
     os.umask(0o022)
-    (traced_folder if sys.argv[1:] == [TRACER] else namespaces).enter(line.fileno())
-    data, handles, _, _ = socket.recv_fds(line, PIECE_BYTES, len(JailHandles._fields))
+    (traced_folder if sys.argv[1:] == [TRACER] else namespaces).enter(channel.fileno())
+    data, handles, _, _ = socket.recv_fds(channel, PIECE_BYTES, len(JailHandles._fields))
     if not handles:  # descriptors arrive with a dummy byte, which is not part of the order
         orders += _reader.feed(data)
-    while not orders and (data := line.recv(PIECE_BYTES)):
+    while not orders and (data := channel.recv(PIECE_BYTES)):
         orders += _reader.feed(data)
     match orders:
         case [messages.UnpackImage() as order]:
-            return _unpacked(order, handles)
+            return _unpack_image(order, handles)
         case [messages.RunCommand() as command]:
-            return messages.CommandEnded(run(command, lambda news: line.sendall(frames.encode(news)), handles))
+            return messages.CommandEnded(run(command, lambda update: channel.sendall(frames.encode(update)), handles))
     raise WorldError(
         "the jail's supervisor process got no order to unpack an image or run a command, which is an internal error"
     )
 
 
-def _unpacked(order: messages.UnpackImage, handles: list[int]) -> messages.ImageUnpacked:
+def _unpack_image(order: messages.UnpackImage, handles: list[int]) -> messages.ImageUnpacked:
     """Unpack the image inside a chroot, so that even a bug in path handling cannot write outside the directory."""
     here = PROCESSORS[worker_jail.machine_name()]
     os.chroot(".")

@@ -187,7 +187,7 @@ class ProgramKind:
 
     def require_data_use(self, program: Program, *, private: bool) -> None:
         """Raise ContradictoryOptions unless a job of this program can have data sets."""
-        for holds, what, fix in (
+        for holds, message, fix in (
             (private, "a public job would publish the key of the data set", "omit --public"),
             (self.reads_data, f"a {self.word} program cannot read data sets", "send the files with --file or --dir"),
             (
@@ -197,7 +197,7 @@ class ProgramKind:
             ),
         ):
             if not holds:
-                raise ContradictoryOptions(what, field="data", fix=fix)
+                raise ContradictoryOptions(message, field="data", fix=fix)
 
     def blobs(self, core: JobCore) -> dict[str, Digest]:
         """Return the blobs that a run needs besides modules and input, keyed by their names in error messages."""

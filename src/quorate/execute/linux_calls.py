@@ -36,8 +36,8 @@ def watch_child(pid: int) -> int:
     """Return a descriptor that becomes readable when this child process ends. It also works before Linux 5.3."""
     try:
         return pidfd_open(pid)
-    except OSError as fault:
-        if fault.errno not in (errno.ENOSYS, errno.EPERM):  # old container filters deny unknown calls with EPERM
+    except OSError as error:
+        if error.errno not in (errno.ENOSYS, errno.EPERM):  # old container filters deny unknown calls with EPERM
             raise
     import threading  # imported late, because jailed workers import this module but need no threads
 
@@ -74,7 +74,7 @@ def _libc() -> ctypes.CDLL:
     return ctypes.CDLL(None, use_errno=True)
 
 
-def _checked(answer: int) -> int:
-    if answer < 0:
+def _checked(result: int) -> int:
+    if result < 0:
         raise OSError(number := ctypes.get_errno(), os.strerror(number))
-    return answer
+    return result

@@ -37,8 +37,8 @@ def _wasmtime() -> dict[str, str]:
     try:
         from quorate.execute.wasm.settings import layout_name, wasmtime_version
         from quorate.execute.wasm.wasmtime_engine import engine_version
-    except (ImportError, OSError) as fault:
-        return {"state": "absent", "detail": str(fault)[:200]}
+    except (ImportError, OSError) as error:
+        return {"state": "absent", "detail": str(error)[:200]}
     return {
         "state": "real",
         "detail": wasmtime_version(),

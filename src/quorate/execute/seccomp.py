@@ -85,9 +85,9 @@ def program(machine: CallingConvention, own_pid: int) -> list[BpfInstruction]:
     }
     steps = number_loaded(machine)
     for name, number in sorted(machine.calls.items(), key=lambda item: item[1]):
-        answer = checked.get(name, [BpfInstruction(RETURN, 0, 0, ALLOW)])
-        steps.append(BpfInstruction(JUMP_EQUAL, 0, len(answer), number))
-        steps.extend(answer)
+        rule = checked.get(name, [BpfInstruction(RETURN, 0, 0, ALLOW)])
+        steps.append(BpfInstruction(JUMP_EQUAL, 0, len(rule), number))
+        steps.extend(rule)
     steps.append(BpfInstruction(RETURN, 0, 0, EPERM))
     return steps
 
@@ -100,7 +100,7 @@ def threaded_program(machine: CallingConvention, own_pid: int) -> list[BpfInstru
         # A filter cannot read the flags of `clone3`. On ENOSYS, libc falls back to `clone`.
         "clone3": [BpfInstruction(RETURN, 0, 0, _ENOSYS)],
     }
-    return _answer_calls(machine, _THREAD_CALLS, checked) + program(machine, own_pid)
+    return _build_prefix(machine, _THREAD_CALLS, checked) + program(machine, own_pid)
 
 
 def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool) -> list[BpfInstruction]:
@@ -111,18 +111,18 @@ def gpu_program(machine: CallingConvention, own_pid: int, *, has_landlock: bool)
         "openat": _unless_bit(2, _O_PATH) if has_landlock else [deny],
         "fcntl": _if_equal(1, _F_SETFD),
     }
-    return _answer_calls(machine, _GPU_CALLS, checked) + threaded_program(machine, own_pid)
+    return _build_prefix(machine, _GPU_CALLS, checked) + threaded_program(machine, own_pid)
 
 
-def _answer_calls(
+def _build_prefix(
     machine: CallingConvention, calls: dict[str, tuple[int, int]], checked: dict[str, list[BpfInstruction]]
 ) -> list[BpfInstruction]:
     """Return a filter prefix that runs each call's `checked` rule or allows it. Calls not in `calls` fall through."""
     allow = BpfInstruction(RETURN, 0, 0, ALLOW)
     steps = number_loaded(machine)
     for name, (x86_64, aarch64) in calls.items():
-        answer, number = checked.get(name, [allow]), x86_64 if machine is MACHINES["x86_64"] else aarch64
-        steps += [BpfInstruction(JUMP_EQUAL, 0, len(answer), number), *answer]
+        rule, number = checked.get(name, [allow]), x86_64 if machine is MACHINES["x86_64"] else aarch64
+        steps += [BpfInstruction(JUMP_EQUAL, 0, len(rule), number), *rule]
     return steps
 
 

@@ -41,9 +41,9 @@ def circumstances(packages: Iterable[str], own: Iterable[Path], *more: object) -
     """Return a fingerprint of all that a test depends on. It changes on reboot and when a package is reinstalled."""
     origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
     files = [os.path.realpath(sys.executable), *origins, worker_jail.__file__, *sorted(map(str, own))]
-    changed = [(file, os.stat(file).st_mtime_ns) for file in files]
+    mtimes = [(file, os.stat(file).st_mtime_ns) for file in files]
     boot = Path("/proc/sys/kernel/random/boot_id").read_text()
-    return blob_digest(repr((boot, os.geteuid(), worker_jail.layers(), more, changed)).encode()).hex().encode()
+    return blob_digest(repr((boot, os.geteuid(), worker_jail.layers(), more, mtimes)).encode()).hex().encode()
 
 
 def has_passed(note: Path, tested: bytes) -> bool:

@@ -38,8 +38,8 @@ def new_shared_buffer() -> Iterator[int]:
             seals = linux_calls.SEAL_SHRINK | linux_calls.SEAL_GROW | linux_calls.SEAL_SEAL
             linux_calls.add_seals(memory.fileno(), seals)
             yield memory.fileno()
-    except OSError as fault:
-        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
+    except OSError as error:
+        raise WorldError(f"a worker process cannot be started: {error}", field="worker") from None
 
 
 class SharedBuffer:
@@ -100,21 +100,21 @@ class SharedBuffer:
         after = self._words.tolist()
         if not before[_STEP] == after[_STEP] == step:
             return Glimpse()
-        stdout, stderr = (_tail(ring, before[_DONE + at], after[_BEGUN + at]) for at, ring in enumerate(rings))
+        stdout, stderr = (_read_tail(ring, before[_DONE + at], after[_BEGUN + at]) for at, ring in enumerate(rings))
         progress = before[_PROGRESS] if before[_PROGRESS] <= PROGRESS_MAX else None
         cpu_ms = max(0, worker_cpu_ms - before[_CPU_MS])
-        fuel = _fuel(after[_FUEL], after[_FUEL_CPU_MS] - after[_CPU_MS], cpu_ms)
+        fuel = _estimate_fuel(after[_FUEL], after[_FUEL_CPU_MS] - after[_CPU_MS], cpu_ms)
         return Glimpse(cpu_ms, progress, stdout, stderr, fuel)
 
 
-def _fuel(known: int, known_at_ms: int, cpu_ms: int) -> int:
+def _estimate_fuel(known: int, known_at_ms: int, cpu_ms: int) -> int:
     """Estimate the fuel used so far. The engine reports fuel only when the guest calls the host, so extrapolate from
     the last report at the guest's own rate, or at the default rate early in the run."""
     rate = known // known_at_ms if known_at_ms >= _OWN_RATE_AFTER_MS else FUEL_PER_CPU_MS
     return min(known + rate * max(0, cpu_ms - known_at_ms), AMOUNT_MAX)
 
 
-def _tail(ring: bytes, done: int, begun: int) -> Tail:
+def _read_tail(ring: bytes, done: int, begun: int) -> Tail:
     size = max(0, min(done, TAIL_BYTES - max(0, begun - done)))
     at = done % TAIL_BYTES
     return Tail(min(done, AMOUNT_MAX), (ring[at:] + ring[:at])[TAIL_BYTES - size :])

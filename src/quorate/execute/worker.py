@@ -217,29 +217,29 @@ class Worker:
                     "the pool sent a module under another digest than that of its bytes to a worker process, which is "
                     "a bug in Quorate"
                 )
-            program = self._program(order)
+            program = self._load_program(order)
             self._programs[order.digest] = program
             if isinstance(program, LoadedContract):
                 artefact = program.artefact
             elif order.wants_artefact and not order.artefact:
                 artefact = self._engine.artefact(program)
-        except UserError as fault:
-            self._programs[order.digest] = fault
+        except UserError as error:
+            self._programs[order.digest] = error
         if order.number != frames.UNANSWERED:
             send(frames.Loaded(order.number, artefact))
 
-    def _program(self, order: frames.LoadModule) -> CompiledProgram | LoadedContract:
+    def _load_program(self, order: frames.LoadModule) -> CompiledProgram | LoadedContract:
         if not order.artefact:
-            return self._made(order, b"")
+            return self._build_program(order, b"")
         try:
-            return self._made(order, order.artefact)
+            return self._build_program(order, order.artefact)
         except UserError:
             raise
         except Exception:
             # The artefact is authentic, but comes from another build of the engine and cannot be used.
-            return self._made(order, b"")
+            return self._build_program(order, b"")
 
-    def _made(self, order: frames.LoadModule, artefact: bytes) -> CompiledProgram | LoadedContract:
+    def _build_program(self, order: frames.LoadModule, artefact: bytes) -> CompiledProgram | LoadedContract:
         if is_contract(order.module):
             return self.calls.load(order.module, artefact, wants_artefact=order.wants_artefact and not artefact)
         return self._engine.load(order.module, artefact) if artefact else self._engine.compile(order.module)
@@ -269,7 +269,7 @@ class Worker:
                     field="program",
                     fix="see docs/spec/contract-wasm.md",
                 )
-            linked = self._found(order)
+            linked = self._find_modules(order)
             if isinstance(linked, frames.RefusedTask):
                 return send(linked)
             if isinstance(order, frames.RunBatch):
@@ -277,10 +277,10 @@ class Worker:
             taker = SaveSender(order.number, self.shared_buffer, send, time.monotonic) if order.is_stoppable else None
             run = self._runner(task).run
             on_repeat = partial(self._announce_repeat, order)
-            world = GuestWorld(self._data(order), self.shared_buffer, taker=taker, on_repeat=on_repeat)
-            return send(self._measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
-        except UserError as fault:
-            return send(frames.refusal_of(order.number, fault, fault.field))
+            world = GuestWorld(self._data_mounts(order), self.shared_buffer, taker=taker, on_repeat=on_repeat)
+            return send(self._run_measured(order.number, lambda: run(linked[0], task, linked[1], world), task))
+        except UserError as error:
+            return send(frames.refusal_of(order.number, error, error.field))
 
     def _announce_repeat(self, order: frames.RunTask) -> None:
         """Extend the alarm for repeating a crashed run, and ask the pool to extend its deadline too."""
@@ -291,10 +291,10 @@ class Worker:
         signal.setitimer(signal.ITIMER_REAL, left_s + REPEAT_TIME_FACTOR * order.limits.run_ms / 1000)
         send(frames.Repeating(order.number))
 
-    def _data(self, order: frames.RunTask) -> tuple[Mount, ...]:
-        return (partial(self._recent.mount, order.workspace.data, partial(self._block, order.number)),)
+    def _data_mounts(self, order: frames.RunTask) -> tuple[Mount, ...]:
+        return (partial(self._recent.mount, order.workspace.data, partial(self._fetch_block, order.number)),)
 
-    def _block(self, number: int, place: int, block: int) -> bytes:
+    def _fetch_block(self, number: int, place: int, block: int) -> bytes:
         """Request a block of a data set from the pool, and wait for it. Other requests are queued until the run
         ends."""
         send(frames.AskBlock(number, place, block))
@@ -302,7 +302,7 @@ class Worker:
             self._receive()
         return self._blocks.pop()
 
-    def _found(self, order: frames.RunTask) -> Linked | frames.RefusedTask:
+    def _find_modules(self, order: frames.RunTask) -> Linked | frames.RefusedTask:
         """Return the program and its dependencies, or a refusal if any of them is not a valid module."""
         found: dict[Digest, CompiledProgram] = {}
         for digest in (*order.dependencies, order.digest):
@@ -332,16 +332,16 @@ class Worker:
                 limit="contract, for a contract",
             )
         if isinstance(order, frames.RunBatch) or order.dependencies:
-            fault = UserError(
+            error = UserError(
                 "a contract must be called by itself: not as an array job, and not with dependencies",
                 field="elements",
                 limit="1",
             )
-            return frames.refusal_of(order.number, fault, fault.field)
+            return frames.refusal_of(order.number, error, error.field)
         on_repeat = partial(self._announce_repeat, order)
-        return self._measured(order.number, lambda: self.calls.run(contract, task, on_repeat), task)
+        return self._run_measured(order.number, lambda: self.calls.run(contract, task, on_repeat), task)
 
-    def _measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
+    def _run_measured(self, number: int, run: Callable[[], RunEnd], task: Task) -> frames.DoneTask:
         wall, cpu = self._begin(task.limits.run_ms)
         ended = run()
         self.shared_buffer.end()  # erase the job's output before its result is sent
@@ -357,19 +357,19 @@ class Worker:
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
         ends = []
-        kept = 0
+        output_bytes = 0
         until = wall + TURN_MS * 1_000_000
-        world = GuestWorld(mounts=self._data(order), on_repeat=partial(self._announce_repeat, order))
+        world = GuestWorld(mounts=self._data_mounts(order), on_repeat=partial(self._announce_repeat, order))
         runner = self._runner(task)
         runs: Iterator[RunEnd]
         if task.profile == COMMAND and task.entry.endswith(OWN_FILES):
-            runs = (runner.run(program, build_element_task(task, one), dependencies, world) for one in order.inputs)
+            runs = (runner.run(program, build_element_task(task, item), dependencies, world) for item in order.inputs)
         else:
             runs = runner.run_each(program, task, order.inputs, dependencies, world)
         for ended in runs:
             ends.append(ended)
-            kept += len(ended.output) + files_bytes(ended.files) + len(ended.log)
-            if ended.status in FAILURES or kept >= TURN_BYTES or time.monotonic_ns() >= until:
+            output_bytes += len(ended.output) + files_bytes(ended.files) + len(ended.log)
+            if ended.status in FAILURES or output_bytes >= TURN_BYTES or time.monotonic_ns() >= until:
                 break
         cpu, wall = time.process_time_ns() - cpu, time.monotonic_ns() - wall
         signal.setitimer(signal.ITIMER_REAL, 0)
@@ -418,14 +418,14 @@ def main() -> None:
         gc.collect()
         gc.freeze()
         gc.enable()
-        held = worker_jail.apply(
+        layers = worker_jail.apply(
             worker_jail.JailPolicy(data_bytes=setup.data_bytes, parent=setup.parent, niceness=setup.niceness)
         )
         worker.preload_runtimes()
-    except (QuorateError, OSError, ValueError, HostFault) as fault:
-        send(frames.Unfit(str(fault)))
+    except (QuorateError, OSError, ValueError, HostFault) as error:
+        send(frames.Unfit(str(error)))
         sys.exit(EXIT_HOST_FAULT)
-    send(frames.WorkerReady(held, engine.version, engine.artefact_kind))
+    send(frames.WorkerReady(layers, engine.version, engine.artefact_kind))
     try:
         worker.serve()
     except BaseException:

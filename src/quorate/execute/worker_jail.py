@@ -155,7 +155,7 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
     held = []
     # The order matters: a change of user resets the death signal, Landlock needs a new descriptor, which the limit on
     # open files may forbid, and the filter forbids the system calls that the other layers need.
-    for name, put_on in (
+    for name, apply_layer in (
         ("unprivileged", drop_privileges),
         ("no_new_privs", _forbid_new_privileges),
         ("not_dumpable", forbid_dumps),
@@ -164,7 +164,7 @@ def apply(policy: JailPolicy) -> tuple[str, ...]:
         ("rlimits", lambda: _limit_resources(policy)),
         ("seccomp", lambda: _filter_calls(allows_threads=policy.allows_threads)),
     ):
-        if put_on():
+        if apply_layer():
             held.append(name)
     return tuple(name for name in LAYERS if name in held)
 
@@ -232,7 +232,7 @@ def lower_limits(wanted: dict[int, int]) -> bool:
 
 
 def _restrict_files(devices: tuple[str, ...] = ()) -> bool:
-    return landlock.restrict(devices) and _refused(lambda: os.close(os.open("/", os.O_RDONLY)), errno.EACCES)
+    return landlock.restrict(devices) and _fails_with(lambda: os.close(os.open("/", os.O_RDONLY)), errno.EACCES)
 
 
 def _filter_calls(*, allows_threads: bool = False) -> bool:
@@ -246,14 +246,14 @@ def _install_filter(steps: list[seccomp.BpfInstruction]) -> bool:
     program = ctypes.create_string_buffer(struct.pack("@HP", len(steps), ctypes.addressof(array)))
     if _call("seccomp", _SECCOMP_SET_MODE_FILTER, _SECCOMP_FILTER_FLAG_TSYNC, program) != 0:
         return False
-    return _refused(lambda: socket.socket(socket.AF_INET).close(), errno.EPERM)
+    return _fails_with(lambda: socket.socket(socket.AF_INET).close(), errno.EPERM)
 
 
-def _refused(attempt: Callable[[], object], code: int) -> bool:
+def _fails_with(attempt: Callable[[], object], code: int) -> bool:
     try:
         attempt()
-    except OSError as fault:
-        return fault.errno == code
+    except OSError as error:
+        return error.errno == code
     return False
 
 

@@ -199,12 +199,12 @@ def _format_error(error: QuorateError | GraphQLError) -> dict[str, Any]:
 
 
 def _error_response(error: QuorateError | GraphQLError) -> Response:
-    said = _format_error(error)
-    return _json_response(msgspec.json.encode({"errors": [said]}), said["extensions"]["status"], [error])
+    formatted = _format_error(error)
+    return _json_response(msgspec.json.encode({"errors": [formatted]}), formatted["extensions"]["status"], [error])
 
 
 def _json_response(body: bytes, status: int, outcomes: Sequence[Any]) -> Response:
-    wait_s = max((one.retry_after_s for one in outcomes if isinstance(one, QuorateError)), default=0)
+    wait_s = max((item.retry_after_s for item in outcomes if isinstance(item, QuorateError)), default=0)
     return Response(body, status, PRIVATE | ({"Retry-After": str(wait_s)} if wait_s else {}), JSON)
 
 
