@@ -1,13 +1,12 @@
 """Proves that one party can open the commitment to an input and has the job's ownership key (protocol R3).
 
-An AND-proof of two statements under one challenge: knowledge of (v, r) with C = vG + rH (Okamoto, CRYPTO 1992) and of x
-with X = xG (Schnorr, CRYPTO 1989), made non-interactive by Fiat and Shamir. The challenge takes in the digest of the
-job core (which names program, limits and result key), C, the key commitment, the ciphertext digest and X, so that a
-proof fits one job, one recipient and one ciphertext. The executors can open C, but do not know x, so they cannot make
-a proof under X. They can make one for the same C under a key of their own: the proof does not show who had the input
-first (docs/security/commitments.md).
+It proves two statements under one challenge: knowledge of (v, r) with C = vG + rH (Okamoto, CRYPTO 1992), and of x with
+X = xG (Schnorr, CRYPTO 1989). The Fiat-Shamir challenge hashes the digest of the job core (program, limits and result
+key), C, the key commitment, the ciphertext digest and X, so a proof is valid for only one job, recipient and
+ciphertext. The executors can open C but do not know x, so they cannot make a proof under X. They can make one for the
+same C under their own key, so the proof does not show who had the input first (docs/security/commitments.md).
 
-Proof bytes: challenge, then the responses for v, r and x, 32 bytes each. Not post-quantum.
+A proof is the challenge followed by the responses for v, r and x, 32 bytes each. It is not post-quantum.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ class OwnershipStatement(NamedTuple):
 
 
 class OwnershipKey:
-    """The private key x. Each job has a new one, so that it does not link two jobs of one requester."""
+    """The private key x. Each job has a new key, so that the keys do not link two jobs of one requester."""
 
     __slots__ = ("_secret", "public")
 
@@ -67,8 +66,7 @@ class OwnershipKey:
 
 
 def prove(statement: OwnershipStatement, opening: InputOpening, key: OwnershipKey, entropy: bytes) -> bytes:
-    """Makes the proof. The nonces are derived from `entropy`, the secrets and the statement together, so that even
-    repeated entropy reveals nothing."""
+    """Create the proof. The nonces also hash the secrets and the statement, so repeated `entropy` reveals nothing."""
     if key.public != statement.owner or commit(opening) != statement.commitment:
         raise InvalidField(
             "a private job's ownership proof cannot be created: the key or the revealed input does not match the "
@@ -89,7 +87,7 @@ def prove(statement: OwnershipStatement, opening: InputOpening, key: OwnershipKe
 
 
 def verify(statement: OwnershipStatement, proof: bytes) -> None:
-    """Raises BadSignature unless `proof` shows both secrets for exactly this statement."""
+    """Raise BadSignature unless `proof` proves knowledge of both secrets for exactly this statement."""
     if len(proof) != PROOF_BYTES:
         raise BadSignature(
             f"the ownership proof has {len(proof)} bytes, which is the wrong size",
@@ -117,12 +115,12 @@ def _challenge(statement: OwnershipStatement, masked: bytes, masked_owner: bytes
 
 
 def sealed_core(job: Job) -> Digest:
-    """The core to which input and proof are bound. A jury has those of the disputed job, so no other input opens."""
+    """Return the digest of the job core that the input and proof are bound to. For a jury, it is the disputed job's."""
     return Digest(job.core.disputes.core) if job.core.disputes else remembered_digest(job.core)
 
 
 def statement_of(job: Job) -> OwnershipStatement:
-    """The statement of a private job (R3)."""
+    """Return the statement that a private job's ownership proof must prove."""
     return OwnershipStatement(
         job_core=sealed_core(job),
         commitment=job.pedersen,

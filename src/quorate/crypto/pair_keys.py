@@ -1,12 +1,13 @@
-"""Keys between two nodes that trust no hub and no certificate (docs/adr/networks.md). Each direction has its own key.
+"""Encrypts messages between two nodes without trusting a hub or a certificate (docs/adr/networks.md).
 
-    writer -> reader   ask:   a new X-Wing public key (ML-KEM-768 and X25519)
-    reader -> writer   grant: a serial number and its key, wrapped for that public key
-    writer -> reader   serial number, counter, and a message under ChaCha20-Poly1305
+Each direction has its own key, which the writer obtains from the reader:
+1. The writer sends a key request (an "ask") with a new X-Wing public key (ML-KEM-768 and X25519).
+2. The reader responds with a "grant": a serial number and its key, encrypted to that public key.
+3. The writer sends each message under ChaCha20-Poly1305, with the serial number and a counter.
 
-Ask and grant are signed by their identity, for this network and this receiver. Only the grant for the present ask
-unwraps, so an old one is useless. The reader derives each key from a secret of its process, so a repeated ask displaces
-no key. Serial number and counter must grow, so no message opens twice. No key is ever written to a disk.
+Requests and grants are signed by their sender, for this network and receiver. Only the grant for the current request
+can be decrypted, so an old grant is useless. The reader derives each key from a secret of its process, so a replayed
+request invalidates no key. Serial number and counter must increase, which prevents replays. No key is written to disk.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import NodeId
 
 ASK, GRANT, SEALED = b"a", b"g", b"s"
-"""The first byte of each form."""
+"""The first byte of each type of message."""
 _SIZES = struct.Struct(">cHHH")
 _HEAD = struct.Struct(">cQQ")
 _NONCE = struct.Struct(">IQ")
@@ -47,7 +48,8 @@ class _Writing(NamedTuple):
 
 
 class PairKeys:
-    """The keys of one process. Its `note` is signed with each ask and grant. Bad bytes raise a QuorateError."""
+    """The pairwise keys of one process. Its `note` is sent with each request and grant. Bad input raises
+    QuorateError."""
 
     def __init__(self, identity: Identity, network: bytes, note: bytes, draw: RandomBytes) -> None:
         self._identity, self._network, self.note, self._draw = identity, network, note, draw
@@ -59,21 +61,22 @@ class PairKeys:
         self._reading = lru_cache(_READERS_KEPT)(lambda peer, serial: ChaCha20Poly1305(self._key(peer, serial)))
 
     def ask(self, peer: NodeId) -> bytes:
-        """The same bytes until a grant is accepted, so that a slow grant is still good."""
+        """Return the key request for `peer`. It stays the same until a grant is accepted, so a late grant is still
+        valid."""
         if peer not in self._asked:
             key = SealKey.generate(self._draw)
             self._asked[peer] = key, self._signed(ASK, peer, key.public)
         return self._asked[peer][1]
 
     def grant(self, peer: NodeId, ask: bytes) -> tuple[bytes, bytes]:
-        """The grant for `ask`, and the peer's note. That note may be old, because anybody can repeat an ask."""
+        """Return the grant for a key request, and the peer's note, which may be stale if the request is a replay."""
         public, note = self._verified(ASK, peer, ask)
         serial = next(self._serials)
         granted = _GRANTED.pack(serial, self._key(peer, serial))
         return self._signed(GRANT, peer, wrap(public, granted, self._use(peer, self._identity.node_id))), note
 
     def accept(self, peer: NodeId, grant: bytes) -> bytes:
-        """Takes the key for writing to `peer`, and returns the peer's present note."""
+        """Store the granted key for writing to `peer`, and return the peer's current note."""
         if peer not in self._asked:
             raise BadSeal(
                 "the peer sent a key, but nobody asked for it: this node has no key exchange open with that node",
@@ -92,7 +95,8 @@ class PairKeys:
         return note
 
     def seal(self, peer: NodeId, channel: int, message: bytes) -> bytes:
-        """Needs an accepted grant. Messages of different channels may overtake each other."""
+        """Encrypt a message, which needs an accepted grant. Only messages of different channels may arrive out of
+        order."""
         serial, cipher, counter = self._writing[peer]
         number = next(counter)
         head = _HEAD.pack(SEALED, serial, number)

@@ -1,7 +1,7 @@
 """Imports rbcl without leaving a file behind.
 
-Its module `_sodium` holds libsodium as text. Each import writes that to a new temporary file, 2.7 MB, loads it and
-forgets it. This fails where the folder is full, or mounted `noexec`. So the library is loaded from memory if possible.
+Its module `_sodium` contains libsodium as text. Each import writes that to a new temporary file of 2.7 MB, loads it,
+and never deletes it. This fails if the directory is full or mounted `noexec`, so we load from memory if possible.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ _MFD_CLOEXEC = 1
 
 
 def load_rbcl() -> ModuleType:
-    """Raises UnsupportedMachine."""
+    """Import and return rbcl. Raises UnsupportedMachine if libsodium cannot be loaded."""
     if HOLDER not in sys.modules and sys.platform == "linux":
         holder = ModuleType(HOLDER)
         vars(holder)["_sodium"] = _loaded(_libsodium())
         sys.modules[HOLDER] = holder
     binding = import_module("rbcl")
-    # What is loaded stays loaded without its name (not on Windows, where a file in use cannot go).
+    # Delete rbcl's temporary file, if any. The library stays loaded. Windows refuses to delete a file in use.
     if litter := getattr(sys.modules[HOLDER], "lib_path", None):
         with contextlib.suppress(OSError):
             Path(litter).unlink()
@@ -36,7 +36,7 @@ def load_rbcl() -> ModuleType:
 
 
 def _libsodium() -> bytes:
-    """It relies on the layout of the one version of rbcl that pyproject.toml allows."""
+    """Extract libsodium from rbcl's source. This relies on the one version of rbcl that pyproject.toml allows."""
     package = find_spec("rbcl")
     if package is None or package.origin is None:
         raise UnsupportedMachine("the package rbcl is missing", field="libsodium", fix="install Quorate again")
@@ -59,7 +59,7 @@ def _loaded(library: bytes) -> ctypes.CDLL:
 
 
 def _from_memory(library: bytes) -> ctypes.CDLL:
-    # Not every build of Python offers this call. If the call fails, `open` refuses its answer.
+    # Not every Python build has `os.memfd_create`. If the call fails, `open` raises ValueError for its result, -1.
     with open(ctypes.CDLL(None).memfd_create(b"libsodium", _MFD_CLOEXEC), "wb") as file:
         file.write(library)
         file.flush()

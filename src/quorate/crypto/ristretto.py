@@ -1,9 +1,8 @@
-"""The prime-order group ristretto255 (RFC 9496). It uses libsodium through the `rbcl` binding, and adds checks that the
-binding lacks.
+"""The prime-order group ristretto255 (RFC 9496), from libsodium's binding `rbcl`, with checks that the binding lacks.
 
-Known faults of rbcl 1.1.2: for an invalid point, its `allow_scalar_zero` multiplications and its addition return the
+Known bugs of rbcl 1.1.2: for an invalid point, its `allow_scalar_zero` multiplications and its addition return the
 identity instead of an error. Scalars above the group order are reduced silently. So call `check_point` and
-`check_scalar` for all points and scalars from outside before you use them.
+`check_scalar` for all untrusted points and scalars before you use them.
 """
 
 from __future__ import annotations
@@ -25,38 +24,37 @@ Scalar = bytes
 
 @cache
 def library() -> Any:
-    """The binding. It is loaded at its first use, because that is slow and only private jobs and validators need it."""
+    """Return the binding. It is loaded lazily, because that is slow and only private jobs and validators need it."""
     from quorate.crypto.rbcl_loading import load_rbcl
 
     return load_rbcl()
 
 
 def scalar(number: int) -> Scalar:
-    """The scalar of an integer, reduced."""
+    """Encode an integer as a scalar, modulo the group order."""
     return (number % ORDER).to_bytes(SCALAR_BYTES, "little")
 
 
 def hash_to_scalar(domain: str, *parts: bytes) -> Scalar:
-    """64 bytes of output, reduced: the bias is below 2^-259."""
+    """Hash to a scalar by reducing 64 bytes of output, so that the bias is below 2^-259."""
     reduced: bytes = library().crypto_core_ristretto255_scalar_reduce(xof(domain, 64, *parts))
     return reduced
 
 
 def hash_to_point(domain: str, *parts: bytes) -> Point:
-    """Hashes to a point with the one-way map of RFC 9496, section 4.3.4. Nobody knows a discrete logarithm of the
-    result."""
+    """Hash to a point whose discrete logarithm nobody knows, with the one-way map of RFC 9496, section 4.3.4."""
     point: bytes = library().crypto_core_ristretto255_from_hash(xof(domain, 64, *parts))
     return point
 
 
 def base_times(factor: Scalar) -> Point:
-    """The generator times `factor`, zero included."""
+    """Return the generator times `factor`, which may be zero."""
     point: bytes = library().crypto_scalarmult_ristretto255_base_allow_scalar_zero(factor)
     return point
 
 
 def times(factor: Scalar, point: Point) -> Point:
-    """A checked point times `factor`, zero included."""
+    """Return a validated point times `factor`, which may be zero."""
     product: bytes = library().crypto_scalarmult_ristretto255_allow_scalar_zero(factor, point)
     return product
 
@@ -82,7 +80,7 @@ def scalar_times(left: Scalar, right: Scalar) -> Scalar:
 
 
 def check_point(point: bytes, field: str) -> None:
-    """Raises BadCommitment unless `point` is the canonical encoding of a point other than the identity."""
+    """Raise BadCommitment unless `point` is the canonical encoding of a point other than the identity."""
     has_form = len(point) == POINT_BYTES and point[-1] < 128  # this libsodium ignores the highest bit
     if not has_form or point == IDENTITY or not library().crypto_core_ristretto255_is_valid_point(point):
         raise BadCommitment(
@@ -93,6 +91,6 @@ def check_point(point: bytes, field: str) -> None:
 
 
 def check_scalar(number: bytes, field: str) -> None:
-    """Raises BadCommitment unless `number` is the canonical encoding of a scalar."""
+    """Raise BadCommitment unless `number` is the canonical encoding of a scalar."""
     if len(number) != SCALAR_BYTES or int.from_bytes(number, "little") >= ORDER:
         raise BadCommitment("the value is not a reduced scalar of ristretto255", field=field)

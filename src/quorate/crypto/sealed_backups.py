@@ -1,6 +1,6 @@
-"""Seals a few bytes that others keep for their owner: AES-256-SIV (RFC 5297) under a key derived from its seal key.
+"""Encrypts small backups that others store for a node, with AES-256-SIV (RFC 5297) under a key from its seal key.
 
-The same bytes are always sealed alike, so a transaction that carries them stays the same when it is repeated.
+The encryption is deterministic, so a transaction that contains a backup stays the same when it is retried.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import BadSeal
 
 PADDED_BYTES = 1024
-"""Sizes are rounded up to a multiple of this, so that the size of an opening does not tell its vote."""
+"""Backups are padded to a multiple of this, so that the size of an unrevealed claim does not give away its vote."""
 
 
 def seal_backup(key: SealKey, plaintext: bytes, place: bytes) -> bytes:
@@ -22,7 +22,7 @@ def seal_backup(key: SealKey, plaintext: bytes, place: bytes) -> bytes:
 
 
 def open_sealed_backup(key: SealKey, sealed: bytes, place: bytes) -> bytes:
-    """Raises BadSeal unless this key sealed it for this place."""
+    """Decrypt a backup. Raises BadSeal unless it was encrypted with this key and with `place` as associated data."""
     try:
         return _cipher(key).decrypt(sealed, [place]).rstrip(b"\0")[:-1]
     except (InvalidTag, ValueError):

@@ -1,14 +1,13 @@
-"""Seals content: only holders of the key can read it, changes are noticed, and each ciphertext opens with one key only
-(protocol R1, R2).
+"""Authenticated, key-committing encryption ("sealing") of a job's input, result and log (protocol R1, R2).
 
-Content is AES-256-GCM in 64 KiB chunks under a key drawn for it alone. The nonce of a chunk is its number (11 bytes)
-and a flag that is 1 on the last chunk (the STREAM construction of Hoang, Reyhanitabar, Rogaway and Vizar, CRYPTO 2015),
-so that dropped, moved, repeated or added chunks do not open. The digest of the job core is associated data of every
-chunk. A GCM ciphertext can open under more than one key. So there is a key commitment, which must be checked before an
-input is opened. `wrapping` wraps the keys for their receivers.
+Each content is encrypted under a new key with AES-256-GCM, in chunks of 64 KiB. The nonce of a chunk is its number (11
+bytes) and a flag that is 1 on the last chunk (the STREAM construction of Hoang, Reyhanitabar, Rogaway and Vizar, CRYPTO
+2015), so dropped, moved, repeated or added chunks are detected. The digest of the job core is associated data of every
+input chunk. A GCM ciphertext can decrypt under more than one key, so the key commitment must be checked before an input
+is decrypted. `wrapping.py` encrypts the keys for their receivers.
 
-In votes, tags stand for outputs and logs. They are keyed, so that nobody without the key can guess a small output from
-its tag.
+Votes contain tags, which are hashes of the output and the log. A private job's tags are keyed, so that nobody without
+the key can guess a small output from its tag.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _WRAPPED_KEY_BYTES = KEY_BYTES + WRAP_OVERHEAD
 
 @dataclass(frozen=True)
 class InputSecret:
-    """The secret with which an executor opens an input and its commitments. It is sent only in wrapped form."""
+    """The secret with which an executor decrypts an input and checks its commitments. It is sent only encrypted."""
 
     content_key: bytes = field(repr=False)
     salt: bytes = field(repr=False)
@@ -55,7 +54,7 @@ class InputSecret:
 
 @dataclass(frozen=True)
 class SealedInput:
-    """A sealed input, which may be stored anywhere, and the secret that opens it. Retries send the same ciphertext."""
+    """An encrypted input, which may be stored anywhere, and its secret. Retries send the same ciphertext."""
 
     ciphertext: bytes = field(repr=False)
     ciphertext_digest: Digest
@@ -73,8 +72,7 @@ class SealedInput:
 
 
 def seal_input(plaintext: bytes, job_core: Digest, draw: RandomBytes) -> SealedInput:
-    """Seals `plaintext` to a job with a new key. The caller cannot choose the key, because using one twice would break
-    GCM."""
+    """Encrypt a job's input with a new key. The caller cannot choose the key, because reusing one would break GCM."""
     secret = InputSecret(draw(KEY_BYTES), draw(SALT_BYTES))
     ciphertext = seal_chunks(secret.content_key, plaintext, job_core)
     return SealedInput(
@@ -87,21 +85,21 @@ def seal_input(plaintext: bytes, job_core: Digest, draw: RandomBytes) -> SealedI
 
 
 def open_input(ciphertext: bytes, secret: InputSecret, job_core: Digest, committed: Digest) -> bytes:
-    """Opens an input. Raises BadSeal if the key does not match its commitment, or if the ciphertext is damaged or
-    belongs to another job."""
+    """Decrypt an input. Raises BadSeal if the key is not the `committed` one, or the data is damaged or another
+    job's."""
     check_key_commitment(secret.content_key, job_core, committed)
     return open_chunks(secret.content_key, ciphertext, job_core)
 
 
 def seal_to(public: bytes, plaintext: bytes, info: bytes, draw: RandomBytes) -> bytes:
-    """Seals a result or log for `public`: a wrapped new key, followed by the chunks. `info` (see `wrap_info`) is the
-    context of both parts."""
+    """Encrypt a result or log to `public`, as a wrapped new key and the chunks. Both are bound to the context
+    `info`."""
     key = draw(KEY_BYTES)
     return wrap(public, key, info) + seal_chunks(key, plaintext, digest("sealed to", info))
 
 
 def open_from(private: SealKey, sealed: bytes, info: bytes) -> bytes:
-    """The plaintext of `seal_to`. Raises BadSeal."""
+    """Decrypt the output of `seal_to`. Raises BadSeal."""
     key = unwrap(private, sealed[:_WRAPPED_KEY_BYTES], info)
     if len(key) != KEY_BYTES:
         raise BadSeal(
@@ -113,12 +111,12 @@ def open_from(private: SealKey, sealed: bytes, info: bytes) -> bytes:
 
 
 def sealed_bytes(plaintext_bytes: int) -> int:
-    """The size of a sealed input: one tag more for each chunk, and at least one chunk."""
+    """Return the size of an encrypted input, which has one authentication tag per chunk and at least one chunk."""
     return plaintext_bytes + TAG_BYTES * max(1, -(-plaintext_bytes // CHUNK_BYTES))
 
 
 def key_commitment(content_key: bytes, job_core: Digest) -> Digest:
-    """kc: binds the job to one content key."""
+    """Return the commitment that binds a job to one content key (`kc` in the protocol)."""
     return keyed(content_key, "kc", job_core)
 
 
@@ -131,8 +129,7 @@ def check_key_commitment(content_key: bytes, job_core: Digest, committed: Digest
 
 
 def out_key(content_key: bytes) -> bytes:
-    """K_out, the key for the tags of result and log. With it, a third party can check an output, but not open
-    anything."""
+    """Return K_out, the key for the tags of result and log. It lets a third party check an output, but not decrypt."""
     return hkdf(content_key, "out")
 
 
@@ -150,17 +147,17 @@ def check_out_key(tag_key: bytes, committed: Digest) -> None:
 
 
 def result_tag(tag_key: bytes, job: bytes, agreement: bytes, output: bytes) -> Digest:
-    """The tag that votes for a private output. Equal outputs of two jobs have different tags."""
+    """Return the tag that represents a private output in votes. Equal outputs of two jobs have different tags."""
     return keyed(tag_key, "result", job, agreement, output)
 
 
 def log_tag(tag_key: bytes, job: bytes, agreement: bytes, log: bytes) -> Digest:
-    """The tag of a private log."""
+    """Return the tag that represents a private log in votes."""
     return keyed(tag_key, "log", job, agreement, log)
 
 
 def public_result_tag(output: bytes) -> Digest:
-    """The tag that votes for a public output. It is the plain digest, and so also the address of the result."""
+    """Return the tag of a public output in votes. It is the plain digest, and so also the result's address."""
     return blob_digest(output)
 
 
@@ -173,7 +170,7 @@ def _nonce(number: int, last: bool) -> bytes:
 
 
 def _slices(data: bytes, size: int) -> Iterator[tuple[int, bool, memoryview]]:
-    """Chunks with their number and whether they are the last. Empty data is one empty chunk."""
+    """Yield each chunk with its number and whether it is the last. Empty data is one empty chunk."""
     view = memoryview(data)
     count = max(1, -(-len(data) // size))
     for number in range(count):
@@ -181,7 +178,7 @@ def _slices(data: bytes, size: int) -> Iterator[tuple[int, bool, memoryview]]:
 
 
 def seal_chunks(key: bytes, plaintext: bytes, associated: bytes) -> bytes:
-    """`key` must never seal anything else."""
+    """Encrypt `plaintext` in chunks. `key` must never encrypt anything else, because the nonces are fixed."""
     cipher = AESGCM(key)
     return b"".join(
         cipher.encrypt(_nonce(number, last), chunk, associated)
@@ -193,7 +190,7 @@ def open_chunks(key: bytes, ciphertext: bytes, associated: bytes) -> bytes:
     cipher = AESGCM(key)
     chunks = []
     for number, last, chunk in _slices(ciphertext, CHUNK_BYTES + TAG_BYTES):
-        # Refuse an empty last chunk after full ones: it would be a second form of the same content.
+        # Reject an empty last chunk after full ones, which would be a second encoding of the same content.
         if len(chunk) < TAG_BYTES or (number and len(chunk) == TAG_BYTES):
             raise BadSeal("the ciphertext is cut short", field="ciphertext")
         try:

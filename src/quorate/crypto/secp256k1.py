@@ -1,7 +1,7 @@
 """ECDSA on secp256k1, in the form that `ecrecover` of an EVM reads (docs/adr/evidence.md). It is not post-quantum.
 
-The library signs and verifies. This file adds the two things that it lacks: the lower of the two values of s, and the
-byte v, by which an EVM finds the key. Both follow from public numbers.
+`cryptography` signs and verifies. This file adds the two things that it lacks: choosing the lower of the two values of
+s, and the byte v, with which an EVM recovers the key. Both are computed from public numbers.
 """
 
 from __future__ import annotations
@@ -20,8 +20,7 @@ _HASHED = utils.Prehashed(SHA256())
 
 
 class EvmKey:
-    """The key with which a signer of the ledger signs for EVM contracts. It follows from the identity, so it needs no
-    file. `public` has x and y."""
+    """A ledger signer's key for EVM contracts, derived from its identity and so never stored. `public` is x and y."""
 
     def __init__(self, identity: Identity) -> None:
         self._key = _key_of(int.from_bytes(identity.seed_for("evm key")) % (ORDER - 1) + 1)
@@ -29,7 +28,7 @@ class EvmKey:
         self.public = point.x.to_bytes(32) + point.y.to_bytes(32)
 
     def sign(self, digest: bytes) -> bytes:
-        """r, s and v. The same digest always gives the same bytes (RFC 6979)."""
+        """Return the signature as r, s and v. It is deterministic (RFC 6979)."""
         r, s = utils.decode_dss_signature(self._key.sign(digest, ec.ECDSA(_HASHED, deterministic_signing=True)))
         s = min(s, ORDER - s)
         return r.to_bytes(32) + s.to_bytes(32) + bytes([_v_of(self._key.public_key(), digest, r, s)])
@@ -44,7 +43,7 @@ def is_evm_key(public: bytes) -> bool:
 
 
 def is_evm_signature(public: bytes, digest: bytes, signature: bytes) -> bool:
-    """Whether s is low, and an EVM recovers this key from the signature."""
+    """Return whether s is low and an EVM would recover this key from the signature."""
     r, s = int.from_bytes(signature[:32]), int.from_bytes(signature[32:64])
     try:
         key = ec.EllipticCurvePublicKey.from_encoded_point(_CURVE, b"\x04" + public)
@@ -59,8 +58,11 @@ def _key_of(number: int) -> ec.EllipticCurvePrivateKey:
 
 
 def _v_of(key: ec.EllipticCurvePublicKey, digest: bytes, r: int, s: int) -> int:
-    """v says whether the point R = (digest/s) G + (r/s) key of a valid signature has an odd y. The library multiplies,
-    but gives only x of the second product. Of its two points, the right one makes a sum whose x is r."""
+    """Return v, which encodes whether the point R = (digest/s) G + (r/s) key of a valid signature has an odd y.
+
+    The library gives only the x of the second product. Of the two points with that x, the right one makes R's x equal
+    r.
+    """
     inverse = pow(s, -1, ORDER)
     first = _key_of(int.from_bytes(digest) * inverse % ORDER).public_key().public_numbers()
     second_x = _key_of(r * inverse % ORDER).exchange(ec.ECDH(), key)

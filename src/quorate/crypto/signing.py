@@ -1,12 +1,12 @@
-"""Identities and signatures: Ed25519 (RFC 8032), ML-DSA (FIPS 204) and both at once (protocol R9).
+"""Identities and signatures: Ed25519 (RFC 8032), ML-DSA (FIPS 204) and a hybrid of both (protocol R9).
 
-A signature covers domain, network, suite, NodeId and digest. Both components of a hybrid sign this same statement. So
-nobody can cut out one component and use it for another suite, identity, network or type tag. The library adds
-randomness to ML-DSA signatures, so two signatures of one statement differ: never compare their bytes.
+A signature covers the domain, network, suite, NodeId and digest. Both components of a hybrid sign this same statement,
+so nobody can extract one component and use it for another suite, identity, network or type tag. ML-DSA signatures are
+randomized, so two signatures of one statement differ: never compare their bytes.
 
 Public keys are checked once and cached. Anyone can sign anything under an Ed25519 key of small order, so every Ed25519
-key must be a point of the prime-order group. libsodium verifies Ed25519, in half the time of OpenSSL. It also refuses
-a signature whose R has small order, which no honest signer makes.
+key must be a point of the prime-order group. libsodium verifies Ed25519, in half the time of OpenSSL. It also rejects a
+signature whose R has small order, which no honest signer makes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.model.signing.identity import PUBLIC_BYTES, SIGNATURE_BYTES, KeyBun
 from quorate.model.units import Digest, Hash, KeyBytes, Millis, Ms, Node, NodeId
 
 UNDATED_MS = Millis(0)
-"""The time of keys that will never be replaced."""
+"""The creation time of keys that will never be replaced."""
 RandomBytes = Callable[[int], bytes]
 """Takes a size and returns that many bytes of entropy."""
 
@@ -50,9 +50,8 @@ _DATELESS_ENTRIES = b"\x68dateless\xf5\x6acreated_ms\x00"
 
 
 class _SecretKeys(Value, frozen=True, tag="secret_keys"):
-    """The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
-    damaged seed would give a valid but different identity.
-    """
+    """An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new
+    identity."""
 
     size_max = 512
 
@@ -68,7 +67,7 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
 
 
 class _LaterKeys(Value, frozen=True, tag="later_keys"):
-    """The content of an identity file after a recovery: the account, its present `keys`, and a digest over both."""
+    """An identity file after an account recovery: the account, its current `keys`, and a checksum over both."""
 
     size_max = 1024
 
@@ -82,7 +81,7 @@ class _LaterKeys(Value, frozen=True, tag="later_keys"):
 
 @lru_cache(maxsize=8192)
 def _checked_keys(bundle: KeyBundle) -> MlDsaPublic | None:
-    """Checks both keys, and returns the one that has to be loaded."""
+    """Validate both keys of a bundle, and return the parsed ML-DSA key if there is one."""
     try:
         quantum = _ML_DSA[bundle.suite][0](bundle.ml_dsa) if bundle.ml_dsa else None
     except ValueError:
@@ -95,15 +94,15 @@ def _checked_keys(bundle: KeyBundle) -> MlDsaPublic | None:
 
 
 def check_bundle(bundle: KeyBundle) -> None:
-    """Raises BadSignature if a key of the bundle is invalid, or if an Ed25519 key has small or mixed order."""
+    """Raise BadSignature if a key of the bundle is invalid, or if an Ed25519 key has small or mixed order."""
     _checked_keys(bundle)
 
 
 @lru_cache(maxsize=8192)
 def node_id(bundle: KeyBundle) -> NodeId:
-    """The id of an account with these first keys: the digest of the bundle."""
+    """Return the id of the account that was created with these keys, which is the digest of the bundle."""
     if bundle.dateless and not bundle.created_ms:
-        # Release 0.1.0 wrote a map of five entries. The two others have the longest keys, so they come last.
+        # Hash the five-entry map of release 0.1.0. The two newer entries have the longest keys, so they come last.
         return NodeId(digest(type_tag(bundle), b"\xa5" + encode(bundle)[1:].removesuffix(_DATELESS_ENTRIES)))
     return NodeId(value_digest(bundle))
 
@@ -122,8 +121,10 @@ def _bad_key_file(fault: str) -> InvalidField:
 
 
 class Identity:
-    """The private keys of one node or person. Its repr shows no secret. Only `to_bytes` returns these keys, for a file
-    of mode 0600. `node_id` is the account, which is the digest of `bundle` unless its keys were replaced."""
+    """The private keys of one node or person. Only `to_bytes` reveals them, for a file of mode 0600.
+
+    `node_id` is the account, which is the digest of `bundle` unless its keys were replaced.
+    """
 
     __slots__ = ("_classical", "_expanded", "_quantum", "_seeds", "bundle", "node_id")
 
@@ -154,9 +155,8 @@ class Identity:
 
     @classmethod
     def generate(cls, suite: Suite, draw: RandomBytes, created_ms: Millis = UNDATED_MS) -> Identity:
-        """New keys, made at `created_ms`. Each component has a new random seed, which is hashed with the names of suite
-        and component. So even repeated entropy never gives two suites the same component key.
-        """
+        """Generate new keys. Each seed is hashed with its suite and algorithm, so even repeated entropy reuses no
+        key."""
         seeds = [
             digest("identity seed", suite.encode(), name, draw(KEY_BYTES)) if size else b""
             for name, size in zip((b"ed25519", b"ml_dsa"), PUBLIC_BYTES[suite], strict=True)
@@ -165,7 +165,7 @@ class Identity:
 
     @classmethod
     def from_bytes(cls, data: bytes) -> Identity:
-        """The identity in `data`. Errors show nothing of the file's content."""
+        """Parse an identity file. Errors reveal nothing of its content."""
         try:
             if type_tag_in(data) == type_tag(_LaterKeys):
                 return cls._later(decode(data, _LaterKeys))
@@ -185,7 +185,7 @@ class Identity:
         return cls.from_bytes(file.keys).for_account(file.account)
 
     def for_account(self, account: NodeId) -> Identity:
-        """The same keys, signing for an account whose first keys they replace."""
+        """Return an identity that signs with these keys for `account`, whose original keys they replace."""
         later = Identity(self.bundle.suite, *self._seeds, self.bundle.created_ms, dateless=self.bundle.dateless)
         later.node_id = account
         return later
@@ -195,7 +195,8 @@ class Identity:
         return self.node_id == node_id(self.bundle)
 
     def require_first_keys(self, what: str) -> None:
-        """For signatures whose readers have no ledger. They can tie only the first keys to an id."""
+        """Raise PolicyRefused if the keys were replaced. A reader without the ledger can link only original keys to an
+        id."""
         if not self.has_first_keys:
             fix = "sign with a pseudonym: quorate key new NAME, then --as NAME"
             raise PolicyRefused(
@@ -216,7 +217,7 @@ class Identity:
         return encode(_SecretKeys(suite, created_ms, classical, quantum, check, self.bundle.dateless))
 
     def sign(self, domain: str, network: bytes, signed: Digest) -> bytes:
-        """The signature over `signed` as a `domain` of `network`: the Ed25519 part, then the ML-DSA part."""
+        """Sign a digest for a domain and a network. Return the Ed25519 part followed by the ML-DSA part."""
         statement = _statement(domain, network, self.bundle.suite, self.node_id, signed)
         return (self._classical.sign(statement) if self._classical else b"") + self._quantum_part(statement)
 
@@ -228,14 +229,16 @@ class Identity:
         return (self._expanded and accelerator.sign(self._expanded, statement)) or self._quantum.sign(statement)
 
     def sign_short(self, domain: str, network: bytes, signed: Digest) -> bytes:
-        """Only the Ed25519 part, if the suite has one. It is for what rests on Ed25519 anyway, and has domains of its
-        own, so it is no part of any whole signature."""
+        """Sign with Ed25519 alone if the suite has it, for messages whose security depends on Ed25519 anyway.
+
+        It uses separate domains, so that it cannot serve as part of a full signature.
+        """
         if self._classical is None:
             return self.sign(_SHORT + domain, network, signed)
         return self._classical.sign(_statement(_SHORT + domain, network, self.bundle.suite, self.node_id, signed))
 
     def seed_for(self, purpose: str) -> bytes:
-        """The secret of another key of this identity. Whoever breaks that key learns nothing about these."""
+        """Derive the seed of another key for `purpose`. Breaking that key reveals nothing about the identity's keys."""
         return digest("identity derived seed", purpose.encode(), *self._seeds)
 
     def __repr__(self) -> str:
@@ -246,8 +249,7 @@ class Identity:
 
 
 def verify(signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signed: Digest, signature: bytes) -> None:
-    """Raises BadSignature unless every component of the bundle's suite has signed `signed` as a `domain` of `network`.
-    `bundle` are the keys that account `signer` holds now."""
+    """Raise BadSignature unless every component of the signature is valid. `bundle` has the signer's current keys."""
     quantum = _checked_keys(bundle)
     classical_size, quantum_size = SIGNATURE_BYTES[bundle.suite]
     if len(signature) != classical_size + quantum_size:
@@ -269,7 +271,7 @@ def verify(signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signe
 def verify_short(
     signer: NodeId, bundle: KeyBundle, domain: str, network: bytes, signed: Digest, signature: bytes
 ) -> None:
-    """Like `verify`, for `Identity.sign_short`."""
+    """Verify a signature from `Identity.sign_short`. Raises BadSignature."""
     if not bundle.ed25519:
         verify(signer, bundle, _SHORT + domain, network, signed, signature)
         return

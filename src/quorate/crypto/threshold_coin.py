@@ -1,13 +1,13 @@
-"""A threshold coin: one value for each name, which enough holders can show and fewer cannot guess (docs/adr/ledger.md).
+"""A threshold coin: a random value for each name, which enough holders can compute together and fewer cannot predict.
 
-The coin is that of Cachin, Kursawe and Shoup (2000). Nobody has its key, which is the sum of several dealings
-(Pedersen, 1991). A holder has several numbered shares of it. All forms are rows of 32-byte points and scalars:
+The scheme is that of Cachin, Kursawe and Shoup (2000); see docs/adr/ledger.md. Nobody has its key, which is the sum of
+secrets that several dealers have shared (Pedersen, 1991). A holder has several numbered shares of it. All messages are
+sequences of 32-byte points and scalars:
+- dealing: a one-time key, a commitment to each coefficient, each share under a mask, and three proofs
+- toss: for each share of the holder, the name's point times the share, and a proof
+- complaint: the secret that holder and dealer have in common, which unmasks a wrong share, and a proof
 
-    dealing     a one-time key, a commitment to each coefficient, each share under a mask, three proofs
-    toss        for each share of the holder: the name's point times the share, and a proof
-    complaint   the secret that holder and dealer have in common, and a proof; it unmasks a wrong share
-
-Bad bytes raise PeerError. libsodium does all arithmetic with secrets.
+Invalid messages raise PeerError. libsodium does all arithmetic with secrets.
 """
 
 from __future__ import annotations
@@ -40,8 +40,10 @@ class _Dealing(NamedTuple):
 
 
 class Holders(NamedTuple):
-    """Who shares a coin: their public keys, and how many shares each has. `threshold` shares show the coin. `context`
-    must differ whenever one of the other fields does."""
+    """The holders of a coin: their public keys, and how many shares each has. `threshold` shares determine the coin.
+
+    `context` must differ whenever one of the other fields does.
+    """
 
     context: bytes
     keys: tuple[Point, ...]
@@ -49,12 +51,13 @@ class Holders(NamedTuple):
     threshold: int
 
     def indexes_of(self, holder: int) -> range:
-        """Indexes of shares count from 1, because the key is the value at 0."""
+        """Return the indexes of a holder's shares. They count from 1, because the key is the polynomial's value at
+        0."""
         first = 1 + sum(self.weights[:holder])
         return range(first, first + self.weights[holder])
 
     def deal(self, seed: bytes) -> bytes:
-        """Always the same bytes, so a dealer has nothing to remember."""
+        """Return the dealing of the holder with this `seed`. It is deterministic, so a dealer needs no stored state."""
         one_time, *coefficients = self._dealt(seed)
         words = [ristretto.base_times(secret) for secret in (one_time, *coefficients)]
         for holder, key in enumerate(self.keys):
@@ -63,14 +66,17 @@ class Holders(NamedTuple):
         return self.signed(seed, b"".join(words))
 
     def signed(self, seed: bytes, body: bytes) -> bytes:
-        """The dealer also proves that it knows its first two points. Otherwise it could have a complaint unmask the
-        shares of another dealer, or cancel that dealer's part of the key."""
+        """Append the dealer's signature, and proofs that it knows the secrets of the dealing's first two points.
+
+        Without these, it could make a complaint unmask another dealer's shares, or cancel that dealer's part of the
+        key.
+        """
         context = self._signed_text(public_key(seed), body)
         known = (_secret(seed), *self._dealt(seed)[:2])
         return body + b"".join(prove_logs(secret, [GENERATOR], context) for secret in known)
 
     def check_dealing(self, dealer: int, data: bytes) -> None:
-        """Checks all but the shares. Only their holders can do that."""
+        """Validate a dealing, except for the correctness of the masked shares, which only their holders can check."""
         dealing, end = self.read(data), -_DEALING_PROOFS * PROOF_BYTES
         for point in dealing.commitments:
             ristretto.check_point(point, "dealing")
@@ -86,7 +92,7 @@ class Holders(NamedTuple):
         return _Dealing(words[0], words[1 : 1 + self.threshold], words[1 + self.threshold :])
 
     def unmasked(self, dealing: _Dealing, holder: int, common: Point) -> list[Scalar] | None:
-        """The holder's shares of one dealing, or None if one is wrong."""
+        """Return the holder's shares of one dealing, or None if any contradicts the commitments."""
         shares = {
             at: scalar_add(dealing.masked[at - 1], scalar_times(scalar(-1), self._mask(common, at)))
             for at in self.indexes_of(holder)
@@ -111,7 +117,7 @@ class Complaint(NamedTuple):
 
 
 class Coin:
-    """The sum of checked dealings, which come with the numbers of their dealers."""
+    """The coin whose key is the sum of validated dealings, which are given as (dealer's number, dealing)."""
 
     def __init__(self, holders: Holders, dealings: Iterable[tuple[int, bytes]]) -> None:
         self._holders = holders
@@ -135,7 +141,8 @@ class Coin:
         return [reduce(scalar_add, column) for column in zip(*rows, strict=True)]
 
     def toss(self, seed: bytes, name: bytes) -> bytes | Complaint:
-        """What the holder of `seed` shows for `name`. It can only complain if a dealer has cheated it."""
+        """Return the holder's contribution to the value for `name`, or its complaint if a dealer gave it a wrong
+        share."""
         shares, base = self._shares_of(seed), self._base(name)
         if isinstance(shares, Complaint):
             return shares
@@ -164,7 +171,7 @@ class Coin:
             )
 
     def value(self, tosses: Mapping[int, bytes]) -> Point | None:
-        """The same for any checked tosses of one name, by their holders. None if they have too few shares."""
+        """Combine validated tosses of one name, by holder, into the coin's value. Return None if shares are too few."""
         parts = [part for holder, toss in tosses.items() for part in self._parts(holder, toss)]
         if len(parts) < self._holders.threshold:
             return None
@@ -217,7 +224,7 @@ def prove_logs(secret: Scalar, bases: Sequence[Point], context: bytes) -> bytes:
 
 
 def check_logs(proof: bytes, bases: Sequence[Point], points: Sequence[Point], context: bytes) -> None:
-    """Raises PeerError. The caller has checked the bases."""
+    """Verify a proof from `prove_logs`, or raise PeerError. The caller must have validated the bases."""
     challenge, response = proof[:SCALAR_BYTES], proof[SCALAR_BYTES:]
     for number in (challenge, response):
         ristretto.check_scalar(number, "proof")

@@ -1,13 +1,13 @@
 """Certificates for mutual TLS from the governors' own authorities (RFC 5280, ECDSA with P-256).
 
-A certificate ties a TLS key to a NodeId: common name = the NodeId in hex (64 characters, the most that X.520 allows),
-and a URI `did:quorate:<NodeId>`. The did:key of a hybrid has about 2,800 characters and fits into a certificate, which
-would then take 3,300 bytes instead of 600 in each handshake; the NodeId is the digest of the same bundle, so the short
-form binds no less. `did:quorate` is this product's own name and stands in no DID registry.
+A certificate binds a TLS key to a NodeId. Its common name is the NodeId in hex (64 characters, the most that X.520
+allows), and it has the URI `did:quorate:<NodeId>`, a method that is in no DID registry. The did:key of a hybrid key has
+about 2,800 characters, and would grow the certificate in each handshake from 600 to 3,300 bytes. The NodeId is the
+digest of the same key bundle, so it binds just as strongly.
 
-TLS does not withstand quantum computers. So everything that others must believe is also signed by the identity itself.
-The keys are P-256, because the TLS libraries of Python and Zenoh accept it everywhere. Times are arguments in
-milliseconds, and the caller provides the randomness. A certificate names no address, because addresses change.
+TLS does not withstand quantum computers, so everything that others must believe is also signed by the identity itself.
+The keys are P-256, because the TLS libraries of Python and Zenoh accept it everywhere. The caller provides the time, in
+milliseconds, and the randomness. A certificate names no address, because addresses change.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.model.units import DAY_MS, DIGEST_BYTES, Millis, NodeId
 PEM_BYTES_MAX = 16 * 1024
 CERTIFICATE_MS = Millis(30 * DAY_MS)
 AUTHORITY_MS = Millis(30 * 365 * DAY_MS)
-"""An authority's own certificate is replaced only with its key."""
+"""The lifetime of an authority's certificate, which is long because it is replaced only together with its key."""
 BACKDATED = timedelta(minutes=5)
 """Certificates start a little in the past, for peers whose clocks are slow."""
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
@@ -63,7 +63,7 @@ class TlsKey:
 
     @classmethod
     def generate(cls, draw: RandomBytes) -> TlsKey:
-        """FIPS 186-5, A.2.1: 64 bits more than the order, reduced."""
+        """Generate a key as in FIPS 186-5, A.2.1, by reducing a number with 64 bits more than the order."""
         number = int.from_bytes(draw(40), "big") % (_P256_ORDER - 1) + 1
         return cls(ec.derive_private_key(number, ec.SECP256R1()))
 
@@ -80,7 +80,7 @@ class TlsKey:
         return cls(private)
 
     def to_pem(self) -> bytes:
-        """PKCS 8, not encrypted, for a file of mode 0600."""
+        """Return the key as unencrypted PKCS 8, for a file of mode 0600."""
         return self._private.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
@@ -93,7 +93,7 @@ class TlsKey:
 
 
 def node_uri(node: NodeId) -> str:
-    """The URI of a node in its certificate."""
+    """Return the URI of a node in its certificate."""
     return f"did:quorate:{node.hex()}"
 
 
@@ -115,14 +115,13 @@ class Authority:
 
     @classmethod
     def create(cls, network_name: str, lifetime: Lifetime, draw: RandomBytes) -> Authority:
-        """A new authority with a self-signed certificate. It can sign certificates of nodes, but no further
-        authorities."""
+        """Create an authority with a self-signed certificate. It can certify nodes, but no further authorities."""
         key = TlsKey.generate(draw)
         builder = _of_authority(f"quorate {network_name}"[:64], key._private.public_key())
         return cls(key, _signed(builder, key, lifetime, draw))
 
     def issue(self, node: NodeId, public_pem: bytes, lifetime: Lifetime, draw: RandomBytes) -> bytes:
-        """A leaf certificate (PEM) that ties the TLS key `public_pem` to `node`, for client and server."""
+        """Issue a client and server certificate (PEM) that binds the TLS key `public_pem` to `node`."""
         if len(node) != DIGEST_BYTES:
             raise InvalidField(
                 f"the node id has {len(node)} bytes, which is the wrong size",
@@ -154,29 +153,31 @@ def _of_node(node: NodeId, public: ec.EllipticCurvePublicKey, authority: x509.Ce
 
 @lru_cache(maxsize=128)
 def is_usual_authority(pem: bytes) -> bool:
-    """Whether `Authority.create` could have made it. One root that Zenoh cannot read would close every session."""
+    """Return whether a root has the form that `Authority.create` gives. Zenoh drops all sessions on an unreadable
+    root."""
     try:
         certificate = _load(pem)
         _check_issued(certificate, certificate)
         (name,) = certificate.subject
         return _has_form(pem, _of_authority(str(name.value), _key_in(certificate)))
-    except Exception:  # the library parses lazily, and has many kinds of errors for it
+    except Exception:  # the library parses lazily, and raises many types of errors
         return False
 
 
 def is_usual_certificate(pem: bytes, authority_pem: bytes) -> bool:
-    """Whether a desk of this product could have made it. Peers may refuse another form, and so cut its node off."""
+    """Return whether a certificate has the form and lifetime that Quorate issues. Peers may reject any other form."""
     try:
         leaf = _load(pem)
         term = leaf.not_valid_after_utc - leaf.not_valid_before_utc - BACKDATED
         usual = _of_node(certified_node(pem), _key_in(leaf), _load(authority_pem))
         return term == timedelta(milliseconds=CERTIFICATE_MS) and _has_form(pem, usual)
-    except Exception:  # as above
+    except Exception:  # the library raises many types of errors
         return False
 
 
 def _has_form(pem: bytes, builder: x509.CertificateBuilder) -> bool:
-    """The library encodes only what it signs, so any key signs the copy."""
+    """Return whether `builder` reproduces the certificate. It signs with a dummy key, as only that yields an
+    encoding."""
     given = _load(pem)
     builder = builder.not_valid_before(given.not_valid_before_utc).not_valid_after(given.not_valid_after_utc)
     copy = builder.serial_number(given.serial_number).sign(ec.derive_private_key(1, ec.SECP256R1()), hashes.SHA256())
@@ -191,13 +192,13 @@ def certificates_in(pems: bytes) -> tuple[bytes, ...]:
 
 
 def issuer_among(leaf_pem: bytes, authorities: Iterable[bytes]) -> bytes:
-    """Empty if none of them has issued it."""
+    """Return the authority that issued the certificate, or empty bytes if none of them did."""
     return next((one for one in sorted(authorities) if is_issued_by(leaf_pem, one)), b"")
 
 
 def check_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, now_ms: Millis) -> None:
-    """Raises BadSignature unless the leaf was issued by the authority, both are in date, and the leaf is tied to
-    `node`."""
+    """Raise BadSignature unless the authority issued the leaf for `node`, and both certificates are valid at
+    `now_ms`."""
     leaf, authority = _load(leaf_pem), _load(authority_pem)
     _check_issued(leaf, authority)
     _check_issued(authority, authority)
@@ -217,14 +218,14 @@ def check_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, now_m
 
 
 def check_own_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, key: TlsKey, now_ms: Millis) -> None:
-    """Like `check_certificate`, and the leaf must be for `key`."""
+    """Check a certificate like `check_certificate`, and also that it was issued for `key`."""
     check_certificate(leaf_pem, authority_pem, node, now_ms)
     if _load(leaf_pem).public_key() != key._private.public_key():
         raise BadSignature("the certificate was issued for another key", field="certificate")
 
 
 def is_issued_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
-    """Whatever their dates are. Raises BadSignature if one of them is no certificate."""
+    """Return whether the authority issued the leaf, ignoring dates. Raises BadSignature if either is malformed."""
     leaf, authority = _load(leaf_pem), _load(authority_pem)
     try:
         _check_issued(leaf, authority)
@@ -234,7 +235,7 @@ def is_issued_by(leaf_pem: bytes, authority_pem: bytes) -> bool:
 
 
 def fingerprint_of(certificate_pem: bytes) -> bytes:
-    """What `openssl x509 -fingerprint -sha256` prints."""
+    """Return the SHA-256 fingerprint, as `openssl x509 -fingerprint -sha256` computes it."""
     return _load(certificate_pem).fingerprint(hashes.SHA256())
 
 
@@ -243,8 +244,7 @@ def expiry_of(certificate_pem: bytes) -> Millis:
 
 
 def certified_node(leaf_pem: bytes) -> NodeId:
-    """The NodeId in a certificate, which must be the same in common name and URI. Does not check who issued the
-    certificate."""
+    """Return the NodeId in a certificate, whose common name and URI must agree. The issuer is not checked."""
     leaf = _load(leaf_pem)
     names = [attribute.value for attribute in leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     try:
@@ -269,7 +269,7 @@ def _moment(at_ms: Millis) -> datetime:
 
 def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=True,  # the authority too signs handshakes, at its admission endpoint
+        digital_signature=True,  # an authority also signs handshakes, at its admission endpoint
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,
