@@ -100,8 +100,8 @@ def verify(statement: OwnershipStatement, proof: bytes) -> None:
             check_scalar(number, FIELD)
         check_point(statement.commitment, "pedersen")
         check_point(statement.owner, "ownership_key")
-    except BadCommitment as fault:
-        raise BadSignature(fault.message, field=fault.field, evidence=fault.evidence) from None
+    except BadCommitment as error:
+        raise BadSignature(error.message, field=error.field, evidence=error.evidence) from None
     masked = commit_minus(value, blinding, challenge, statement.commitment)
     masked_owner = commit_minus(owner, scalar(0), challenge, statement.owner)
     if _challenge(statement, masked, masked_owner) != challenge:

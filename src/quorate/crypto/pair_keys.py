@@ -68,9 +68,9 @@ class PairKeys:
             self._asked[peer] = key, self._signed(ASK, peer, key.public)
         return self._asked[peer][1]
 
-    def grant(self, peer: NodeId, ask: bytes) -> tuple[bytes, bytes]:
+    def grant(self, peer: NodeId, request: bytes) -> tuple[bytes, bytes]:
         """Return the grant for a key request, and the peer's note, which may be stale if the request is a replay."""
-        public, note = self._verified(ASK, peer, ask)
+        public, note = self._verified(ASK, peer, request)
         serial = next(self._serials)
         granted = _GRANTED.pack(serial, self._key(peer, serial))
         return self._signed(GRANT, peer, wrap(public, granted, self._use(peer, self._identity.node_id))), note

@@ -29,9 +29,9 @@ def load_rbcl() -> ModuleType:
         sys.modules[HOLDER] = holder
     binding = import_module("rbcl")
     # Delete rbcl's temporary file, if any. The library stays loaded. Windows refuses to delete a file in use.
-    if litter := getattr(sys.modules[HOLDER], "lib_path", None):
+    if leftover := getattr(sys.modules[HOLDER], "lib_path", None):
         with contextlib.suppress(OSError):
-            Path(litter).unlink()
+            Path(leftover).unlink()
     return binding
 
 
@@ -50,9 +50,9 @@ def _loaded(library: bytes) -> ctypes.CDLL:
         return _from_memory(library)
     try:
         return _from_temporary_file(library)
-    except OSError as fault:
+    except OSError as error:
         raise UnsupportedMachine(
-            f"the library loads neither from memory nor from a temporary file ({fault})",
+            f"the library loads neither from memory nor from a temporary file ({error})",
             field="libsodium",
             fix="set TMPDIR to a directory that has free space and is not mounted noexec",
         ) from None

@@ -116,8 +116,8 @@ def _seed_check(suite: Suite, created_ms: int, ed25519_seed: bytes, ml_dsa_seed:
     return digest("secret keys check", suite.encode(), created_ms.to_bytes(8, "big"), ed25519_seed, ml_dsa_seed)
 
 
-def _bad_key_file(fault: str) -> InvalidField:
-    return InvalidField(fault, field="identity key", fix="restore the key file from a copy")
+def _bad_key_file(message: str) -> InvalidField:
+    return InvalidField(message, field="identity key", fix="restore the key file from a copy")
 
 
 class Identity:
