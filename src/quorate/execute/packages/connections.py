@@ -1,6 +1,6 @@
-"""Opens an address of a package index with the certificates, proxies and passwords that are set up for pip and uv.
+"""Opens the URL of a package index with the certificates, proxies and passwords that are configured for pip and uv.
 
-The client that locks packages and the provider that fetches them both connect here, so they reach the same indexes.
+The client that locks packages and the provider that fetches them both use this module, so they reach the same indexes.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ _CONTEXT_LOCK = threading.Lock()
 
 
 class UnsupportedProxy(OSError):
-    """The standard library can use neither a SOCKS proxy nor one that is reached with TLS."""
+    """The proxy uses SOCKS or TLS, which the standard library does not support."""
 
 
 class UnreadableCertificate(OSError):
-    """A file with certificates that the settings name cannot be loaded."""
+    """A certificate file that is named in the settings cannot be loaded."""
 
 
 class ConnectionSettings(NamedTuple):
-    """Each of the `certificates` is a file or a folder. Without any, those of the system count. Without a `proxy`, the
-    usual variables of the environment count."""
+    """Settings for connecting to an index. Each of `certificates` is a file or directory; if there are none, the
+    system's are used. If `proxy` is empty, the usual environment variables apply."""
 
     trusted_hosts: tuple[str, ...]
     proxy: str
@@ -47,7 +47,7 @@ class ConnectionSettings(NamedTuple):
 
 
 def connection_settings(pip_options: Mapping[str, str], variables: Mapping[str, str]) -> ConnectionSettings:
-    """Join the options of pip with the `variables` of uv. What either of the two tools trusts is trusted."""
+    """Merge pip's options with uv's environment `variables`. Anything that either tool trusts is trusted."""
     return ConnectionSettings(
         trusted_hosts=(*pip_options.get("trusted-host", "").split(), *variables.get("UV_INSECURE_HOST", "").split()),
         proxy=pip_options.get("proxy", ""),
@@ -59,17 +59,17 @@ def connection_settings(pip_options: Mapping[str, str], variables: Mapping[str, 
 def open_address(
     address: str, settings: ConnectionSettings, headers: Mapping[str, str], sources: Sequence[str], silence_s: float
 ) -> http.client.HTTPResponse:
-    """Send one request, and follow its redirects. Raises StatusError, and what `urllib` raises.
+    """Send a request and follow its redirects. Raises StatusError and the exceptions of `urllib`.
 
-    One of the addresses in `sources` may have the password for a host. The password, the proxy and the check of the
-    certificate are chosen again for each redirect, so that none of them carries over to another server.
+    The URLs in `sources` may contain the password for a host. The password, the proxy and the certificate check are
+    chosen again for each redirect, so that none of them carries over to another server.
     """
     target = address
     login = first_login = find_login(address, sources)
     for redirects in range(REDIRECTS_MAX + 1):
         response = _send(target, settings, headers, login, silence_s)
         status = response.status or 200  # a local file has no status
-        if redirects and login and status in (400, 401, 403):  # a signed address may allow no password beside it
+        if redirects and login and status in (400, 401, 403):  # a signed URL may reject an additional password
             response.close()
             response = _send(target, settings, headers, "", silence_s)
             status = response.status if response.status < 300 else status
@@ -119,7 +119,7 @@ def _origin_of(address: str) -> tuple[str, str | None, int]:
 
 def _find_proxies(settings: ConnectionSettings, host: str) -> dict[str, str]:
     usual = urllib.request.getproxies()
-    for exception in usual.get("no", "").split(","):  # urllib knows names in NO_PROXY, but no ranges of addresses
+    for exception in usual.get("no", "").split(","):  # urllib supports names in NO_PROXY, but not IP ranges
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(host) in ipaddress.ip_network(exception.strip(), strict=False):
                 return {}
@@ -128,9 +128,9 @@ def _find_proxies(settings: ConnectionSettings, host: str) -> dict[str, str]:
 
 
 def find_login(address: str, sources: Iterable[str], *, uses_default: bool = True) -> str:
-    """Return USER:PASSWORD from the address, from the nearest source on the same server, or from .netrc.
+    """Return USER:PASSWORD from the URL, from the best-matching source on the same server, or from .netrc.
 
-    `uses_default` allows the entry of .netrc that applies to all hosts.
+    `uses_default` allows the `default` entry of .netrc, which applies to all hosts.
     """
     wanted = urlsplit(address)
     nearest = sorted(sources, key=lambda source: not wanted.path.startswith(urlsplit(source).path.rstrip("/") + "/"))
@@ -148,7 +148,7 @@ def find_login(address: str, sources: Iterable[str], *, uses_default: bool = Tru
 
 @functools.cache
 def _make_context(certificates: tuple[str, ...], client_certificate: str, is_trusted: bool) -> ssl.SSLContext:
-    """Loading the certificates takes longer than the download of a small wheel, so it happens once."""
+    """Return a TLS context. It is cached, because loading certificates is slower than downloading a small wheel."""
     places = [(None, place) if os.path.isdir(place) else (place, None) for place in certificates]
     first_file, first_folder = places[0] if places else (None, None)
     try:

@@ -1,4 +1,4 @@
-"""The files of packages, by their SHA-256. A name only helps to find a file, so a wrong one cannot harm another job."""
+"""Stores package files by SHA-256. A file name is only used to download, so a wrong name cannot harm other jobs."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ from quorate.model.locks.wheel_lock import Wheel
 PinnedPackage = Wheel | CondaPackage | SourceArchive
 PinnedFile = PinnedPackage | OriginalFile
 PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]
-"""Writes the file with this SHA-256 and size to the path. Returns False if it has none. It need not be trusted."""
+"""An untrusted source. It writes the file with this SHA-256 and size to the path, or returns False if it has none."""
 CONTENT, PUBLIC = "package", "public"
 DOWN_S = 60
-"""For so long after an index has not answered, other sources come first. Else each file would wait for it again."""
+"""How long other sources are tried first after an index failed to respond, so that not every file waits for it."""
 _CHANGED = (pip.ALTERED, pip.TOO_LARGE)
 
 
@@ -35,18 +35,18 @@ def entry_name(sha256: bytes) -> str:
 
 
 def sort_largest_first(packages: Iterable[PinnedPackage]) -> list[PinnedPackage]:
-    """Return the order of all stages, in which no large package is left for one connection or core at the end."""
+    """Sort the packages for processing, so that no large one is left for a single connection or core at the end."""
     return sorted(packages, key=lambda one: -one.size_bytes)
 
 
 class NotFetched(WorldError):
-    """The download of a package has failed. `is_missing` says that its channel does not have the file."""
+    """Raised if a package cannot be downloaded. `is_missing` means that its channel does not have the file."""
 
     is_missing = False
 
 
 class PackageFiles:
-    """With `is_permanent`, the new files are those of a runtime: public, and never evicted."""
+    """The cache of package files. With `is_permanent`, new files belong to a runtime: public and never evicted."""
 
     def __init__(self, folder: Path, is_permanent: bool = False) -> None:
         self.cache = TreeCache(folder)
@@ -58,22 +58,22 @@ class PackageFiles:
         return time.monotonic() < self._down_until
 
     def path(self, sha256: bytes) -> Path:
-        """The file may be absent. If it is there, it is whole, and its hash was checked."""
+        """Return the file's path in the cache. If the file exists, it is complete and its hash has been checked."""
         return self.cache.folder / entry_name(sha256) / CONTENT
 
     def is_public(self, sha256: bytes) -> bool:
-        """Whether the file came from an index, or belongs to a runtime."""
+        """Return whether the file came from an index or belongs to a runtime."""
         return self.path(sha256).with_name(PUBLIC).exists()
 
     def is_confirmed(self, package: PinnedPackage) -> bool:
-        """Whether this machine's index or channel has served this content under this name."""
+        """Return whether this machine's index or channel has served this content under this name."""
         try:
             return self.path(package.sha256).with_name(PUBLIC).read_text() == _name_with_channel(package)
         except OSError:
             return False
 
     async def confirm_source(self, package: PinnedPackage) -> str:
-        """Download the package unless it `is_confirmed`, even if the cache has it. Return the fault, or nothing."""
+        """Download the package unless it `is_confirmed`, even if it is cached. Return an error message or ""."""
         if self.is_confirmed(package):
             return ""
         with contextlib.ExitStack() as held:
@@ -84,7 +84,7 @@ class PackageFiles:
         return ""
 
     async def add(self, package: PinnedFile, source: Path, *, is_public: bool = False) -> None:
-        """Keeps a copy of a local file. Raises a UserError if it is not that package."""
+        """Copy a local file into the cache. Raises a UserError if it does not match the package."""
         await in_thread(lambda: check_file(package, source))
         with contextlib.ExitStack() as held:
             if not await self._hold_intact(package, held):
@@ -94,25 +94,25 @@ class PackageFiles:
                     await self._keep(package, draft / CONTENT, held, is_public)
 
     async def add_content(self, package: PinnedPackage, content: bytes) -> None:
-        """Keep a file of a bundle. It is stored only by its hash, and is neither public nor confirmed."""
+        """Store a file from a bundle. It is stored only by its hash, and is neither public nor confirmed."""
         with self.cache.typed_faults(), tempfile.NamedTemporaryFile() as copy:
             copy.write(content)
             copy.flush()
             await self.add(package, Path(copy.name))
 
     async def read(self, file: OriginalFile, elsewhere: PackageSource | None = None) -> bytes | None:
-        """Returns the content from the cache or from `elsewhere`, or None if neither has it intact."""
+        """Return the content from the cache or from `elsewhere`, or None if neither has an intact copy."""
         with contextlib.ExitStack() as held:
             is_there = await self._hold_intact(file, held) or await self._borrow(file, held, elsewhere)
             return self.path(file.sha256).read_bytes() if is_there else None
 
     async def fetch(self, package: PinnedPackage, elsewhere: PackageSource | None = None) -> Path:
-        """Asks the cache, this machine's index, and then `elsewhere`. Raises a QuorateError that names the file."""
+        """Get the file from the cache, this machine's index or `elsewhere`. Raises a QuorateError that names it."""
         with contextlib.ExitStack() as held:
             return await self.hold(package, held, elsewhere)
 
     async def hold(self, package: PinnedPackage, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> Path:
-        """As `fetch`, and the file stays until `held` is closed."""
+        """Like `fetch`, but also protect the file from eviction until `held` is closed."""
         before, after = (elsewhere, None) if self.is_index_down else (None, elsewhere)
         if not (await self._hold_intact(package, held) or await self._borrow(package, held, before)):
             fault = await self._download(package, held)
@@ -126,14 +126,14 @@ class PackageFiles:
         return path
 
     async def _download(self, package: PinnedPackage, held: contextlib.ExitStack, is_repeat: bool = False) -> str:
-        """Ask this machine's index or channel. Return why that failed, or nothing."""
+        """Download from this machine's index or channel, and return an error message, or "" on success."""
         async with self.cache.draft(hashlib.sha256(repr(package).encode()).hexdigest()) as draft:
             if not is_repeat and self.cache.hold(entry_name(package.sha256), held):
                 return ""
             await self._reserve(draft, 2 * package.size_bytes, package)  # pip makes a copy
             try:
                 fault = await self._download_into(package, draft)
-            except NotFetched:  # of the package that names the server; a peer may still have the wanted one
+            except NotFetched:  # the package with the server's URL failed; a peer may still have `package`
                 fault = "the address of its server could not be downloaded"
             if fault.startswith((pip.NO_ANSWER, pip.BUSY)):
                 self._down_until = time.monotonic() + DOWN_S
@@ -159,7 +159,7 @@ class PackageFiles:
     async def _borrow(self, package: PinnedFile, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> bool:
         if elsewhere is None:
             return False
-        # Nobody waits for this draft: a requester may stall, or may be a node that shares this cache.
+        # Use a random name so that nobody waits for this draft: the sender may stall, or may share this cache.
         async with self.cache.draft(os.urandom(8).hex()) as draft:
             await self._reserve(draft, package.size_bytes, package)
             has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
@@ -223,7 +223,7 @@ class PackageFiles:
 
 
 def describe_fault(package: PinnedPackage, fault: str) -> str:
-    """Return why a download has failed. The servers of sources are known to replace a file under the same name."""
+    """Reword a download error for the user. Servers of source archives sometimes replace a file under its name."""
     from quorate.execute.packages.source_archives import NOT_FOUND
 
     if not isinstance(package, SourceArchive):
@@ -237,7 +237,7 @@ def describe_fault(package: PinnedPackage, fault: str) -> str:
 
 
 def check_file(package: PinnedFile, path: Path) -> None:
-    """Raises UnreadableFile, or InvalidField unless the file is exactly that package."""
+    """Check that the file is exactly this package. Raises InvalidField or UnreadableFile."""
     fix = f"get it with: {_by_hand(package)}" if isinstance(package, Wheel) else "copy it again"
     if isinstance(package, OriginalFile):
         fix = f"get {package.file_name} from {package.origin}"
@@ -257,7 +257,7 @@ def check_file(package: PinnedFile, path: Path) -> None:
 
 
 def _name_with_channel(package: PinnedFile) -> str:
-    """Return the name under which a file is confirmed, so that one of bioconda cannot pass for conda-forge's."""
+    """Return the name under which a file is confirmed, so that a bioconda file cannot pass as conda-forge's."""
     if isinstance(package, CondaPackage) and package.is_bioconda:
         return f"{package.channel}::{package.file_name}"
     return package.file_name

@@ -1,7 +1,7 @@
-"""Downloads one wheel or source archive from the operator's indexes by its file name (PEP 503), without opening it.
+"""Downloads a wheel or source archive from the operator's indexes by its file name (PEP 503), without opening it.
 
-pip reads the metadata of what it downloads, and refuses old wheels such as pandas 0.23. It also takes a second to
-start. So it is asked only where this module cannot connect: for a keyring, a SOCKS proxy, or its own certificates.
+pip reads the metadata of each download, rejects old wheels such as pandas 0.23, and takes a second to start. It is
+therefore only a fallback for when this module cannot connect: with a keyring, a SOCKS proxy or pip's own certificates.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ _LEFT_TO_PIP = (pip.REFUSED, pip.NOT_TRUSTED, _UNUSUAL_PROXY)
 
 
 class _DownloadError(Exception):
-    """Its text goes to requesters, so it never has an address of the operator."""
+    """A failed download. The message is sent to requesters, so it never contains the operator's URLs."""
 
 
 async def download(wheel: Wheel | SourceArchive, folder: Path) -> str:
-    """Put the file into `folder`, where the caller checks its hash. Return why that failed, or nothing."""
+    """Download the file into `folder`, and return an error message or "". The caller checks its hash."""
     try:
         settings = await read_index_settings(folder)
     except WorldError:
@@ -70,12 +70,12 @@ class _Download:
         self._file = file
 
     def try_sources(self) -> str:
-        """Return nothing once one source has given the right bytes, and else the most telling cause."""
+        """Return "" as soon as a source supplies the right bytes, or else the most informative error message."""
         pages = [f"{index.rstrip('/')}/{self._wheel.package}/" for index in self._settings.indexes]
         causes = []
         for source in (*self._settings.links, *pages):
             cause = self._try_source(source)
-            if cause == pip.ALTERED and not self._file.closed:  # without a stated length, only the hash shows a cut
+            if cause == pip.ALTERED and not self._file.closed:  # retry once: the download may have been cut off
                 cause = self._try_source(source)
             if not cause or self._file.closed:
                 return cause
@@ -96,7 +96,7 @@ class _Download:
         return ""
 
     def _find_file(self, source: str) -> str:
-        """Return the address of the wheel. `source` is a page with links, a folder, or the wheel itself."""
+        """Return the wheel's URL. `source` is a page with links, a directory, or the wheel itself."""
         if "://" not in source and not source.startswith("file:"):
             source = Path(source).expanduser().absolute().as_uri()
         is_local = source.startswith("file:")
@@ -108,8 +108,8 @@ class _Download:
         else:
             base, page = transfers.read_page(self._make_opener(source, source), _PAGE_TYPES, PAGE_BYTES_MAX)
             links = ["".join(groups) for groups in _LINK.findall(page.decode(errors="replace"))]
-            version = self._wheel.version.partition("+")[0].rpartition("!")[2]  # these two signs may be quoted
-            version = version if version in self._wheel.file_name else ""  # an old archive may spell it otherwise
+            version = self._wheel.version.partition("+")[0].rpartition("!")[2]  # links may percent-encode + and !
+            version = version if version in self._wheel.file_name else ""  # old archives may spell it differently
             links = [urljoin(base, html.unescape(link)) for link in links if version in link]
         for link in links:
             parts = urlsplit(link)
@@ -122,7 +122,7 @@ class _Download:
         return lambda headers: open_address(address, self._settings.connection, headers, [source], pip.SILENCE_S)
 
     def _check_hash(self) -> None:
-        """The hash is checked here too, so that another source is tried if this one has another file of that name."""
+        """Check the hash here too, so that the next source is tried if this one has another file of that name."""
         self._file.seek(0)
         digest = hashlib.sha256()
         while piece := self._file.read(MIB):
@@ -132,7 +132,7 @@ class _Download:
 
 
 def name_cause(fault: Exception) -> str:
-    """Return the cause of a failed download, in words that reveal no address."""
+    """Return the cause of a failed download as a message that reveals no URL."""
     if isinstance(fault, StatusError):
         if fault.status in (401, 403, 407):
             return pip.REFUSED
@@ -150,7 +150,7 @@ def name_cause(fault: Exception) -> str:
 
 
 class IndexSettings(NamedTuple):
-    """The fields have the meanings of pip's options. `links` is `--find-links`."""
+    """The package sources, with the meanings of pip's options. `links` is `--find-links`."""
 
     indexes: tuple[str, ...]
     links: tuple[str, ...]
@@ -158,9 +158,9 @@ class IndexSettings(NamedTuple):
 
 
 async def read_index_settings(scratch: Path) -> IndexSettings:
-    """Read where the operator gets wheels from: the settings of pip, with the indexes of uv in front.
+    """Return the operator's sources of wheels: pip's settings, over which uv's indexes take precedence.
 
-    uv may write to the folder `scratch`. Raises WorldError if the settings of pip cannot be read.
+    uv may write to the directory `scratch`. Raises WorldError if pip's settings cannot be read.
     """
     options = read_pip_options()
     main = options.get("index-url") or await pip.default_index(scratch)

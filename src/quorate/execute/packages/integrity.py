@@ -1,4 +1,4 @@
-"""Checks the entries that have a checksum: the native runtime's root, and the jail's pinned back end."""
+"""Verifies the cache entries that have a checksum: the native runtime's root and the jail's back end."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ CHECKSUM = "checksum"
 
 
 def has_lost_files(cache: TreeCache, name: str, *trees: str) -> bool:
-    """Return whether the entry exists, but not with all its files. It reads them only if a quick check fails."""
+    """Return whether the entry exists but is incomplete. Its files are read only if a quick check fails."""
     entry = cache.folder / name
     if not entry.exists() or cache.is_complete(name):
         return False
     if not ((entry / RECORD).exists() and is_intact(entry, *trees)):
         return True
-    cache.adopt(name)  # it is a copy of an entry that had no inventory
+    cache.adopt(name)  # the entry is an intact copy of one that had no inventory
     return False
 
 
@@ -30,7 +30,7 @@ def is_intact(entry: Path, *trees: str) -> bool:
 
 
 def tree_digest(*folders: Path) -> str:
-    """Covers names, modes, contents and the targets of links."""
+    """Return a hash of the names, modes, contents and symlink targets below the directories."""
     digest = hashlib.sha256()
     for folder in folders:
         for path in sorted(folder.rglob("*")):

@@ -1,4 +1,4 @@
-"""Names a file as its makers publish it. No package index has it, so the user or a peer brings it."""
+"""Describes a file as its authors publish it. No package index has it, so the user or a peer must supply it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class OriginalFile(NamedTuple):
-    """`origin` tells the user where the file is published."""
+    """A published file. `origin` names the place where the user can get it."""
 
     file_name: str
     origin: str

@@ -1,4 +1,4 @@
-"""Runs pip, and downloads a wheel with it where `index.py` cannot connect. It installs nothing, and builds nothing."""
+"""Runs pip, and downloads a wheel with it when `index.py` cannot connect. Nothing is installed or built."""
 
 from __future__ import annotations
 
@@ -46,15 +46,15 @@ CAUSES = {
     "No matching distribution": NOT_FOUND,
     "MemoryError": "its metadata is too large",
 }
-"""pip's own words may hold the operator's addresses, and ours go to requesters."""
+"""Maps patterns in pip's output, which may contain the operator's URLs, to messages that requesters may see."""
 _LINES_OF_UV: dict[tuple[object, ...], list[str]] = {}
-"""The answers of uv, by the variables and files that configure it. Otherwise each wheel would start uv twice."""
+"""Caches uv's output by the variables and files that configure uv. Otherwise each wheel would start uv twice."""
 
 
 async def download(wheel: Wheel, folder: Path) -> str:
-    """Puts the file into `folder`. Returns why that failed, or nothing."""
+    """Download the wheel into `folder`, and return an error message, or "" on success."""
     wanted = folder / "wanted.txt"
-    wanted.touch(mode=0o600)  # the address of an index may hold a password
+    wanted.touch(mode=0o600)  # the URL of an index may contain a password
     pin = f"{wheel.package} (=={wheel.version}) --hash=sha256:{wheel.sha256.hex()}"
     command = [*_pip_command(), *QUIET, "download", *ONLY_FILES, *_tag_options(wheel), "--retries=1"]
     command += [f"--timeout={SILENCE_S}", f"--dest={folder}", f"--requirement={wanted}"]
@@ -69,7 +69,7 @@ async def download(wheel: Wheel, folder: Path) -> str:
 
 
 def _tag_options(wheel: Wheel) -> list[str]:
-    """pip must accept this wheel, whatever Python and machine it runs on. So the options follow from its own tags."""
+    """Return pip options that match the wheel's own tags, so that pip accepts it on any Python and machine."""
     pythons, abis, platforms = wheel.file_name.removesuffix(".whl").split("-")[-3:]
     minor = max(map(int, re.findall(r"(?:cp|py)3(\d\d?)", pythons)), default=13)
     options = [f"--python-version=3.{minor}", "--implementation=cp", *(f"--abi={abi}" for abi in abis.split("."))]
@@ -77,7 +77,7 @@ def _tag_options(wheel: Wheel) -> list[str]:
 
 
 async def indexes_of_uv(folder: Path) -> list[str]:
-    """What the user has set up for uv, as lines for pip. uv itself cannot download a wheel without unpacking it."""
+    """Return the user's uv indexes as option lines for pip. uv cannot download a wheel without unpacking it."""
     own = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
     places = (own, *os.environ.get("XDG_CONFIG_DIRS", "/etc/xdg").split(":"), "/etc")
     files = [*(f"{place}/uv/uv.toml" for place in places), os.environ.get("UV_CONFIG_FILE", "")]
@@ -96,7 +96,7 @@ async def default_index(folder: Path) -> str:
 
 
 async def _ask_uv(folder: Path, settings: tuple[object, ...]) -> list[str]:
-    """Return uv's sources as lines for pip. Without `settings`, uv ignores all that the user has configured."""
+    """Return uv's sources as option lines for pip. If `settings` is empty, the user's configuration is ignored."""
     if settings not in _LINES_OF_UV:
         command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--color=never", "--directory=/"]
         command += [f"--python={sys.executable}", f"--cache-dir={folder}/uv", "--emit-index-url", "--emit-find-links"]
@@ -135,7 +135,7 @@ async def _run(
 
 
 def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.CompletedProcess[str]:
-    """Raises WorldError if this machine has no pip."""
+    """Run pip with these arguments, and capture its output. Raises WorldError if this machine has no pip."""
     command = [*_pip_command(), *QUIET, *words]
     return subprocess.run(
         command,
@@ -149,15 +149,15 @@ def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.Completed
 
 
 def _without_further_lists(variables: Mapping[str, str]) -> dict[str, str]:
-    """A list that the settings add could name a source archive or say `--no-binary`, and its code would then run.
-    An empty list in a variable also replaces one in pip's files of settings."""
+    """Return `variables` without extra requirement or constraint files, which could make pip run a package's code by
+    naming a source archive or `--no-binary`. Setting them to /dev/null also overrides pip's configuration files."""
     lists = r"UV_(CONSTRAINT|OVERRIDE)|PIP_(GROUP|EDITABLE|REQUIREMENTS?(_FROM_SCRIPT)?|CONSTRAINT)"
     kept = {name: value for name, value in variables.items() if not re.fullmatch(lists, name)}
     return kept | {"PIP_REQUIREMENT": os.devnull, "PIP_CONSTRAINT": os.devnull}
 
 
 def _pip_command() -> list[str]:
-    """An environment that uv has made has no pip. Then the machine's will do, Python's own copy, or one of uv."""
+    """Return the command for pip. uv's environments lack it, so try the system's, Python's bundled one, or uv's."""
     if find_spec("pip"):
         return [sys.executable, "-P", "-m", "pip"]
     if program := shutil.which("pip3"):

@@ -13,8 +13,8 @@ CERTIFICATE_FIX = "set SSL_CERT_FILE to a file with the issuer's certificate"
 
 
 def read_pip_options() -> dict[str, str]:
-    """Return the options by their long names, in the order of precedence that pip documents. `pip config list` would
-    take half a second. Raises WorldError if a file is damaged, because another index must not take its place."""
+    """Return pip's options by their long names, with pip's documented precedence (`pip config list` would take half a
+    second). Raises WorldError if a file cannot be parsed, because ignoring it could select another index."""
     sections: dict[str, dict[str, str]] = {"global": {}, "install": {}, "download": {}}
     for path in _list_pip_files():
         parser = configparser.RawConfigParser(strict=False)
@@ -36,7 +36,7 @@ def read_pip_options() -> dict[str, str]:
 
 
 def list_certificates(pip_options: Mapping[str, str], variables: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the files and folders of certificates that pip or uv trusts. Like uv, this ignores a missing bundle."""
+    """Return the certificate files and directories that pip or uv trusts. Like uv, ignore a missing bundle."""
     of_requests = variables.get("REQUESTS_CA_BUNDLE") or variables.get("CURL_CA_BUNDLE", "")
     bundles = filter(os.path.exists, (of_requests, variables.get("SSL_CERT_FILE", "")))
     return tuple(dict.fromkeys(filter(None, (pip_options.get("cert"), *bundles))))

@@ -1,4 +1,4 @@
-"""Decides which failed requests are repeated, and after what pause. All downloads share this policy."""
+"""The retry policy of all downloads: which failed requests are retried, and after what pause."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from urllib.error import URLError
 
 FIRST_PAUSE_S = 0.5
 WAIT_S_MAX = 60
-"""The limit on the sum of the pauses between tries that make no progress."""
+"""The maximum total time to pause between attempts that make no progress."""
 TRIES = 5
 INTERRUPTED_TRIES = 3
 UNREACHABLE_TRIES = 2
-"""A machine without a network must soon turn to its other sources."""
+"""Few attempts, because a machine without a network should soon fall back to its other sources."""
 RESUMES_MAX = 50
 _Result = TypeVar("_Result")
 
 
 class StatusError(OSError):
-    """The server has responded with an error. The text has no address, because that may contain a secret."""
+    """An HTTP error response. The message omits the URL, which may contain a secret."""
 
     def __init__(self, status: int, retry_after: str = "") -> None:
         self.status = status
@@ -37,7 +37,7 @@ class StatusError(OSError):
 
 
 class CutOff(ConnectionError):
-    """The response has ended before its stated length."""
+    """The response ended before its declared length."""
 
     def __init__(self) -> None:
         super().__init__("the response ended early")
@@ -48,7 +48,7 @@ def call_with_retries(
 ) -> _Result:
     """Call `request` until it succeeds, or raise its last error.
 
-    The tries are counted anew whenever `count_kept_bytes` shows that a download has come further.
+    The count of attempts is reset whenever `count_kept_bytes` shows that a download has made progress.
     """
     failures = resumes = kept_bytes = 0
     waited_s = 0.0
@@ -60,7 +60,7 @@ def call_with_retries(
                 kept_bytes = count_kept_bytes()
                 resumes += 1
                 waited_s = failures = 0
-            # The random part keeps parallel downloads from returning all at once.
+            # The jitter keeps parallel downloads from retrying all at once.
             pause_s = max(FIRST_PAUSE_S * 2**failures * random.uniform(1, 1.25), getattr(fault, "wait_s", 0))
             failures += 1
             waited_s += pause_s
@@ -70,7 +70,7 @@ def call_with_retries(
 
 
 def find_busy_address(error: str) -> str:
-    """Return the address that an error of uv or rattler reports as busy, or an empty string."""
+    """Return the URL for which an error message of uv or rattler reports status 429 or 503, or ""."""
     found = re.search(r"\((?:429|503) [\w\s]+\)\s+for\s+url\s+\((http\S+)\)", error)
     return found[1] if found else ""
 
@@ -89,7 +89,7 @@ def _count_allowed_tries(fault: Exception) -> int:
 
 
 def _parse_retry_after(text: str) -> int:
-    """Return the seconds that the header states as a number or as a date, or 0 if it is malformed."""
+    """Parse a Retry-After header, which is a number or a date, into seconds. Return 0 if it is malformed."""
     with contextlib.suppress(ValueError, OverflowError):
         date = email.utils.parsedate_tz(text)
         seconds = email.utils.mktime_tz(date) - int(time.time()) if date else round(float(text))

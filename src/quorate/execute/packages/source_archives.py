@@ -40,13 +40,13 @@ _R_WITH_MIRRORS = CondaPackage(
     bytes.fromhex("8b0fbee2fe683002223cef3c5e488937536ba1eea50babe874a8771a9eb892b9"),
     24_438_360,
 )
-"""R lists the mirrors of its repositories, and the first of each is the default one. The file is pinned, because the R
-of a job could name any address."""
+"""The R package whose mirror lists supply the default mirrors (the first entry of each list). A fixed package is used,
+because a job's own R could list any URL."""
 _MIRROR_LISTS = {"lib/R/doc/CRAN_mirrors.csv": "cran", "lib/R/doc/BioC_mirrors.csv": "bioconductor"}
 
 
 class SourcePlace(NamedTuple):
-    """Where a source is, as in a `SourceArchive`. A reference may end with any name of a commit."""
+    """The location of a source, with the fields of a `SourceArchive`. `reference` may end with any git revision."""
 
     origin: SourceOrigin
     package: str
@@ -55,7 +55,7 @@ class SourcePlace(NamedTuple):
 
 
 def list_paths(place: SourcePlace) -> list[str]:
-    """Return the paths below a mirror at which the file may be. Only the newest version is outside the archive."""
+    """Return the file's possible paths on a mirror. All versions but the newest are under `Archive/`."""
     origin, package, version, reference = place
     if origin in _GIT_PATHS:
         repository, _, commit = reference.rpartition("/")
@@ -66,29 +66,29 @@ def list_paths(place: SourcePlace) -> list[str]:
 
 
 def locate_mirror(origin: str) -> str:
-    """Return the address at which this machine asks the origin, or nothing for the default mirror that R lists."""
+    """Return the base URL that this machine uses for the origin, or "" for R's default mirror."""
     return os.environ.get(MIRROR_VARIABLES[origin]) or _GIT_HOSTS.get(origin, "")
 
 
 async def download(
     origin: str, paths: list[str], target: Path, bytes_max: int, fetch: Callable[[CondaPackage], Awaitable[Path]]
 ) -> str:
-    """Write the first of the files that the origin's mirror has to `target`. Return why that failed, or nothing.
+    """Download the first of `paths` that the origin's mirror has to `target`. Return an error message or "".
 
-    `fetch` returns the place of a conda package, and raises a QuorateError.
+    `fetch` returns the local path of a conda package, or raises a QuorateError.
     """
     if origin == "address":
         return "it is from a repository whose address is not published"
     mirror = locate_mirror(origin) or (await find_default_mirrors(fetch))[origin]
     for path in paths:
         fault = await conda.download_address(f"{mirror.rstrip('/')}/{path}", target, bytes_max)
-        if not re.search(r"(status |\()40[34]", fault):  # object stores answer 403 for a file that they lack
+        if not re.search(r"(status |\()40[34]", fault):  # object stores return 403 for a missing file
             return fault
     return NOT_FOUND
 
 
 async def find_default_mirrors(fetch: Callable[[CondaPackage], Awaitable[Path]]) -> dict[str, str]:
-    """Return the addresses of CRAN and Bioconductor. They are stored, so R's package is fetched only once."""
+    """Return the URLs of CRAN and Bioconductor. They are cached on disk, so R's package is fetched only once."""
     stored = cache_folder() / "r-mirrors.json"
     with suppress(OSError, ValueError):
         return dict(json.loads(stored.read_bytes()))

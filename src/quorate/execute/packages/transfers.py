@@ -16,7 +16,7 @@ from quorate.execute.packages.retries import CutOff, StatusError, call_with_retr
 from quorate.model.units import MIB
 
 Opener = Callable[[Mapping[str, str]], HTTPResponse]
-"""Sends one request with these headers."""
+"""A function that sends one request with the given headers."""
 
 
 class Oversized(OSError):
@@ -24,7 +24,7 @@ class Oversized(OSError):
 
 
 def read_page(send: Opener, media_types: str, bytes_max: int) -> tuple[str, bytes]:
-    """Return the final address of a page, and its content. A part of a page would hide versions, so it is an error."""
+    """Return a page's final URL and content. A truncated page would hide versions, so it is an error."""
 
     def read() -> tuple[str, bytes]:
         body = io.BytesIO()
@@ -47,7 +47,7 @@ def write_file(send: Opener, file: IO[bytes], bytes_max: int) -> None:
 
 
 async def run_detached(download: Callable[[], str]) -> str:
-    """Run a download in a thread for which a cancelled caller does not wait. It ends when it finds its file closed."""
+    """Run a download in a thread that a cancelled caller does not wait for. It stops once its file is closed."""
     outcome: concurrent.futures.Future[str] = concurrent.futures.Future()
     outcome.set_running_or_notify_cancel()
 
@@ -87,7 +87,7 @@ class _Transfer:
             raise CutOff
 
     def _request_rest(self) -> HTTPResponse | None:
-        """Return a response with the whole file, or with exactly the rest of the same version, or else None."""
+        """Request the rest of the file. Return None unless the response is exactly that rest, or the whole file."""
         if start := self.count_kept_bytes():
             try:
                 response = self._send({"Range": f"bytes={start}-", "If-Range": self._validator})
@@ -111,7 +111,7 @@ def _read_validator(response: HTTPResponse) -> str:
 
 
 def _copy_body(response: HTTPResponse, file: IO[bytes], bytes_max: int) -> None:
-    while piece := response.read1(MIB // 4):  # `read` has no bound if a chunk states a negative size
+    while piece := response.read1(MIB // 4):  # `read` is unbounded if a chunk declares a negative size
         if file.tell() + len(piece) > bytes_max:
             raise Oversized(f"the response is larger than {bytes_max:,} bytes")
         file.write(piece)

@@ -1,8 +1,8 @@
-"""A cache that notices when its unpacked trees have lost files, as after a cleaning of the cache folder by age.
+"""A cache that detects when its unpacked trees have lost files, for example to a cleaner that deletes old files.
 
-Deleting a file sets the change time of its folder. A cleaner can restore the other times, as systemd-tmpfiles does, but
-not that one. So each entry has an inventory of its folders, and a check usually takes one stat(2) for each folder and
-none for a file. Contents are not compared.
+Deleting a file updates its directory's ctime. A cleaner can restore the other timestamps, as systemd-tmpfiles does, but
+not the ctime. Each entry therefore has an inventory of its directories, and a check usually needs one stat(2) for each
+directory and none for files. Contents are not compared.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class ListedFolder(NamedTuple):
 
 
 class TreeCache(FolderCache):
-    """An entry that has lost files counts as absent, so whoever needs it makes it again."""
+    """A cache in which an entry that has lost files counts as absent, so the next user rebuilds it."""
 
     def hold(self, name: str, held: contextlib.ExitStack) -> bool:
         if name.startswith(HASHED_KINDS):
@@ -56,12 +56,12 @@ class TreeCache(FolderCache):
 
     async def make(self, name: str, held: contextlib.ExitStack, fill: Callable[[Path], Awaitable[CacheRecord]]) -> None:
         async def fill_and_list(draft: Path) -> CacheRecord:
-            # The files of a draft are dated long ago, so a cleaner that visits it also takes this one.
+            # Unpacked files have old timestamps. A cleaner that deletes them also deletes this old sentinel.
             (draft / SENTINEL).touch()
             os.utime(draft / SENTINEL, (0, 0))
             record = await fill(draft)
             await in_thread(lambda: _write_inventory(draft, _list_folders(draft)))
-            # An entry that was linked from incomplete parts would match its own inventory for ever.
+            # Check the linked entries too: an entry linked from incomplete ones would always match its inventory.
             has_complete_parts = await in_thread(lambda: all(map(self.is_complete, record.needs)))
             if not (has_complete_parts and (draft / SENTINEL).exists()):
                 raise deleted_meanwhile()
@@ -71,7 +71,7 @@ class TreeCache(FolderCache):
         await super().make(name, held, fill if name.startswith(HASHED_KINDS) else fill_and_list)
 
     def is_complete(self, name: str) -> bool:
-        """Return whether the entry exists and has all files that it was made with."""
+        """Return whether the entry exists and still has all of its files."""
         entry = self.folder / name
         try:
             made_ns = (entry / RECORD).stat().st_mtime_ns
@@ -80,7 +80,7 @@ class TreeCache(FolderCache):
                 return self._adopt(entry, made_ns)
             if not _find_changed(entry, listed):
                 return True
-            found = _list_folders(entry)  # a copy of the cache has other change times, and is still complete
+            found = _list_folders(entry)  # a copy of the cache has different ctimes, but is still complete
         except (FileNotFoundError, NotADirectoryError):
             return False
         counts = {folder.path: folder.entry_count for folder in found}
@@ -90,11 +90,11 @@ class TreeCache(FolderCache):
         return True
 
     def adopt(self, name: str) -> None:
-        """Write the inventory of an entry that the caller has found intact in another way."""
+        """Write the inventory of an entry that the caller has verified in another way."""
         _write_inventory(self.folder / name, _list_folders(self.folder / name))
 
     def _discard_damaged(self, name: str) -> None:
-        """Discard the entry, and those without an inventory that may have been linked from it after the damage."""
+        """Discard the entry, and its dependents without an inventory, which may have been linked after the damage."""
         for user, record in self.records().items():
             is_unlisted = name in record.needs and not (self.folder / user / INVENTORY).exists()
             if is_unlisted and not user.startswith(HASHED_KINDS) and not user.endswith(DRAFT):
@@ -103,8 +103,10 @@ class TreeCache(FolderCache):
 
     @contextlib.contextmanager
     def guard(self, name: str) -> Iterator[None]:
-        """Raise a WorldError after the block if the entry, which the caller holds, has lost files before its end.
-        Lost files never come back into an entry, so one check at the end is enough."""
+        """Raise a WorldError if the entry, which the caller holds, has lost files by the end of the block.
+
+        Lost files never reappear in an entry, so one check at the end is enough.
+        """
         entry = locked(self.folder / name, fcntl.LOCK_SH)
         if entry is None:
             raise deleted_meanwhile()
@@ -121,8 +123,8 @@ class TreeCache(FolderCache):
             os.close(entry)
 
     def _adopt(self, entry: Path, made_ns: int) -> bool:
-        """Judge an entry without an inventory, such as one of release 0.3.0. Its record was written last, so a folder
-        that has changed later may have lost files."""
+        """Return whether an entry without an inventory, as from release 0.3.0, is complete, and write one if so. Its
+        record was written last, so a directory that changed later may have lost files."""
         found = _list_folders(entry)
         if not found or any(folder.changed_ns > made_ns for folder in found):
             return False
@@ -142,13 +144,13 @@ def deleted_meanwhile() -> WorldError:
 
 
 def _list_folders(top: Path) -> list[ListedFolder]:
-    """Return all folders below `top`. No symbolic link is followed."""
+    """Return all directories below `top`, without following symbolic links."""
     prefix = bytes(top) + b"/"
     waiting = [entry.name for entry in os.scandir(prefix) if entry.is_dir(follow_symlinks=False)]
     found = []
     while waiting:
         path = waiting.pop()
-        changed_ns = os.lstat(prefix + path).st_ctime_ns  # first, so that a deletion during the listing shows later
+        changed_ns = os.lstat(prefix + path).st_ctime_ns  # read first, so a concurrent deletion is detected later
         entries = list(os.scandir(prefix + path))
         found.append(ListedFolder(path, changed_ns, len(entries)))
         waiting += [path + b"/" + entry.name for entry in entries if entry.is_dir(follow_symlinks=False)]
@@ -156,7 +158,7 @@ def _list_folders(top: Path) -> list[ListedFolder]:
 
 
 def _has_all_entries(top: Path, listed: list[ListedFolder]) -> bool:
-    """Return whether no listed folder has lost an entry."""
+    """Return whether no listed directory has lost an entry."""
     try:
         changed = _find_changed(top, listed)
         return all(len(os.listdir(bytes(top) + b"/" + folder.path)) >= folder.entry_count for folder in changed)
@@ -165,7 +167,7 @@ def _has_all_entries(top: Path, listed: list[ListedFolder]) -> bool:
 
 
 def _find_changed(top: Path, listed: list[ListedFolder]) -> list[ListedFolder]:
-    """Raises FileNotFoundError if a folder is gone."""
+    """Return the listed directories whose ctime has changed. Raises FileNotFoundError if one is gone."""
     base = os.open(top, os.O_RDONLY | os.O_DIRECTORY)
     try:
         return [folder for folder in listed if os.lstat(folder.path, dir_fd=base).st_ctime_ns != folder.changed_ns]
@@ -180,7 +182,7 @@ def _read_inventory(entry: Path) -> list[ListedFolder] | None:
 
 
 def _write_inventory(entry: Path, folders: list[ListedFolder]) -> None:
-    """Other processes may read or write it at this moment."""
+    """Replace the inventory atomically, because other processes may be reading or writing it."""
     written = entry / f"{INVENTORY}.{os.urandom(8).hex()}"
     written.write_bytes(msgspec.msgpack.encode(folders))
     written.replace(entry / INVENTORY)

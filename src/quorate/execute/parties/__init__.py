@@ -1,2 +1,2 @@
-"""The party of a shares job, in a jailed process: `task` says what it gets and answers, `process` is that process, and
-`workers` starts it and keeps it warm. The node passes its messages on (`products/shares/node/engine.py`)."""
+"""Runs one party of a job on secret shares in a jailed process. `task` defines the messages, `process` is the process
+itself, and `workers` starts and reuses it. The node relays its messages (`products/shares/node/engine.py`)."""

@@ -1,7 +1,7 @@
-"""The process in which parties compute, one after the other. Its standard input is a socket to the node.
+"""The worker process that runs one party of a job on secret shares at a time. Its stdin is a socket to the node.
 
-It loads all that a party needs, and then locks itself in. So the plan and the messages of peers are worked on only
-inside the jail. It gets the masks of one attempt, and never a key of the node or a pair seed.
+It loads all libraries and then jails itself, so plans and peers' messages are only processed inside the jail. It
+receives the random masks for one attempt, but never the node's keys or the seeds that the node shares with a peer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The task of a party, and the messages between a node and the party's worker."""
+"""The task of one party in a job on secret shares, and the messages between a node and the party's worker."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from quorate.mpc.faults import AbortReason
 from quorate.mpc.frames import Trio
 
 RUNS_PLANS = "plan:pure"
-"""The capability in an offer."""
+"""The capability that a provider lists in its offer if it can run such jobs."""
 
 
 class PartyTask(Task, frozen=True, kw_only=True):
-    """`module` is the plan, and `stdin` this member's part. The plan makes each party send `sent_bytes`."""
+    """A party's task. `module` is the plan, `stdin` this member's share, and `sent_bytes` what each party sends."""
 
     trio: Trio
     transfer_ms: int
@@ -25,7 +25,7 @@ class PartyTask(Task, frozen=True, kw_only=True):
 
 
 class PartySetup(Frame, frozen=True):
-    """The first message to a worker: how to jail itself, and whether to load the compiled kernels before."""
+    """The first message to a worker: how to jail itself, and whether to load the compiled kernels first."""
 
     parent: int
     data_bytes: int
@@ -34,7 +34,7 @@ class PartySetup(Frame, frozen=True):
 
 
 class RunParty(Frame, frozen=True):
-    """Begin an attempt."""
+    """The request to start one attempt at the computation."""
 
     plan: bytes
     place: int
@@ -43,15 +43,15 @@ class RunParty(Frame, frozen=True):
 
 
 class PartyRound(Frame, frozen=True):
-    """The messages of one round, to the peers or from them. Without any, the worker drops its attempt. When its
-    last check begins, the worker adds its `unchecked` share of the result."""
+    """One round's messages to or from the peers. A round without messages makes the worker abandon the attempt. When
+    its final check begins, the worker also sends `unchecked`, its unverified share of the result."""
 
     messages: dict[int, bytes]
     unchecked: bytes = b""
 
 
 class PartyEnded(Frame, frozen=True):
-    """`opened` is the digest of all opened values. It is empty if a check failed, or the attempt was dropped."""
+    """An attempt's outcome. `opened` is the digest of all revealed values, or empty if it failed or was abandoned."""
 
     result: bytes = b""
     opened: bytes = b""
@@ -62,11 +62,11 @@ class PartyEnded(Frame, frozen=True):
 
 
 AskParty: TypeAlias = Callable[[RunParty | PartyRound], Awaitable[PartyRound | PartyEnded]]
-"""Gives a worker one message, and returns its answer. Raises WorldError if the worker is gone."""
+"""A function that sends a message to a worker and returns its response. Raises WorldError if the worker is gone."""
 
 
 class PartyWorkers(Protocol):
-    """`lack` says why no party can run here, or is empty. `worker` raises WorldError if none starts."""
+    """Provides workers. `lack` is why no party can run here, or "". `worker` raises WorldError if none starts."""
 
     lack: str
 

@@ -1,4 +1,4 @@
-"""Starts the jailed processes of parties. None exists before the first shares job; after it, they stay for a while."""
+"""Starts the jailed workers for jobs on secret shares. They start on demand, and stay idle for a while for reuse."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from quorate.model.units import MIB
 
 COMMAND = (*PYTHON, "-m", "quorate.execute.parties.process")
 ENVIRONMENT = {
-    "OPENBLAS_NUM_THREADS": "1",  # the jail takes a process with one thread
+    "OPENBLAS_NUM_THREADS": "1",  # the jail requires a single-threaded process
     "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),  # fresh pages for each array would cost more than the arithmetic
     "MALLOC_TRIM_THRESHOLD_": str(128 * MIB),
 }
 LIBRARY_BYTES = 512 * MIB
 COMPILED_FROM_BYTES = 4_000_000
-"""A plan that sends less is done before the compiled kernels are loaded."""
+"""The traffic from which a plan uses compiled kernels. A smaller plan would finish before they have loaded."""
 WARM_S = 600.0
 
 
@@ -50,7 +50,7 @@ class _Worker(ChildProcess):
 
 
 class JailedParties:
-    """`PartyWorkers` on this machine. The caller limits how many it uses at once."""
+    """The local implementation of `PartyWorkers`. The caller limits how many workers it uses at once."""
 
     def __init__(self, settings: PoolSettings) -> None:
         self.lack = "" if find_spec("numpy") else "numpy is missing; fix: pip install 'quorate[shares]'"
@@ -78,7 +78,7 @@ class JailedParties:
         await asyncio.gather(*map(self._retire, list(self._idle)))
 
     def _warm(self, compiled: bool, requester: bytes) -> _Worker | None:
-        """An idle worker of this requester. Without one, the oldest of the others makes room for a new one."""
+        """Take an idle worker of this requester. If it has none, stop the oldest idle worker to make room."""
         own = [worker for worker in self._idle if worker.requester == requester]
         if self._idle and not own:
             self._retire(next(iter(self._idle)))
