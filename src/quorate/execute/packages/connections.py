@@ -118,12 +118,12 @@ def _origin_of(address: str) -> tuple[str, str | None, int]:
 
 
 def _find_proxies(settings: ConnectionSettings, host: str) -> dict[str, str]:
-    usual = urllib.request.getproxies()
-    for exception in usual.get("no", "").split(","):  # urllib supports names in NO_PROXY, but not IP ranges
+    system = urllib.request.getproxies()
+    for exception in system.get("no", "").split(","):  # urllib supports names in NO_PROXY, but not IP ranges
         with contextlib.suppress(ValueError):
             if ipaddress.ip_address(host) in ipaddress.ip_network(exception.strip(), strict=False):
                 return {}
-    chosen = {scheme: settings.proxy or usual.get(scheme) or usual.get("all") for scheme in ("http", "https")}
+    chosen = {scheme: settings.proxy or system.get(scheme) or system.get("all") for scheme in ("http", "https")}
     return {scheme: proxy for scheme, proxy in chosen.items() if proxy}
 
 

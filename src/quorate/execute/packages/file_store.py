@@ -77,8 +77,8 @@ class PackageFiles:
         if self.is_confirmed(package):
             return ""
         with contextlib.ExitStack() as held:
-            if fault := await self._download(package, held, is_repeat=True):
-                return fault
+            if error := await self._download(package, held, is_repeat=True):
+                return error
             with self.cache.typed_faults():
                 self.path(package.sha256).with_name(PUBLIC).write_text(_name_with_channel(package))
         return ""
@@ -91,7 +91,7 @@ class PackageFiles:
                 async with self.cache.draft(os.urandom(8).hex()) as draft:
                     await self._reserve(draft, package.size_bytes, package)
                     await in_thread(lambda: shutil.copyfile(source, draft / CONTENT))
-                    await self._keep(package, draft / CONTENT, held, is_public)
+                    await self._store(package, draft / CONTENT, held, is_public)
 
     async def add_content(self, package: PinnedPackage, content: bytes) -> None:
         """Store a file from a bundle. It is stored only by its hash, and is neither public nor confirmed."""
@@ -103,7 +103,7 @@ class PackageFiles:
     async def read(self, file: OriginalFile, elsewhere: PackageSource | None = None) -> bytes | None:
         """Return the content from the cache or from `elsewhere`, or None if neither has an intact copy."""
         with contextlib.ExitStack() as held:
-            is_there = await self._hold_intact(file, held) or await self._borrow(file, held, elsewhere)
+            is_there = await self._hold_intact(file, held) or await self._fetch_from(file, held, elsewhere)
             return self.path(file.sha256).read_bytes() if is_there else None
 
     async def fetch(self, package: PinnedPackage, elsewhere: PackageSource | None = None) -> Path:
@@ -114,10 +114,10 @@ class PackageFiles:
     async def hold(self, package: PinnedPackage, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> Path:
         """Like `fetch`, but also protect the file from eviction until `held` is closed."""
         before, after = (elsewhere, None) if self.is_index_down else (None, elsewhere)
-        if not (await self._hold_intact(package, held) or await self._borrow(package, held, before)):
-            fault = await self._download(package, held)
-            if fault and not await self._borrow(package, held, after):
-                raise self._not_fetched(package, fault)
+        if not (await self._hold_intact(package, held) or await self._fetch_from(package, held, before)):
+            error = await self._download(package, held)
+            if error and not await self._fetch_from(package, held, after):
+                raise self._make_fetch_error(package, error)
         path = self.path(package.sha256)
         if (size_bytes := path.stat().st_size) != package.size_bytes:
             message = f"{package.file_name} has {size_bytes:,} bytes, not {package.size_bytes:,}"
@@ -132,13 +132,13 @@ class PackageFiles:
                 return ""
             await self._reserve(draft, 2 * package.size_bytes, package)  # pip makes a copy
             try:
-                fault = await self._download_into(package, draft)
+                error = await self._download_into(package, draft)
             except NotFetched:  # the package with the server's URL failed; a peer may still have `package`
-                fault = "the address of its server could not be downloaded"
-            if fault.startswith((pip.NO_ANSWER, pip.BUSY)):
+                error = "the address of its server could not be downloaded"
+            if error.startswith((pip.NO_ANSWER, pip.BUSY)):
                 self._down_until = time.monotonic() + DOWN_S
-            if fault or await self._keep(package, draft / package.file_name, held, is_public=True):
-                return fault
+            if error or await self._store(package, draft / package.file_name, held, is_public=True):
+                return error
             return f"{pip.ALTERED}: it does not have the pinned name and hash"
 
     async def _download_into(self, package: PinnedPackage, draft: Path) -> str:
@@ -156,14 +156,16 @@ class PackageFiles:
             return await source_archives.download(package.place, paths, target, package.size_bytes, self.fetch)
         return await index.download(package, draft)
 
-    async def _borrow(self, package: PinnedFile, held: contextlib.ExitStack, elsewhere: PackageSource | None) -> bool:
+    async def _fetch_from(
+        self, package: PinnedFile, held: contextlib.ExitStack, elsewhere: PackageSource | None
+    ) -> bool:
         if elsewhere is None:
             return False
         # Use a random name so that nobody waits for this draft: the sender may stall, or may share this cache.
         async with self.cache.draft(os.urandom(8).hex()) as draft:
             await self._reserve(draft, package.size_bytes, package)
-            has_come = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
-            return has_come and await self._keep(package, draft / CONTENT, held, is_public=False)
+            is_received = await elsewhere(package.sha256, package.size_bytes, draft / CONTENT)
+            return is_received and await self._store(package, draft / CONTENT, held, is_public=False)
 
     async def _hold_intact(self, package: PinnedFile, held: contextlib.ExitStack) -> bool:
         with self.cache.typed_faults():
@@ -174,7 +176,7 @@ class PackageFiles:
             self.cache.discard(entry_name(package.sha256))
             return False
 
-    async def _keep(self, package: PinnedFile, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
+    async def _store(self, package: PinnedFile, source: Path, held: contextlib.ExitStack, is_public: bool) -> bool:
         async def fill(draft: Path) -> CacheRecord:
             source.rename(draft / CONTENT).chmod(0o644)
             if is_public or self._is_permanent:
@@ -189,8 +191,8 @@ class PackageFiles:
     async def _reserve(self, draft: Path, size_bytes: int, package: PinnedFile) -> None:
         await self.cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
-    def _not_fetched(self, package: PinnedPackage, why: str) -> NotFetched:
-        message = f"{package.file_name} was not fetched: {describe_fault(package, why)}"
+    def _make_fetch_error(self, package: PinnedPackage, reason: str) -> NotFetched:
+        message = f"{package.file_name} was not fetched: {describe_fault(package, reason)}"
         fix = "try again, lock the packages again, or have the operator check `pip config list`"
         if isinstance(package, CondaPackage) and package.is_debian:
             fix = debian.MIRROR_FIX
@@ -201,7 +203,7 @@ class PackageFiles:
                 fix = f"try again, {mirror}, or run `quorate runtime add native --from FOLDER`"
         elif isinstance(package, SourceArchive) and package.is_elsewhere:
             fix = "ask the author for the archive that `quorate rerun --save-packages` writes"
-        elif isinstance(package, SourceArchive) and why.startswith(_CHANGED):
+        elif isinstance(package, SourceArchive) and reason.startswith(_CHANGED):
             fix = (
                 "rerun a bundle that contains this source, which puts it into your cache; "
                 "or delete quorate.lock to lock the packages again"
@@ -212,41 +214,41 @@ class PackageFiles:
             fix = f"try again, or set {MIRROR_VARIABLES[package.origin]} to a mirror that has this file"
             fix += ", or rerun a bundle that contains it"
         elif self._is_permanent and isinstance(package, Wheel):
-            message = f"pip could not download {package.package} {package.version}: {why}"
+            message = f"pip could not download {package.package} {package.version}: {reason}"
             fix = "start a node whose peers have this runtime and try again, or pass --from with a copy of "
             fix += package.file_name
-            if why != pip.NOT_FOUND:  # a wheel that its author has removed cannot be downloaded elsewhere either
-                fix += f", which `{_by_hand(package)}` fetches on another machine"
+            if reason != pip.NOT_FOUND:  # a wheel that its author has removed cannot be downloaded elsewhere either
+                fix += f", which `{_format_pip_command(package)}` fetches on another machine"
         error = NotFetched(message, field="runtime" if self._is_permanent else "", fix=fix)
-        error.is_missing = "(404 " in why  # rattler reports the status only as text
+        error.is_missing = "(404 " in reason  # rattler reports the status only as text
         return error
 
 
-def describe_fault(package: PinnedPackage, fault: str) -> str:
+def describe_fault(package: PinnedPackage, error: str) -> str:
     """Reword a download error for the user. Servers of source archives sometimes replace a file under its name."""
     from quorate.execute.packages.source_archives import NOT_FOUND
 
     if not isinstance(package, SourceArchive):
-        return fault
+        return error
     title = ORIGIN_TITLES[package.place]
-    if fault.startswith(_CHANGED):
+    if error.startswith(_CHANGED):
         return f"{title} serves other bytes than the locked ones"
-    if fault in (NOT_FOUND, pip.NOT_FOUND):
+    if error in (NOT_FOUND, pip.NOT_FOUND):
         return f"{title} does not have the file"
-    return f"{title} does not respond" if fault == pip.NO_ANSWER else fault
+    return f"{title} does not respond" if error == pip.NO_ANSWER else error
 
 
 def check_file(package: PinnedFile, path: Path) -> None:
     """Check that the file is exactly this package. Raises InvalidField or UnreadableFile."""
-    fix = f"get it with: {_by_hand(package)}" if isinstance(package, Wheel) else "copy it again"
+    fix = f"get it with: {_format_pip_command(package)}" if isinstance(package, Wheel) else "copy it again"
     if isinstance(package, OriginalFile):
         fix = f"get {package.file_name} from {package.origin}"
     try:
         with path.open("rb") as file:
             size = os.fstat(file.fileno()).st_size
             found = hashlib.file_digest(file, "sha256").digest() if size == package.size_bytes else b""
-    except OSError as fault:
-        raise UnreadableFile(f"{path}: {fault.strerror}", field="from", fix=fix) from None
+    except OSError as error:
+        raise UnreadableFile(f"{path}: {error.strerror}", field="from", fix=fix) from None
     if size != package.size_bytes:
         what = "is cut off or of another version" if size < package.size_bytes else "is of another version"
         limit = f"{package.file_name} has {package.size_bytes:,} bytes"
@@ -269,5 +271,5 @@ def _has_hash(path: Path, sha256: bytes) -> bool:
     return False
 
 
-def _by_hand(wheel: Wheel) -> str:
+def _format_pip_command(wheel: Wheel) -> str:
     return f"pip download --no-deps {wheel.package}=={wheel.version}"

@@ -87,12 +87,12 @@ class _Download:
             send = self._make_opener(self._find_file(source), source)
             transfers.write_file(send, self._file, self._wheel.size_bytes)
             self._check_hash()
-        except _DownloadError as fault:
-            return str(fault)
-        except (OSError, http.client.HTTPException, EOFError, zlib.error, ValueError) as fault:
-            if getattr(fault, "errno", 0) in DISK_FULL_CODES:
+        except _DownloadError as error:
+            return str(error)
+        except (OSError, http.client.HTTPException, EOFError, zlib.error, ValueError) as error:
+            if getattr(error, "errno", 0) in DISK_FULL_CODES:
                 raise
-            return name_cause(fault)
+            return name_cause(error)
         return ""
 
     def _find_file(self, source: str) -> str:
@@ -131,15 +131,15 @@ class _Download:
             raise _DownloadError(pip.ALTERED)
 
 
-def name_cause(fault: Exception) -> str:
+def name_cause(error: Exception) -> str:
     """Return the cause of a failed download as a message that reveals no URL."""
-    if isinstance(fault, StatusError):
-        if fault.status in (401, 403, 407):
+    if isinstance(error, StatusError):
+        if error.status in (401, 403, 407):
             return pip.REFUSED
-        return f"{pip.BUSY} ({fault.detail})" if fault.is_temporary else pip.NOT_FOUND
-    if isinstance(fault, transfers.Oversized):
+        return f"{pip.BUSY} ({error.detail})" if error.is_temporary else pip.NOT_FOUND
+    if isinstance(error, transfers.Oversized):
         return pip.TOO_LARGE
-    reason = fault.reason if isinstance(fault, urllib.error.URLError) else fault
+    reason = error.reason if isinstance(error, urllib.error.URLError) else error
     if isinstance(reason, UnsupportedProxy):
         return _UNUSUAL_PROXY
     if isinstance(reason, ssl.SSLCertVerificationError | UnreadableCertificate):

@@ -61,10 +61,10 @@ async def download(wheel: Wheel, folder: Path) -> str:
     try:
         async with asyncio.timeout(START_S + wheel.size_bytes / BYTES_PER_S_MIN):
             wanted.write_text("\n".join([*await indexes_of_uv(folder), pin]))
-            code, said = await _run(command, _without_further_lists(os.environ), folder, wheel.size_bytes)
+            code, output = await _run(command, _drop_requirements(os.environ), folder, wheel.size_bytes)
     except TimeoutError:
         return TOO_SLOW
-    causes = (cause for pattern, cause in CAUSES.items() if re.search(pattern, said))
+    causes = (cause for pattern, cause in CAUSES.items() if re.search(pattern, output))
     return next(causes, f"pip exited with code {code}") if code else ""
 
 
@@ -85,27 +85,27 @@ async def indexes_of_uv(folder: Path) -> list[str]:
     settings = (*variables, *((file, os.stat(file).st_mtime_ns) for file in files if os.path.isfile(file)))
     if not settings:
         return []
-    defaults = await _ask_uv(folder, ())
-    return [line for line in await _ask_uv(folder, settings) if line not in defaults]
+    defaults = await _query_uv(folder, ())
+    return [line for line in await _query_uv(folder, settings) if line not in defaults]
 
 
 async def default_index(folder: Path) -> str:
     """Return the address of the index that pip and uv use if nothing is configured."""
-    lines = await _ask_uv(folder, ())
+    lines = await _query_uv(folder, ())
     return next((line.partition(" ")[2] for line in lines if line.startswith("--index-url ")), "")
 
 
-async def _ask_uv(folder: Path, settings: tuple[object, ...]) -> list[str]:
+async def _query_uv(folder: Path, settings: tuple[object, ...]) -> list[str]:
     """Return uv's sources as option lines for pip. If `settings` is empty, the user's configuration is ignored."""
     if settings not in _LINES_OF_UV:
         command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--color=never", "--directory=/"]
         command += [f"--python={sys.executable}", f"--cache-dir={folder}/uv", "--emit-index-url", "--emit-find-links"]
         variables = {name: value for name, value in os.environ.items() if settings or not name.startswith("UV_")}
-        variables = _without_further_lists(variables)
-        code, said = await _run(command if settings else [*command, "--no-config"], variables, folder)
+        variables = _drop_requirements(variables)
+        code, output = await _run(command if settings else [*command, "--no-config"], variables, folder)
         if code:
             return []
-        _LINES_OF_UV[settings] = [line for line in said.splitlines() if line.startswith("--")]
+        _LINES_OF_UV[settings] = [line for line in output.splitlines() if line.startswith("--")]
     return _LINES_OF_UV[settings]
 
 
@@ -126,20 +126,20 @@ async def _run(
             with contextlib.suppress(ProcessLookupError, PermissionError):
                 resource.prlimit(process.pid, resource.RLIMIT_FSIZE, (file_bytes + MIB, file_bytes + MIB))
                 resource.prlimit(process.pid, resource.RLIMIT_DATA, (MEMORY_BYTES, MEMORY_BYTES))
-        said, _ = await process.communicate()
+        output, _ = await process.communicate()
     finally:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         code = await process.wait()
-    return code, said.decode(errors="replace")
+    return code, output.decode(errors="replace")
 
 
-def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.CompletedProcess[str]:
+def run_pip(*args: str, timeout_s: float | None = None) -> subprocess.CompletedProcess[str]:
     """Run pip with these arguments, and capture its output. Raises WorldError if this machine has no pip."""
-    command = [*_pip_command(), *QUIET, *words]
+    command = [*_pip_command(), *QUIET, *args]
     return subprocess.run(
         command,
-        env=_without_further_lists(os.environ),
+        env=_drop_requirements(os.environ),
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
@@ -148,7 +148,7 @@ def run_pip(*words: str, timeout_s: float | None = None) -> subprocess.Completed
     )
 
 
-def _without_further_lists(variables: Mapping[str, str]) -> dict[str, str]:
+def _drop_requirements(variables: Mapping[str, str]) -> dict[str, str]:
     """Return `variables` without extra requirement or constraint files, which could make pip run a package's code by
     naming a source archive or `--no-binary`. Setting them to /dev/null also overrides pip's configuration files."""
     lists = r"UV_(CONSTRAINT|OVERRIDE)|PIP_(GROUP|EDITABLE|REQUIREMENTS?(_FROM_SCRIPT)?|CONSTRAINT)"

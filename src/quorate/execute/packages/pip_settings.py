@@ -37,8 +37,8 @@ def read_pip_options() -> dict[str, str]:
 
 def list_certificates(pip_options: Mapping[str, str], variables: Mapping[str, str]) -> tuple[str, ...]:
     """Return the certificate files and directories that pip or uv trusts. Like uv, ignore a missing bundle."""
-    of_requests = variables.get("REQUESTS_CA_BUNDLE") or variables.get("CURL_CA_BUNDLE", "")
-    bundles = filter(os.path.exists, (of_requests, variables.get("SSL_CERT_FILE", "")))
+    requests_bundle = variables.get("REQUESTS_CA_BUNDLE") or variables.get("CURL_CA_BUNDLE", "")
+    bundles = filter(os.path.exists, (requests_bundle, variables.get("SSL_CERT_FILE", "")))
     return tuple(dict.fromkeys(filter(None, (pip_options.get("cert"), *bundles))))
 
 

@@ -55,16 +55,16 @@ def call_with_retries(
     while True:
         try:
             return request()
-        except (OSError, http.client.HTTPException) as fault:
+        except (OSError, http.client.HTTPException) as error:
             if count_kept_bytes() > kept_bytes and resumes < RESUMES_MAX:
                 kept_bytes = count_kept_bytes()
                 resumes += 1
                 waited_s = failures = 0
             # The jitter keeps parallel downloads from retrying all at once.
-            pause_s = max(FIRST_PAUSE_S * 2**failures * random.uniform(1, 1.25), getattr(fault, "wait_s", 0))
+            pause_s = max(FIRST_PAUSE_S * 2**failures * random.uniform(1, 1.25), getattr(error, "wait_s", 0))
             failures += 1
             waited_s += pause_s
-            if failures >= _count_allowed_tries(fault) or waited_s > wait_s_max:
+            if failures >= _count_allowed_tries(error) or waited_s > wait_s_max:
                 raise
         time.sleep(pause_s)
 
@@ -75,8 +75,8 @@ def find_busy_address(error: str) -> str:
     return found[1] if found else ""
 
 
-def _count_allowed_tries(fault: Exception) -> int:
-    cause = fault.reason if isinstance(fault, URLError) else fault
+def _count_allowed_tries(error: Exception) -> int:
+    cause = error.reason if isinstance(error, URLError) else error
     if isinstance(cause, StatusError):
         return TRIES if cause.is_temporary else 1
     if isinstance(cause, ssl.SSLCertVerificationError | FileNotFoundError | NotADirectoryError):
@@ -85,7 +85,7 @@ def _count_allowed_tries(fault: Exception) -> int:
         return UNREACHABLE_TRIES
     if isinstance(cause, ConnectionError | ssl.SSLError | http.client.IncompleteRead | http.client.BadStatusLine):
         return INTERRUPTED_TRIES
-    return UNREACHABLE_TRIES if isinstance(fault, URLError) else 1
+    return UNREACHABLE_TRIES if isinstance(error, URLError) else 1
 
 
 def _parse_retry_after(text: str) -> int:

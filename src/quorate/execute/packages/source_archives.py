@@ -81,9 +81,9 @@ async def download(
         return "it is from a repository whose address is not published"
     mirror = locate_mirror(origin) or (await find_default_mirrors(fetch))[origin]
     for path in paths:
-        fault = await conda.download_address(f"{mirror.rstrip('/')}/{path}", target, bytes_max)
-        if not re.search(r"(status |\()40[34]", fault):  # object stores return 403 for a missing file
-            return fault
+        error = await conda.download_address(f"{mirror.rstrip('/')}/{path}", target, bytes_max)
+        if not re.search(r"(status |\()40[34]", error):  # object stores return 403 for a missing file
+            return error
     return NOT_FOUND
 
 

@@ -54,8 +54,8 @@ async def run_detached(download: Callable[[], str]) -> str:
     def work() -> None:
         try:
             outcome.set_result(download())
-        except Exception as fault:
-            outcome.set_exception(fault)
+        except Exception as error:
+            outcome.set_exception(error)
 
     threading.Thread(target=work, daemon=True).start()
     return await asyncio.wrap_future(outcome)
@@ -91,14 +91,14 @@ class _Transfer:
         if start := self.count_kept_bytes():
             try:
                 response = self._send({"Range": f"bytes={start}-", "If-Range": self._validator})
-            except StatusError as fault:
-                if fault.is_temporary:
+            except StatusError as error:
+                if error.is_temporary:
                     raise
             else:
                 # Some servers ignore If-Range, and parts of two versions must never be joined.
-                stated = (response.headers.get("Content-Range"), _read_validator(response))
+                actual = (response.headers.get("Content-Range"), _read_validator(response))
                 expected = (f"bytes {start}-{self._size_bytes - 1}/{self._size_bytes}", self._validator)
-                if response.status == HTTPStatus.OK or stated == expected:
+                if response.status == HTTPStatus.OK or actual == expected:
                     return response
                 response.close()
         self._validator = ""

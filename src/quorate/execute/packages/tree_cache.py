@@ -95,10 +95,10 @@ class TreeCache(FolderCache):
 
     def _discard_damaged(self, name: str) -> None:
         """Discard the entry, and its dependents without an inventory, which may have been linked after the damage."""
-        for user, record in self.records().items():
-            is_unlisted = name in record.needs and not (self.folder / user / INVENTORY).exists()
-            if is_unlisted and not user.startswith(HASHED_KINDS) and not user.endswith(DRAFT):
-                self.discard(user)
+        for dependent, record in self.records().items():
+            is_unlisted = name in record.needs and not (self.folder / dependent / INVENTORY).exists()
+            if is_unlisted and not dependent.startswith(HASHED_KINDS) and not dependent.endswith(DRAFT):
+                self.discard(dependent)
         self.discard(name)
 
     @contextlib.contextmanager
@@ -112,12 +112,12 @@ class TreeCache(FolderCache):
             raise deleted_meanwhile()
         try:
             # Another process may put a repaired entry under this name, so the check follows the descriptor.
-            pinned = Path(f"/proc/self/fd/{entry}")
-            listed = _read_inventory(pinned)
+            fd_path = Path(f"/proc/self/fd/{entry}")
+            listed = _read_inventory(fd_path)
             if listed is None:
                 raise deleted_meanwhile()
             yield
-            if not _has_all_entries(pinned, listed):
+            if not _has_all_entries(fd_path, listed):
                 raise deleted_meanwhile()
         finally:
             os.close(entry)

@@ -37,14 +37,14 @@ def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyE
 
     try:
         finished = party.run(decode(order.plan, Plan), order.place, order.part, order.secrets, exchange, kept.append)
-    except Abort as fault:
-        return PartyEnded(aborted=fault.reason)
+    except Abort as error:
+        return PartyEnded(aborted=error.reason)
     except PeerError:
         return PartyEnded()
     return PartyEnded(finished.result, finished.opened)
 
 
-def _locked_in(setup: PartySetup) -> tuple[str, ...]:
+def _enter_jail(setup: PartySetup) -> tuple[str, ...]:
     from quorate.mpc import field, party
 
     if setup.compiled:
@@ -59,15 +59,15 @@ def _locked_in(setup: PartySetup) -> tuple[str, ...]:
 def main() -> None:
     node = ToParent(PartySetup | RunParty | PartyRound)
     try:
-        layers = _locked_in(node.read())
-    except (ImportError, QuorateError) as fault:
-        node.ask(frames.Unfit(str(fault)))
+        layers = _enter_jail(node.read())
+    except (ImportError, QuorateError) as error:
+        node.ask(frames.Unfit(str(error)))
         return
-    said: frames.Frame = frames.WorkerReady(layers, "", "")
+    reply: frames.Frame = frames.WorkerReady(layers, "", "")
     while True:
-        order = node.ask(said)
+        order = node.ask(reply)
         began_ns = time.process_time_ns()
-        said = msgspec.structs.replace(
+        reply = msgspec.structs.replace(
             attempt(order, node.ask),
             cpu_ms=1 + (time.process_time_ns() - began_ns) // 1_000_000,
             memory_peak_bytes=resource.getrusage(resource.RUSAGE_SELF).ru_maxrss << 10,

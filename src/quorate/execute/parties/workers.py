@@ -41,8 +41,8 @@ class _Worker(ChildProcess):
         self.send(message)
         try:
             answer = await self.receive(answers)
-        except OSError as fault:
-            raise WorldError(str(fault), field="worker") from None
+        except OSError as error:
+            raise WorldError(str(error), field="worker") from None
         if self.unsent_bytes:  # such a worker could make the queue grow without limit
             raise WorldError("the worker process responded before it had read the whole request", field="worker")
         self.is_idle = isinstance(answer, PartyEnded)
@@ -61,12 +61,12 @@ class JailedParties:
     async def worker(self, task: PartyTask) -> AsyncIterator[AskParty]:
         compiled = task.sent_bytes >= COMPILED_FROM_BYTES
         try:
-            worker = self._warm(compiled, task.requester) or _Worker(self._settings, compiled, task.requester)
-        except OSError as fault:
-            raise WorldError(f"the worker process cannot be started: {fault}", field="worker") from None
+            worker = self._take_idle(compiled, task.requester) or _Worker(self._settings, compiled, task.requester)
+        except OSError as error:
+            raise WorldError(f"the worker process cannot be started: {error}", field="worker") from None
         try:
             if not worker.is_idle:
-                await self._lock_in(worker)
+                await self._set_up_jail(worker)
             yield worker.ask
         finally:
             if worker.is_idle:
@@ -77,7 +77,7 @@ class JailedParties:
     async def close(self) -> None:
         await asyncio.gather(*map(self._retire, list(self._idle)))
 
-    def _warm(self, compiled: bool, requester: bytes) -> _Worker | None:
+    def _take_idle(self, compiled: bool, requester: bytes) -> _Worker | None:
         """Take an idle worker of this requester. If it has none, stop the oldest idle worker to make room."""
         own = [worker for worker in self._idle if worker.requester == requester]
         if self._idle and not own:
@@ -93,7 +93,7 @@ class JailedParties:
         self._idle.pop(worker).cancel()
         return worker.end_soon()
 
-    async def _lock_in(self, worker: _Worker) -> None:
+    async def _set_up_jail(self, worker: _Worker) -> None:
         answer = await worker.ask(worker.setup, frames.WorkerReady | frames.Unfit)
         if isinstance(answer, frames.Unfit):
             self.lack = answer.message
