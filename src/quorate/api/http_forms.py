@@ -1,14 +1,9 @@
 """How requests and responses are encoded in HTTP, for the API, its description and the client. The type decides:
 
-| type               | is sent as                         |
-| ------------------ | ---------------------------------- |
-| a `Value`          | canonical CBOR, or JSON on request |
-| `Parameters`       | path and query parameters          |
-| `bytes`, `str`     | the raw body                       |
-| `None`             | no body                            |
-| `bool`             | the status: 200 or 404             |
-| `JobChanges`       | server-sent events                 |
-| any other struct or list | JSON                         |
+- A `Value` is sent as canonical CBOR, or as JSON on request. Other structs (*views*) and lists are always JSON.
+- `Parameters` are sent in the path and the query.
+- `bytes` and `str` are the raw body, and `None` has no body.
+- A `bool` is sent as the status 200 or 404, and `JobChanges` as server-sent events.
 """
 
 from __future__ import annotations

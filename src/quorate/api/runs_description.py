@@ -1,5 +1,4 @@
-"""Describes the routes by which `quorate api` runs scripts. They need the user's keys, so `client/runs_api.py` serves
-them, and a node only tells of them."""
+"""Documents the routes of `quorate api` for running scripts. `client/runs_api.py` serves them, with the user's keys."""
 
 from __future__ import annotations
 
@@ -34,11 +33,11 @@ FIELDS = {
     "output-kib": "The size limit of output and files together, in KiB.",
     "skip-missing": "`yes` runs the script even if it reads files that were not uploaded.",
 }
-"""The form that starts a run."""
+"""The fields of the multipart form that starts a run, with their descriptions."""
 
 
 class StartedRun(msgspec.Struct, frozen=True):
-    """`url` gives the result. `warnings` were found before the script ran."""
+    """A submitted run. `url` is the address of its result. `warnings` lists problems found before the script ran."""
 
     job: str
     url: str
@@ -56,9 +55,9 @@ class ResultFile(msgspec.Struct, frozen=True):
 
 
 class RunResult(msgspec.Struct, frozen=True, kw_only=True):
-    """`ok`: the script has ended well. If it has ended otherwise, `error` says why. `output` and `log` are standard
-    output and standard error; `output` is null unless it is UTF-8. `voted`: several providers have agreed on this
-    result. `vote` says how many. Read `warnings`: they name files that the script did not find. If a jury has
+    """The result of a run. `ok` means that the script succeeded; if it failed, `error` gives the reason. `output` is
+    standard output (null unless it is UTF-8), and `log` is standard error. `voted` means that several providers agreed
+    on this result, and `vote` states how many. `warnings` names files that the script did not find. If a jury has
     refuted the result, `refuted_by` is the id of the jury's job."""
 
     job: str
@@ -77,7 +76,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunRoute(NamedTuple):
-    """`options` are those of curl, and `example` is an answer."""
+    """The documentation of one route. `options` are the curl options of its example, and `example` is the response."""
 
     method: str
     path: str

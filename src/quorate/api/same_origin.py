@@ -1,7 +1,7 @@
-"""Keeps the pages of other sites away from the API and the dashboard.
+"""Protects the API and the dashboard from the web pages of other sites.
 
-A page can make a browser post a form to 127.0.0.1, or can let its own name resolve to that address. In the first case
-the browser says where the request comes from. In the second, `Host` has the page's name.
+A page can make a browser post a form to 127.0.0.1 (CSRF), or can make its own host name resolve to that address (DNS
+rebinding). The first attack shows in the `Origin` or `Sec-Fetch-Site` header, and the second in `Host`.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ _PORT = re.compile(r":[0-9]{1,5}\Z")
 
 
 class SameOrigin:
-    """Answers only under the names in `hosts`, and only to programs, its own pages and the pages of `origins`.
-    With TLS, `hosts` may be None, because the certificate fits no foreign name."""
+    """Middleware that accepts only the host names in `hosts`, and only non-browser clients, same-origin pages and pages
+    of `origins`. With TLS, `hosts` may be None, because the certificate is not valid for any other name."""
 
     def __init__(self, app: ASGIApp, hosts: Collection[str] | None = LOOPBACK, origins: Collection[str] = ()) -> None:
         self._app = app
@@ -60,7 +60,7 @@ class SameOrigin:
 
 
 def _is_foreign(scope: Scope, headers: dict[bytes, bytes]) -> bool:
-    """A link may be followed. Another port of this machine is another site. Old browsers send only `Origin`."""
+    """Return whether another origin (even another local port) sent this request. Following a link is allowed."""
     if (site := headers.get(b"sec-fetch-site")) is not None:
         is_link = scope["method"] == "GET" and headers.get(b"sec-fetch-dest") == b"document"
         return site not in (b"same-origin", b"none") and not is_link

@@ -14,7 +14,7 @@ from quorate.model.responses.views import JobView
 
 
 async def written_events(changes: JobChanges) -> AsyncGenerator[bytes, None]:
-    """A sign of life has an id and no data, so a reader notes the cursor and shows nothing."""
+    """Yield each change as an event. A keep-alive has an id and no data, so it only advances the client's cursor."""
     async with contextlib.aclosing(changes):
         async for change in changes:
             said = b"event: state\ndata: " + form_of(JobView).write(change.job) if change.job else b": alive"
@@ -22,7 +22,7 @@ async def written_events(changes: JobChanges) -> AsyncGenerator[bytes, None]:
 
 
 class EventStream(Response):
-    """Asks for the next event only when the reader has taken the last. Closes `events` when the reader is gone."""
+    """A response that streams `events` at the client's pace, and closes the generator when the client disconnects."""
 
     def __init__(self, events: AsyncGenerator[bytes, None]) -> None:
         super().__init__(headers=PRIVATE, media_type=EVENTS)
@@ -44,7 +44,7 @@ class EventStream(Response):
 
 
 async def send_until_gone(sending: Coroutine[None, None, None], receive: Receive) -> None:
-    """Ends `sending` when the reader is gone."""
+    """Run `sending` until it finishes or the client disconnects."""
     tasks = asyncio.create_task(sending), asyncio.create_task(_until_gone(receive))
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -56,6 +56,6 @@ async def send_until_gone(sending: Coroutine[None, None, None], receive: Receive
 
 
 async def _until_gone(receive: Receive) -> None:
-    """A reader that sends a body is treated as gone, or it could send for ever."""
+    """Wait for a disconnect. A client that sends a body counts as disconnected, or it could send forever."""
     while (message := await receive())["type"] != "http.disconnect" and not message.get("body"):
         pass

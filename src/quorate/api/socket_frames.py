@@ -1,4 +1,4 @@
-"""Messages on a Unix socket between the node and its other processes: a length in four bytes, and MessagePack."""
+"""Framing on Unix sockets between the node and its other processes: a four-byte length, then MessagePack."""
 
 from __future__ import annotations
 

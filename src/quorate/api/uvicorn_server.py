@@ -1,7 +1,7 @@
-"""Speaks HTTP on a socket that listens already, and ends connections that only take up room.
+"""Serves HTTP on an already listening socket, and closes connections that are too slow or stalled.
 
-uvicorn reads and writes the protocol. This file accepts the connections itself, so that it counts them before their TLS
-handshake. Its clocks count ticks, one a second: while the node itself stands still, no caller loses time.
+uvicorn implements the protocol. This module accepts the connections itself, so that they are counted before their TLS
+handshake. Timeouts count ticks, one a second, so a pause of the node itself does not count against any caller.
 """
 
 from __future__ import annotations
@@ -33,19 +33,19 @@ from quorate.model.units import KIB
 CLOSE_S = 1
 KEEP_ALIVE_S = 75
 HEAD_BYTES_MAX = 16 * KIB
-_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of conda lacks the name
+_TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # conda's Python lacks this constant
 STEP_BYTES = 64 * KIB
 ACCEPTS_AT_ONCE = 32
 FILES_PER_CONNECTION = 4
-"""A listener takes at most a quarter of the files that the process may open. Stores, peers and workers need theirs."""
+"""A listener may use at most a quarter of the process's file descriptors. Stores, peers and workers need the rest."""
 
 _ABSOLUTE_TARGET = re.compile(rb"(?i)https?://([^/@#]+)(/.*)?")
 _Stage = Literal["head", "body", "work", "answer", "refused body", "idle"]
 
 
 class ConnectionLimits(NamedTuple):
-    """A head must be complete after `head_ticks`. A body or an answer must move by STEP_BYTES within `step_ticks`.
-    `per_address` does not hold for this machine or for the `proxy`, where one address stands for many users."""
+    """Headers must arrive within `head_ticks`, and bodies must advance by STEP_BYTES within `step_ticks`. `per_address`
+    does not apply to this machine or to the `proxy`, where many users share one address."""
 
     tick_s: float = 1
     head_ticks: int = 10
@@ -70,7 +70,7 @@ class _Connection(H11Protocol):
         self._opening.add_done_callback(lambda _: None if self._is_handed_over else plain.close())
 
     async def _open(self, plain: socket.socket) -> None:
-        self._is_handed_over = True  # the loop closes it from now on; a second close could hit another file
+        self._is_handed_over = True  # the loop now owns the socket; closing it twice could close another file
         try:
             await self.loop.connect_accepted_socket(lambda: self, plain, ssl=self._peers.tls)
         except (OSError, asyncio.CancelledError):
@@ -136,7 +136,7 @@ class _Connection(H11Protocol):
         if stage in ("work", "idle") or self._ticks <= ticks:
             return
         limit = f"{f'{STEP_BYTES} bytes' if stage == 'body' else 'all of it'} in {ticks * limits.tick_s:g} s"
-        # A client that has asked nothing would take the error for the answer to its next question.
+        # Send no error to a client without a request, which would take it for the response to its next one.
         has_asked = stage == "body" or self.conn.trailing_data[0]
         self.end(
             TooSlow(
@@ -155,13 +155,13 @@ class _Connection(H11Protocol):
             self.transport.write(last_words(error))
         if self.cycle:
             self.cycle.disconnected = True
-        # `close` would wait for a peer that never reads. uvloop writes at the end of this turn of the loop.
+        # Also abort, since `close` waits for a peer that may never read. The delay lets uvloop write the error.
         self.transport.close()
         self.loop.call_later(0.01 if error else 0, self.transport.abort)
 
 
 class _Connections:
-    """The connections of one listener. Those that have made no progress for the longest time come first."""
+    """The connections of one listener, ordered by their last progress, oldest first."""
 
     def __init__(self, app: ASGIApp, tls: SSLContext | None, limits: ConnectionLimits) -> None:
         self.settings = uvicorn.Config(
@@ -171,7 +171,7 @@ class _Connections:
             lifespan="off",
             ws="none",
             log_config=None,
-            log_level=logging.ERROR,  # strangers must not fill the log with warnings
+            log_level=logging.ERROR,  # so that anonymous clients cannot fill the log with warnings
             access_log=False,
             proxy_headers=False,
             timeout_keep_alive=KEEP_ALIVE_S,
@@ -191,7 +191,7 @@ class _Connections:
             except (BlockingIOError, ConnectionError):
                 return
             except OSError:
-                # The process has no file left. The next tick tries again.
+                # The process is out of file descriptors. The next tick resumes accepting.
                 asyncio.get_running_loop().remove_reader(listener.fileno())
                 return
             is_for_many = listener.family == socket.AF_UNIX or peer[0] == self._limits.proxy
@@ -216,21 +216,21 @@ class _Connections:
             return
         if plain.family != socket.AF_UNIX:
             plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # Otherwise the kernel holds megabytes for a slow reader, and hides its pace.
+            # Otherwise the kernel buffers megabytes for a slow reader, which hides how slowly it reads.
             plain.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, STEP_BYTES)
         connection = _Connection(self, address, plain)
         self._all[connection] = self._by_address.setdefault(address, {})[connection] = None
 
     def _make_room(self, address: str) -> int:
-        """A newcomer takes the place of the connection for which the node has waited longest. So silent connections
-        lock nobody out. If the node works for all of them, returns the limit that is reached."""
+        """If a limit is reached, evict the connection that has stalled longest, so that silent ones lock nobody out.
+        Return 0 on success, or the limit if the node is busy with a request on every connection."""
         own = self._by_address.get(address, {}) if address else {}
         for group, limit in ((own, self._limits.per_address), (self._all, self._limits.connections)):
             if len(group) >= limit:
                 working = list(takewhile(lambda one: one.stage == "work", group))
                 if len(working) == len(group):
                     return limit
-                for one in working:  # or every newcomer would pass thousands of open streams again
+                for one in working:  # move to the end, or every accept would rescan thousands of open streams
                     self.renew(one)
                 next(iter(group)).end()
         return 0
@@ -252,7 +252,7 @@ class _Connections:
             connection.tick(self._limits)
 
     async def close(self) -> None:
-        """Open questions have CLOSE_S to finish. The others see their connection break, and so can ask again."""
+        """Close all connections. Requests in progress get CLOSE_S to finish; the other clients can retry."""
         for connection in [one for one in self._all if one.stage in ("head", "idle")]:
             connection.end()
         try:
@@ -261,7 +261,7 @@ class _Connections:
         finally:
             for connection in list(self._all):
                 connection.end()
-        await asyncio.sleep(0.01)  # streams end by themselves when they notice it
+        await asyncio.sleep(0.01)  # lets streams notice the disconnect and end
         for task in self.state.tasks:
             task.cancel()
         if self.state.tasks:
@@ -271,7 +271,7 @@ class _Connections:
 async def answer_on(
     listener: socket.socket, app: ASGIApp, tls: SSLContext | None = None, limits: ConnectionLimits = USUAL
 ) -> None:
-    """Answers until it is cancelled. The caller closes `listener` afterwards."""
+    """Serve `app` until cancelled. The caller must close `listener` afterwards."""
     peers = _Connections(app, tls, limits)
     loop = asyncio.get_running_loop()
     descriptor = listener.fileno()
@@ -287,7 +287,7 @@ async def answer_on(
 
 
 async def _in_origin_form(app: ASGIApp, scope: Scope, receive: Receive, send: Send) -> None:
-    """A request may name a whole URL, whose host then replaces the header (RFC 9112, section 3.2.2)."""
+    """Convert an absolute URL in the request line to a path and a `Host` header (RFC 9112, section 3.2.2)."""
     if found := _ABSOLUTE_TARGET.fullmatch(scope["raw_path"]):
         host, path = found.groups(b"/")
         headers = [(b"host", host), *(header for header in scope["headers"] if header[0] != b"host")]
@@ -296,14 +296,14 @@ async def _in_origin_form(app: ASGIApp, scope: Scope, receive: Receive, send: Se
 
 
 def address_group(host: str) -> str:
-    """What counts as one address: nothing for this machine, and in IPv6 the network that one subscriber gets."""
+    """Return the key for per-address limits: "" for loopback, the IPv4 address, or an IPv6 subscriber's /64."""
     address = ipaddress.ip_address(host)
-    address = getattr(address, "ipv4_mapped", None) or address  # a proxy may write IPv4 so
+    address = getattr(address, "ipv4_mapped", None) or address  # a proxy may send an IPv4-mapped address
     return "" if address.is_loopback else address.packed[:8].hex()
 
 
 def affordable(connections: int) -> int:
-    """How many of these connections the process can have. It raises its limit of open files for them."""
+    """Raise the limit of open files as far as needed and allowed, and return how many of `connections` fit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     files = max(soft, min(hard, FILES_PER_CONNECTION * connections))
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, hard))

@@ -1,14 +1,11 @@
-"""The endpoints of the kernel: everything that a user can ask a node to do, each once.
+"""The core endpoints: every operation that a user can request from a node, each declared once.
 
-An endpoint is a function of a handler, the caller and a request. Its annotations say what it takes and gives. The line
-above it names the role of its handler, its place in HTTP and its scope. Routes, the API document and the client's
-requests are made from that.
+An endpoint is a function of a handler, the caller and a request. Its annotations give the request and response types,
+and its decorator the handler's role, the method, the path and the scope. Routes, OpenAPI and the client use these.
 
-`Endpoint.call` checks the caller, and the endpoint its request. Then the handler does the work. The client imports
-this package, so it loads no product, and imports the node for annotations only.
-
-Each subject has a file, which `api/products.py` must import. Only what every job needs is also exported here, so that
-a command starts fast.
+`Endpoint.call` authorizes the caller, the endpoint validates the request, and the handler does the work. The client
+imports this package, so it must load no optional product, and import the node only for annotations. Each topic has a
+file, which `api/products.py` must import. For a fast start, only the endpoints that every job needs are exported here.
 """
 # ruff: noqa: F401
 # mypy: implicit-reexport

@@ -66,9 +66,7 @@ class AccessPlace(Parameters, frozen=True):
 
 @TENANTS.endpoint("GET", "/v1/sessions/challenge", Scope.PUBLIC)
 async def challenge(handler: TenantHandler, caller: Caller, request: None) -> SignIn:
-    """Returns a challenge for a key to sign in order to sign in. Check its network and node, and write the address that
-    you connect to into `door`.
-    """
+    """Returns a sign-in challenge. Check its network and node, set `door` to the API's address, and sign it."""
     return handler.challenge()
 
 
@@ -110,9 +108,7 @@ async def resume_tenant(handler: TenantHandler, caller: Caller, request: TenantN
 
 @TENANTS.endpoint("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, weight=50)
 async def remove_tenant(handler: TenantHandler, caller: Caller, request: TenantEnd) -> None:
-    """Removes a tenant with all its roles, tokens and invitations. Its jobs keep running. Not allowed for callers who
-    belong to a tenant.
-    """
+    """Removes a tenant and its roles, tokens and invitations, but not its jobs. Callers in a tenant may not."""
     await handler.remove(
         caller, request.tenant, NodeId(digest_named(request.refund, "refund")) if request.refund else None
     )

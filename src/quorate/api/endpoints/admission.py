@@ -1,4 +1,4 @@
-"""The endpoints of invitations and members. Every node lists the members; only a governor's changes them."""
+"""The endpoints of invitations and members. Every node lists the members; only a governor's node changes them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class InvitationName(Parameters, frozen=True):
 
 
 def invitation_named(text: str) -> InvitationName:
-    """Checks that `text` can be an id before it becomes part of a path. It may be a secret, so no error quotes it."""
+    """Validate an invitation id before it is put into a URL. The error omits `text`, which may be the secret."""
     if not HEX.fullmatch(text):
         raise InvalidField(
             "the value is not a valid invitation id",

@@ -1,9 +1,8 @@
-"""The guards of tenants: they check that the objects in a tenant's request are its own, and that they fit its quotas.
+"""Guards that check that the objects in a tenant's request belong to the tenant, and that they fit its quotas.
 
-`Endpoint.call` finds the guard by the type of the request, so a new endpoint about a job cannot forget the check. What
-belongs to another tenant is refused by the same line as what does not exist.
-
-A product declares its guards in the module of their endpoints, so that neither is loaded without the other.
+`Endpoint.call` selects the guard by the request's type, so a new endpoint about a job cannot omit the check. Another
+tenant's object gets the same error as a missing one. A product declares its guards in the module of its endpoints, so
+that they are always loaded together.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ ThingKind = Literal["job", "blob", "contract"]
 
 
 def reaches(call: TenantCall, kind: ThingKind, thing: bytes, function: str = "") -> bool:
-    """Whether the caller may use this thing for this endpoint. Only this function decides it."""
+    """Return whether the caller owns this object, or has a grant to use it with this endpoint."""
     return is_own(call, kind, thing) or call.handlers[GRANTS].lets(
         call.caller, call.endpoint.scope, kind, thing, function
     )
@@ -71,13 +70,10 @@ def usage_of(call: TenantCall) -> TenantUsage:
 
 
 def require_signers(call: TenantCall, field: str, *accounts: bytes) -> None:
-    """The handler verifies the signature afterwards."""
+    """Raise NotAllowed unless all accounts are in the caller's tenant. The handler verifies the signature later."""
     if not all(map(call.caller.sees, accounts)):
         limit, fix = "a key of the caller's tenant", "sign with your own key"
         raise NotAllowed("the request is signed by an account outside your tenant", field=field, limit=limit, fix=fix)
-
-
-# Jobs
 
 
 def _no_job() -> UnknownJob:
@@ -92,7 +88,7 @@ def _require_jobs(call: TenantCall, jobs: Iterable[bytes]) -> None:
 
 
 def _open_results(call: TenantCall, jobs: Iterable[bytes]) -> None:
-    """The answer names results and logs by their digests, and the tenant will ask for them next."""
+    """Let the caller download the result and log blobs of these jobs, whose digests are in the response."""
     for job in jobs:
         if is_own(call, "job", job):
             usage_of(call).add_blobs(call.caller.space, call.handlers[REQUESTER].outputs(JobId(job)))
@@ -155,7 +151,7 @@ async def _submission(call: TenantCall, request: Submission) -> Any:
         require_signers(call, "requester", order.job.signer, job.core.requester)
         if job.core.call:
             require_contract(call, job.core.call.contract, job.core.program.entry)
-        # A job could otherwise print the input of another tenant, which it knows only by its digest.
+        # Otherwise a job could print another tenant's input, given only its digest.
         call.handlers[REQUESTER].require_named(
             job, call.caller, lambda digest: digest in attached or reaches(call, "blob", digest)
         )
@@ -166,9 +162,6 @@ async def _submission(call: TenantCall, request: Submission) -> Any:
     ):
         usage.add_blobs(space, attached)
         return await call.run(request)
-
-
-# Blobs and data sets
 
 
 @guards(BlobName)
@@ -206,13 +199,10 @@ async def _upload(call: TenantCall, request: NamedBlob) -> None:
 
 @guards(DataOrder)
 async def _data_set(call: TenantCall, request: DataOrder) -> Any:
-    """The node keeps room for the whole set from now on. `DataHandler` itself keeps the sets of tenants apart."""
+    """Count a new data set's whole size against the upload quota. `DataHandler` isolates the sets of tenants."""
     is_new = not call.handlers[REQUESTER].data.holds(call.caller.space, request)
     with usage_of(call).taking(call.caller.space, request.chunks.size_bytes if is_new else 0, {}):
         return await call.run(request)
-
-
-# Contracts and money
 
 
 def require_contract(call: TenantCall, contract: bytes, function: str = "") -> None:
@@ -225,7 +215,7 @@ def require_contract(call: TenantCall, contract: bytes, function: str = "") -> N
 
 @guards(QuoteRequest)
 async def _quote(call: TenantCall, request: QuoteRequest) -> Any:
-    """A contract that is not the caller's is quoted like one that is not deployed yet."""
+    """Quote a job. A contract that the caller may not use is quoted as if it were not deployed yet."""
     call.handlers[REQUESTER].require_bought(request.core, call.caller)
     if (callee := request.core.call) and not reaches(call, "contract", callee.contract):
         request = replace(request, core=replace(request.core, call=replace(callee, contract=bytes(DIGEST_BYTES))))
@@ -234,7 +224,7 @@ async def _quote(call: TenantCall, request: QuoteRequest) -> Any:
 
 @guards(MoneyOrder)
 async def _money(call: TenantCall, request: MoneyOrder) -> Any:
-    """A caller may bring a transfer to itself, such as the refund of a ticket whose key cannot sign in here."""
+    """Require the tenant's signature, except for a transfer to the caller, such as the refund of a ticket."""
     order = request.transaction
     is_foreign = order.noun == type_tag(TransferCredits) and not call.caller.sees(order.signer)
     if is_foreign and decode(order.body, TransferCredits).to == call.caller.account:
@@ -245,20 +235,17 @@ async def _money(call: TenantCall, request: MoneyOrder) -> Any:
 
 @guards(AccountName)
 async def _account(call: TenantCall, request: AccountName) -> AccountView:
-    """The movements of a provider name the jobs and accounts of its buyers."""
+    """Hide the movements of accounts outside the tenant, since a provider's reveal its buyers' jobs and accounts."""
     view: AccountView = await call.run(request)
     return view if call.caller.sees(bytes.fromhex(view.account)) else replace(view, movements=())
 
 
 @guards(FeedPlace)
 async def _scores(call: TenantCall, request: FeedPlace) -> ScoreFeed:
-    """Scores can be recomputed without the ids of the jobs."""
+    """Hide the ids of other tenants' jobs. The scores can be recomputed without them."""
     page: ScoreFeed = await call.run(request)
     shown = (one if is_own(call, "job", bytes.fromhex(one.job)) else replace(one, job="") for one in page.changes)
     return replace(page, changes=tuple(shown))
-
-
-# Grants
 
 
 @guards(Grantee)
@@ -269,7 +256,7 @@ async def _grantee(call: TenantCall, request: Grantee) -> Any:
 
 @guards(GrantOrder)
 async def _grant(call: TenantCall, request: GrantOrder) -> Any:
-    """No grant opens this endpoint, so nobody passes on what they were granted."""
+    """Require that the tenant owns the granted object. Grants never cover this endpoint, so none is passed on."""
     grant = request.grant
     require_signers(call, "owner", grant.owner)
     if grant.kind == "function":
@@ -293,7 +280,7 @@ async def _grant(call: TenantCall, request: GrantOrder) -> Any:
 
 @guards(SignedPost)
 async def _post(call: TenantCall, request: SignedPost) -> Any:
-    """No grant opens this endpoint either. The caller's own role must count, so nobody brings a viewer's post."""
+    """Require the tenant's own jobs, and that the caller is the author, so that nobody can submit a viewer's post."""
     _require_jobs(call, request.post.jobs)
     if request.post.author != call.caller.account:
         raise NotAllowed(

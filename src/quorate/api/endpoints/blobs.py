@@ -67,9 +67,7 @@ async def has_blob(handler: JobHandler, caller: Caller, request: BlobName) -> bo
 
 @REQUESTER.endpoint("PUT", "/v1/blobs/{digest}", Scope.JOBS_SUBMIT, status=204, weight=10)
 async def put_blob(handler: JobHandler, caller: Caller, request: NamedBlob) -> None:
-    """Uploads a blob under its digest. It is on disk when the response arrives. A body over 1 MiB needs
-    `Content-Length`.
-    """
+    """Uploads a blob under its digest, and responds once it is on disk. A body over 1 MiB needs `Content-Length`."""
     digest = digest_named(request.digest)
     handler.require_room()
     if isinstance(request.body, Upload):
@@ -85,7 +83,7 @@ async def put_blob(handler: JobHandler, caller: Caller, request: NamedBlob) -> N
 
 
 async def _store_pieces(handler: JobHandler, digest: Digest, upload: Upload) -> bool:
-    """Each upload has a name of its own. So nobody can spoil another's upload of the same blob, or finish it."""
+    """Stream an upload to disk under a random name, so that it cannot corrupt or complete another of the same blob."""
     name, offset = Digest(os.urandom(DIGEST_BYTES)), 0
     try:
         async for piece in upload.pieces:

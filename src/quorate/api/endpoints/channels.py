@@ -1,4 +1,4 @@
-"""The endpoints of channels. The handler keeps the channels of tenants apart."""
+"""The endpoints of payment channels. The handler isolates the channels of different tenants."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ DIGITS_MIN = 4
 
 
 class ChannelName(Parameters, frozen=True):
-    """The id of a channel, or its beginning."""
+    """The id of a channel, or a prefix of it."""
 
     channel: str
 
@@ -51,8 +51,6 @@ async def channels(handler: ChannelHandler, caller: Caller, request: None) -> Ch
 
 @CHANNELS.endpoint("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, weight=10)
 async def close_channel(handler: ChannelHandler, caller: Caller, request: ChannelName) -> ChannelView:
-    """Closes a channel after its jobs have ended. The payer gets the remaining credits at once, or at `ends_ms` if the
-    provider does not respond.
-    """
+    """Closes a channel after its jobs. The rest is refunded at once, or at `ends_ms` if the provider is silent."""
     require_channel_id(request.channel)
     return await handler.close(caller, request.channel)

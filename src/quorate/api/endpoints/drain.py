@@ -1,4 +1,4 @@
-"""The endpoints with which the owner takes a node out of service, and back."""
+"""The endpoints with which the owner takes a node out of service, or returns it to service."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of governors. Every node shows them; only a governor's node proposes and approves."""
+"""The endpoints of governance. Every node can list the governors; only a governor's node proposes and approves."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of grants. `authorization.py` checks that a tenant grants only what is its own."""
+"""The endpoints of grants. `authorization.py` checks that a tenant grants access only to its own objects."""
 
 from __future__ import annotations
 

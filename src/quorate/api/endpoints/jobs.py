@@ -1,4 +1,4 @@
-"""The endpoints of jobs, in the order of their path."""
+"""The endpoints of jobs, in the order of a job's life cycle."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ if TYPE_CHECKING:
     from quorate.node.roles.requester.job_handler import JobHandler
 
 WAIT_MS_MAX = 60_000
-"""The longest that one question may wait for its answer."""
+"""The longest time for which one request may wait."""
 PREFIX_MIN = 4
 RESULTS_BYTES_MAX = 4 * MIB
-"""The most bytes of result copies that one answer carries beside the states of jobs."""
+"""The most bytes of results that one response includes along with the job states."""
 
 
 class JobName(Parameters, frozen=True):
@@ -68,8 +68,7 @@ async def submit(handler: JobHandler, caller: Caller, request: Submission) -> Ac
     _require_short_wait(request.wait_ms)
     accepted = await handler.submit(request)
     if request.wait_ms:
-        # The node has taken the jobs by now, so an error here must not look like a refusal. The client asks for the
-        # draws again and gets the error then.
+        # The jobs are already accepted, so do not fail now. The client gets the error when it requests the draws.
         with contextlib.suppress(QuorateError):
             drawn = await handler.draws(JobIds(jobs=accepted.jobs, wait_ms=request.wait_ms))
             return Accepted(jobs=accepted.jobs, draws=drawn)
@@ -164,14 +163,9 @@ async def spot_checked(handler: JobHandler, caller: Caller, request: SpotFinding
     await handler.spot_checked(find_job(handler, caller, request), request.right, caller)
 
 
-# What belongs to a caller
-
-
 def find_job(handler: JobHandler, caller: Caller, name: JobName) -> JobState:
-    """The job of this name. Raises UnknownJob, or InvalidField if several ids begin so.
-
-    A whole id finds anybody's job. The guard of `JobName` in `authorization.py` keeps other tenants away.
-    """
+    """Return the job with this id or prefix. Raises UnknownJob, or InvalidField for an ambiguous prefix. A full id
+    finds anybody's job, so the `JobName` guard in `authorization.py` must reject other tenants first."""
     require_job_id(name.job)
     if len(name.job) == 2 * DIGEST_BYTES:
         return handler.state(JobId(bytes.fromhex(name.job)))
@@ -185,17 +179,14 @@ def find_job(handler: JobHandler, caller: Caller, name: JobName) -> JobState:
 
 
 def any_job_id(handler: JobHandler, caller: Caller, name: JobName) -> JobId:
-    """Like `find_job`, but a whole id may also name a job of another node."""
+    """Like `find_job`, but return only the id. A full id may also refer to a job of another node."""
     require_job_id(name.job)
     is_whole = len(name.job) == 2 * DIGEST_BYTES
     return JobId(bytes.fromhex(name.job)) if is_whole else find_job(handler, caller, name).job_id
 
 
-# Checks of requests, and parts of answers
-
-
 def require_job_id(text: str) -> None:
-    """Raises InvalidField unless `text` can be the id of a job, or the beginning of one."""
+    """Raise InvalidField unless `text` is a valid job id or prefix."""
     if not PREFIX_MIN <= len(text) <= 2 * DIGEST_BYTES or not HEX.fullmatch(text):
         limit = f"{PREFIX_MIN} to {2 * DIGEST_BYTES} characters of 0-9a-f"
         raise InvalidField(f"{text[:80]!r} is not a valid job id", field="job", limit=limit, fix="see `quorate list`")
@@ -212,8 +203,7 @@ def _require_short_wait(wait_ms: int) -> None:
 
 
 async def _results(handler: JobHandler, states: Iterable[JobState]) -> tuple[Ready, ...]:
-    """The results that the jobs have. Each comes with its first copy, unless that copy is large or missing, or
-    `RESULTS_BYTES_MAX` is used up."""
+    """Return the accepted results, each with the bytes of its first copy if small and within `RESULTS_BYTES_MAX`."""
     found, left = [], RESULTS_BYTES_MAX
     for state in states:
         if state.accepted:
@@ -227,6 +217,6 @@ async def _results(handler: JobHandler, states: Iterable[JobState]) -> tuple[Rea
 
 
 async def _small(handler: JobHandler, digest: Digest) -> bytes | None:
-    """The blob, if it is small enough to be sent along."""
+    """Return the blob, if it is stored and small enough to include in a response."""
     head = await handler.blobs.read_range(digest, 0, INLINE_BYTES_MAX + 1)
     return await handler.blobs.get(digest) if head is not None and len(head) <= INLINE_BYTES_MAX else None
