@@ -47,7 +47,7 @@ class SameOrigin:
                 )
             )
         elif headers.get(b"origin") in self._origins:
-            send = _readable_by(headers[b"origin"], send)
+            send = _with_cors(headers[b"origin"], send)
             app = Response(status_code=204, headers=PREFLIGHT) if scope["method"] == "OPTIONS" else app
         elif _is_foreign(scope, headers):
             fix = "open the address directly, or allow the other site with the node's --door-origin"
@@ -67,7 +67,7 @@ def _is_foreign(scope: Scope, headers: dict[bytes, bytes]) -> bool:
     return headers.get(b"origin") not in (None, b"%s://%s" % (scope["scheme"].encode(), headers.get(b"host", b"")))
 
 
-def _readable_by(origin: bytes, send: Send) -> Send:
+def _with_cors(origin: bytes, send: Send) -> Send:
     added = [(b"access-control-allow-origin", origin), (b"access-control-expose-headers", b"*"), (b"vary", b"Origin")]
 
     async def sending(message: Message) -> None:

@@ -17,8 +17,8 @@ async def written_events(changes: JobChanges) -> AsyncGenerator[bytes, None]:
     """Yield each change as an event. A keep-alive has an id and no data, so it only advances the client's cursor."""
     async with contextlib.aclosing(changes):
         async for change in changes:
-            said = b"event: state\ndata: " + form_of(JobView).write(change.job) if change.job else b": alive"
-            yield b"%s\nid: %s\n\n" % (said, change.cursor.encode())
+            event = b"event: state\ndata: " + form_of(JobView).write(change.job) if change.job else b": alive"
+            yield b"%s\nid: %s\n\n" % (event, change.cursor.encode())
 
 
 class EventStream(Response):

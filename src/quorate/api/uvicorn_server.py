@@ -137,12 +137,12 @@ class _Connection(H11Protocol):
             return
         limit = f"{f'{STEP_BYTES} bytes' if stage == 'body' else 'all of it'} in {ticks * limits.tick_s:g} s"
         # Send no error to a client without a request, which would take it for the response to its next one.
-        has_asked = stage == "body" or self.conn.trailing_data[0]
+        has_request = stage == "body" or self.conn.trailing_data[0]
         self.end(
             TooSlow(
                 "timed out waiting for the request to arrive", field=stage, limit=limit, fix="send the request again"
             )
-            if has_asked
+            if has_request
             else None
         )
 

@@ -115,12 +115,12 @@ async def _named_job(call: TenantCall, request: JobName) -> Any:
         raise _no_job()
     if len(found) > 1:
         raise InvalidField(f"more than one job begins with {request.job}", field="job", fix="use more digits of the id")
-    answer = await call.run(request if is_whole else replace(request, job=found[0].hex()))
+    response = await call.run(request if is_whole else replace(request, job=found[0].hex()))
     if call.endpoint in (result, receipt):
         _open_results(call, found)
-    if isinstance(answer, AsyncGeneratorType) and not is_own(call, "job", found[0]):
-        return _while_granted(call, found[0], answer)
-    return answer
+    if isinstance(response, AsyncGeneratorType) and not is_own(call, "job", found[0]):
+        return _while_granted(call, found[0], response)
+    return response
 
 
 @guards(JobIds, Await, EvidenceOrder)
@@ -128,11 +128,11 @@ async def _listed_jobs(call: TenantCall, request: JobIds | Await | EvidenceOrder
     if isinstance(request, Await) and request.results:
         call = call._replace(endpoint=result)  # a grant of the job alone must not show its result
     _require_jobs(call, request.jobs)
-    answer = await call.run(request)
+    response = await call.run(request)
     _require_jobs(call, request.jobs)  # a grant may have ended during the wait
     if isinstance(request, Await) and request.results:
         _open_results(call, request.jobs)
-    return answer
+    return response
 
 
 @guards(Wraps)
