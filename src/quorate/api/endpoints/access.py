@@ -108,7 +108,8 @@ async def resume_tenant(handler: TenantHandler, caller: Caller, request: TenantN
 
 @TENANTS.endpoint("DELETE", "/v1/tenants/{tenant}", Scope.TENANT_MANAGE, status=204, weight=50)
 async def remove_tenant(handler: TenantHandler, caller: Caller, request: TenantEnd) -> None:
-    """Removes a tenant and its roles, tokens and invitations, but not its jobs. Callers in a tenant may not."""
+    """Removes a tenant with all its roles, tokens and invitations. Its jobs keep running. Not allowed for callers who
+    belong to a tenant."""
     await handler.remove(
         caller, request.tenant, NodeId(digest_named(request.refund, "refund")) if request.refund else None
     )

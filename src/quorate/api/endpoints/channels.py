@@ -51,6 +51,7 @@ async def channels(handler: ChannelHandler, caller: Caller, request: None) -> Ch
 
 @CHANNELS.endpoint("POST", "/v1/channels/{channel}/close", Scope.JOBS_SUBMIT, weight=10)
 async def close_channel(handler: ChannelHandler, caller: Caller, request: ChannelName) -> ChannelView:
-    """Closes a channel after its jobs. The rest is refunded at once, or at `ends_ms` if the provider is silent."""
+    """Closes a channel after its jobs have ended. The payer gets the remaining credits at once, or at `ends_ms` if the
+    provider does not respond."""
     require_channel_id(request.channel)
     return await handler.close(caller, request.channel)
