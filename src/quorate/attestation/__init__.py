@@ -1,4 +1,4 @@
-"""Verifies what a chip says about the code that it runs. Nothing here reads a clock, a file or the network.
+"""Verifies a processor's signed evidence of the code that it runs. Nothing here reads a clock, a file or the network.
 
-`families.verify(evidence, policy, now_ms)` returns what was `Measured`, or raises a kind of `EvidenceRefused`.
+`families.verify(evidence, policy, now_ms)` returns a `Measured`, or raises a subclass of `EvidenceRefused`.
 """

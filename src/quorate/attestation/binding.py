@@ -1,8 +1,8 @@
-"""How a nonce, a key and a program stand in the 64 bytes that an enclave may put into its report.
+"""Packs a nonce, a key and a program into the 64 bytes that an enclave can put into its attestation report.
 
-32 bytes   the nonce
- 4 bytes   of a digest of the key: they only tell a wrong key from a wrong program
-28 bytes   of a digest of key and program: they bind both
+- 32 bytes: the nonce
+- 4 bytes of a digest of the key, which only serve to distinguish a wrong key from a wrong program
+- 28 bytes of a digest of the key and the program, which bind both
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ _HINT_END = 36
 
 
 class ReportBinding(NamedTuple):
-    """`key` is the public key of the enclave, and `program` a digest of what it is to run."""
+    """The values that a report must cover: a nonce, the enclave's public key, and the digest of the program to run."""
 
     nonce: bytes
     key: bytes
@@ -49,6 +49,6 @@ class ReportBinding(NamedTuple):
 
 
 def check_nonce(nonce: bytes, report_data: bytes) -> None:
-    """A nonce that is shorter than the report data is filled with zeros, as the vendors' tools do."""
+    """Raise OtherNonce unless `report_data` is `nonce`, padded with zeros as the vendors' tools pad it."""
     if not hmac.compare_digest(nonce.ljust(len(report_data), b"\0"), report_data):
         raise OtherNonce("the evidence contains another nonce, so it may be a replay", fix="request new evidence")

@@ -1,7 +1,7 @@
-"""Arm CCA: two signed tokens (COSE_Sign1, RFC 9052), one of the platform and one of the realm.
+"""Verifies Arm CCA evidence: two signed tokens (COSE_Sign1, RFC 9052), of the platform and of the realm (the enclave).
 
-The platform signs the digest of the realm's key, and that key signs the realm's claims. No maker of chips publishes the
-keys of its platforms, so there is no pinned root: the reader names the keys that it trusts, as anchors.
+The platform signs the digest of the realm's key, and that key signs the realm's claims. No chip maker publishes the
+keys of its platforms, so there is no built-in root: the user supplies trusted platform keys as anchors.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ PLATFORM, REALM = 44234, 44241
 CHALLENGE, INSTANCE, LIFECYCLE = 10, 256, 2395
 REALM_KEY, INITIAL, EXTENDED, KEY_HASH = 44237, 44238, 44239, 44240
 SECURED, IN_DEBUG = 0x30, (0x40, 0x50)
-"""The high byte of the platform's lifecycle."""
+"""The high byte of the platform's lifecycle claim, in the secured state and in the debug states."""
 _BITS = {-7: 256, -35: 384}
 _HASHES = {"sha-256": hashlib.sha256, "sha-384": hashlib.sha384, "sha-512": hashlib.sha512}
 T = TypeVar("T")
@@ -55,7 +55,7 @@ def recognises(report: bytes) -> bool:
 
 
 def anchor_of(data: bytes) -> bytes:
-    """The key in a file, which is a JWK, PEM or DER."""
+    """Parse a trust anchor's public key from JWK, PEM or DER. Raises InvalidField."""
     try:
         if data.lstrip().startswith(b"{"):
             fields = msgspec.json.decode(data)
@@ -158,7 +158,7 @@ def _token(data: bytes) -> _Token:
 
 
 def _realm_key(claim: bytes) -> bytes:
-    """Older tokens have the point itself, newer ones a COSE_Key."""
+    """Parse the realm's key, which is a raw curve point in older tokens and a COSE_Key in newer ones."""
     if claim.startswith(b"\x04"):
         return key_of_point(claim[1:])
     fields = _untagged(claim)

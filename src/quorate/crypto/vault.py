@@ -1,7 +1,7 @@
-"""A vault is the one secret from which a person's keys for jobs, and their pseudonyms, follow (docs/spec/keys.md).
+"""The vault: the one secret from which a person's job keys and pseudonyms are derived (docs/spec/keys.md).
 
-The content key of a job does not follow from it. If a nonce came twice, that key would meet two inputs, and GCM would
-break. So it is random, and the node keeps it sealed.
+A job's content key is not derived from it, because a repeated job nonce would then use one key for two inputs, which
+breaks GCM. That key is random instead, and the node stores it encrypted by `Vault.keep`.
 """
 
 from __future__ import annotations
@@ -46,28 +46,30 @@ class Vault:
         return JobSeeds(digest("vault result key", self._secret, nonce), digest("vault ownership", self._secret, nonce))
 
     def keep(self, job: bytes, input_secret: bytes) -> bytes:
-        """Seals the content key and salt of a job. Its id commits to both, so this key never seals anything else."""
+        """Encrypt a job's content key and salt. The job id commits to both, so the derived key encrypts nothing
+        else."""
         return seal_chunks(digest("vault kept key", self._secret, job), input_secret, job)
 
     def recall(self, job: bytes, kept: bytes) -> bytes:
-        """Raises BadSeal unless this vault has sealed `kept` for this job."""
+        """Decrypt the result of `keep`. Raises BadSeal unless this vault encrypted it for this job."""
         return open_chunks(digest("vault kept key", self._secret, job), kept, job)
 
     def module_key(self, network: bytes, requester: bytes, module: bytes) -> bytes:
-        """Derives the key that seals the module with this digest, and nothing else. Each identity has its own, so that
-        a ciphertext does not link two of them."""
+        """Derive the key that encrypts one module. It differs per requester, so that ciphertexts link no identities."""
         return digest("vault module key", self._secret, network, requester, module)
 
     def holder_key(self) -> SealKey:
-        """Opens the shares that this person holds for others. It survives a recovery, as the vault does."""
+        """Derive the key that decrypts the shares that this person holds for others. It survives an account
+        recovery."""
         return SealKey(digest("vault holder key", self._secret))
 
     def service_secret(self, network: bytes, nonce: bytes) -> bytes:
-        """The key of a service. Its nonce is on the ledger, so the vault alone brings the key back."""
+        """Derive the key of a service. The nonce is on the ledger, so the vault is enough to restore the key."""
         return digest("vault service key", self._secret, network, nonce)
 
     def pseudonym(self, network: bytes, purpose: str) -> tuple[Identity, Vault]:
-        """All pseudonyms have the same suite and no date, so that their keys show nothing about their owner."""
+        """Derive a pseudonym's identity and vault. All have one suite and no date, so they do not reveal their
+        owner."""
         named = (self._secret, network, purpose.encode())
         identity = Identity.generate(DEFAULT_SUITE, lambda size: digest("pseudonym identity", *named))
         return identity, Vault(digest("pseudonym vault", *named))
@@ -77,5 +79,5 @@ class Vault:
 
 
 def grant_key(identity: Identity) -> SealKey:
-    """The key that opens what others grant to this identity. It stays when the vault is rotated."""
+    """Derive the key that decrypts grants to this identity. It does not change when the vault is rotated."""
     return SealKey(digest("grant key", identity.to_bytes()))

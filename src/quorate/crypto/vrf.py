@@ -1,7 +1,6 @@
-"""Verification of ECVRF-EDWARDS25519-SHA512-TAI, suite 3 of RFC 9381, with key validation (5.4.5).
+"""Verifies the random function ECVRF-EDWARDS25519-SHA512-TAI, suite 3 of RFC 9381, with key validation (5.4.5).
 
-For each `alpha`, the holder of a key can derive exactly one output of 64 bytes. The proof shows that an output is this
-one.
+For each input `alpha`, the holder of a key can derive exactly one output of 64 bytes, and prove that it is that output.
 """
 
 from __future__ import annotations
@@ -29,8 +28,10 @@ _CHALLENGE_BYTES: Final = 16
 
 
 def encode_to_curve(key: bytes, alpha: bytes) -> Point | None:
-    """Try and increment (5.4.1.1): uses the first counter whose hash decodes to a point that is not of small order.
-    Returns None if all 256 tries fail. Each fails with odds of one half, so this practically never happens."""
+    """Hash to a point that is not of small order, by the try-and-increment method of RFC 9381, 5.4.1.1.
+
+    Return None if all 256 tries fail. Each fails with a probability of one half, so this practically never happens.
+    """
     for counter in range(256):
         hashed = sha512(SUITE + b"\x01" + key + alpha + bytes([counter]) + b"\x00").digest()
         point = decode_canonical(hashed[:32])
@@ -41,17 +42,17 @@ def encode_to_curve(key: bytes, alpha: bytes) -> Point | None:
 
 
 def challenge(points: tuple[Point, ...]) -> bytes:
-    """The 16 bytes of 5.4.3 over five points."""
+    """Return the 16-byte challenge for five points (RFC 9381, 5.4.3)."""
     return sha512(SUITE + b"\x02" + b"".join(map(encode, points)) + b"\x00").digest()[:_CHALLENGE_BYTES]
 
 
 def output_of(gamma: Point) -> bytes:
-    """The 64 bytes of 5.2."""
+    """Return the 64-byte output for a proof's point `gamma` (RFC 9381, 5.2)."""
     return sha512(SUITE + b"\x03" + encode(times_cofactor(gamma)) + b"\x00").digest()
 
 
 def verify_vrf(key: bytes, alpha: bytes, proof: bytes) -> bytes | None:
-    """The output that `proof` proves for `alpha` under `key`, or None if it proves nothing."""
+    """Return the output that `proof` proves for `alpha` under `key`, or None if the proof is invalid."""
     public, gamma = decode_canonical(key), decode_canonical(proof[:32])
     response = int.from_bytes(proof[48:], "little")
     if public is None or gamma is None or len(proof) != PROOF_BYTES or response >= L:

@@ -1,9 +1,9 @@
-"""Keys wrapped for one recipient: HPKE (RFC 9180, base mode) with X-Wing (ML-KEM-768 and X25519,
-draft-connolly-cfrg-xwing-kem), HKDF-SHA-256 and AES-256-GCM.
+"""Encrypts ("wraps") keys for one recipient, with HPKE (RFC 9180, base mode), X-Wing, HKDF-SHA-256 and AES-256-GCM.
 
-A wrapped key stays secret as long as one of the two key agreements is secure. Its purpose (protocol R2) is part of
-HPKE's info. So it does not open for another job, sender, recipient or role. The library draws the randomness itself.
-HPKE's base mode does not prove who wrapped the key, so wraps are always sent inside signed messages.
+X-Wing (draft-connolly-cfrg-xwing-kem) combines ML-KEM-768 and X25519, and is secure as long as either of them is. A
+wrapped key's purpose (protocol R2) is part of HPKE's info, so it cannot be decrypted for another job, sender, recipient
+or role. The library draws the randomness itself. HPKE's base mode does not authenticate the sender, so wrapped keys are
+always sent inside signed messages.
 """
 
 from __future__ import annotations
@@ -28,15 +28,15 @@ _SUITE = hpke.Suite(hpke.KEM.MLKEM768_X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.AE
 _ML_KEM_PUBLIC_BYTES = 1184
 SEAL_PUBLIC_BYTES = _ML_KEM_PUBLIC_BYTES + 32
 WRAP_OVERHEAD = 1120 + 16
-"""The encapsulation and the tag."""
+"""The size of the key encapsulation and the authentication tag."""
 WRAPPED_SECRET_MAX = 256
 
 SealedPart = Literal["input", "result", "log", "live", "grant"]
 
 
 class WrapInfo(Value, frozen=True, tag="wrap_info"):
-    """The purpose of a wrap. `key` is the digest of the recipient's seal key. `agreement` is the digest of the
-    agreement, or of the job if there is no agreement yet."""
+    """The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the
+    digest of the agreement, or of the job if there is no agreement yet."""
 
     size_max = 1024
 
@@ -50,8 +50,7 @@ class WrapInfo(Value, frozen=True, tag="wrap_info"):
 
 
 class _SecretSeed(Value, frozen=True, tag="secret_seal_key"):
-    """The content of a seal key file: the seed and its digest. Without the digest, a damaged seed would give another
-    valid key."""
+    """A seal key file: the seed, and a checksum without which a damaged seed would give another valid key."""
 
     size_max = 256
 
@@ -131,19 +130,18 @@ class SealKey:
 
 
 def seal_key_digest(public: bytes) -> Digest:
-    """The digest that names a public seal key in `WrapInfo` and in Offers."""
+    """Return the digest that identifies a public seal key in `WrapInfo` and in offers."""
     return digest("seal key", public)
 
 
 def wrap_info(info: WrapInfo) -> bytes:
-    """HPKE's info: the canonical bytes, which begin with type tag and version and name every field."""
+    """Return HPKE's info: the canonical encoding, which includes the type tag, the version and every field's name."""
     return encode(info)
 
 
 @lru_cache(maxsize=256)
 def check_seal_public(public: bytes) -> None:
-    """Raises BadSeal unless it is possible to wrap for `public`. This is tried, because even a key that parses may not
-    work."""
+    """Raise BadSeal unless a trial encryption to `public` succeeds. Even a key that parses may be unusable."""
     wrap(public, b"", b"")
 
 

@@ -1,8 +1,8 @@
 """Verifies Ed25519 signatures by the rules of ZIP-215, so that every engine accepts exactly the same ones.
 
-RFC 8032 leaves open which encodings a verifier takes and which of two equations it checks, and libraries differ.
-ZIP-215 fixes both: A and R are any encodings of curve points, canonical or not, of any order; S is below the group
-order; the equation is the one with the cofactor, [8][S]B = [8]R + [8][k]A with k over the bytes as they came.
+RFC 8032 leaves open which encodings a verifier accepts and which of two equations it checks, and libraries differ.
+ZIP-215 fixes both. A and R are any encodings of curve points, canonical or not, of any order. S is below the group
+order. The equation has the cofactor, [8][S]B = [8]R + [8][k]A, and k is hashed from the bytes as received.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from quorate.crypto.edwards25519 import BASE, L, add, decode_any, is_identity, m
 
 
 def verify_zip215(key: bytes, message: bytes, signature: bytes) -> bool:
-    """Whether `signature` (64 bytes) by `key` (32 bytes) holds for `message`."""
+    """Return whether `signature` (64 bytes) by `key` (32 bytes) is valid for `message`."""
     public, commitment = decode_any(key), decode_any(signature[:32])
     response = int.from_bytes(signature[32:], "little")
     if public is None or commitment is None or len(signature) != 64 or response >= L:
