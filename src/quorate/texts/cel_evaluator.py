@@ -125,7 +125,8 @@ class _Evaluation(Meter):
         return answers.count(True) == 1 if name == "exists_one" else _joined(answers, name == "exists")
 
     def _equal(self, left: Any, right: Any, sides: tuple[Term, ...]) -> bool:
-        """Compare values. A number may meet a non-number only if that is a literal (`!= null`), unlike in plain CEL."""
+        """Return whether two values are equal. Plain CEL finds `"0" != 0` true; here, comparing a number with another
+        type raises Abort, unless the other value is a literal, as in `!= null`."""
         self.charge(1)
         if (type(left) in NUMBERS) != (type(right) in NUMBERS):
             other = sides[1 if type(left) in NUMBERS else 0]
