@@ -39,7 +39,8 @@ def run_native_prover(request: bytes, limits: ProverLimits, program: Path = PROG
     pipe = subprocess.PIPE
     error_output = list[bytes]()
     with subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=pipe) as process:
-        with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):  # exited, or has a lower limit
+        # The process may have exited, or may already have a lower limit.
+        with contextlib.suppress(ProcessLookupError, PermissionError, ValueError):
             resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))  # a core dump would contain the secrets
             resource.prlimit(process.pid, resource.RLIMIT_DATA, (limits.memory_bytes, limits.memory_bytes))
 
