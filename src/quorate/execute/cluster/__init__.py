@@ -1,2 +1,1 @@
-"""Guests on an existing Ray cluster (docs/adr/dependencies.md): `engine` is in the provider, and `actor` on the
-cluster."""
+"""Runs guests on a Ray cluster (docs/adr/dependencies.md). `engine` runs in the provider, `actor` on the cluster."""

@@ -1,6 +1,6 @@
-"""One slot of a provider, on a machine of the cluster. Its guest runs in a jailed worker, as everywhere.
+"""The Ray actor that serves one slot of a provider on a cluster machine. Its guest runs in the usual jailed worker.
 
-The actor only answers. The provider asks for news until the run has ended, and brings the blocks of data sets.
+The actor never calls the provider. The provider polls for updates until the run ends, and supplies data set blocks.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ NEWS_S = 0.2
 
 
 class ActorFacts(msgspec.Struct, frozen=True):
-    """What an actor has found on its machine. `unfit` says why it can run nothing."""
+    """The versions and capabilities of an actor's machine. If the machine cannot run guests, `unfit` is the reason."""
 
     version: str = ""
     engine_version: str = ""
@@ -33,7 +33,7 @@ class ActorFacts(msgspec.Struct, frozen=True):
 
 
 class RunNews(msgspec.Struct, frozen=True):
-    """`wants` is the place of a data set and the number of the block that the guest waits for."""
+    """An update on a run. If the guest is waiting for data, `wants` is the data set's index and the block number."""
 
     glimpse: Glimpse | None = None
     wants: tuple[int, int] | None = None
@@ -42,7 +42,7 @@ class RunNews(msgspec.Struct, frozen=True):
 
 
 class SlotActor:
-    """Ray begins the calls of one caller in their order."""
+    """Runs one task at a time. It relies on Ray starting the calls of one caller in the order they were made."""
 
     async def start(self, memory_bytes: int, contract_engine: str) -> bytes:
         store = RuntimeStore()
@@ -80,7 +80,7 @@ class SlotActor:
             return msgpack.encode(RunNews(refused=refused))
 
     async def end(self) -> bytes:
-        """Returns once the guest is gone."""
+        """Cancel the run, and wait until the guest has exited."""
         self._run.cancel()
         await asyncio.wait([self._run])
         return msgpack.encode(RunNews())

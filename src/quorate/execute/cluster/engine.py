@@ -1,8 +1,8 @@
-"""Runs the guests of a provider on a Ray cluster, with one actor for each slot (the extra `ray`).
+"""Runs the guests of a provider on a Ray cluster, with one actor for each slot. It needs the package extra `ray`.
 
-Tasks and results travel as MessagePack. But Ray wraps them in pickles, and unpickles what the cluster sends. So whoever
-can use the cluster can run code in the provider's process. The jail protects the cluster from guests, and nothing
-protects the provider from the cluster.
+Tasks and results are encoded as MessagePack, but Ray wraps them in pickles and unpickles what the cluster sends. So
+anyone who can use the cluster can run code in the provider's process. The jail protects the cluster from guests, but
+nothing protects the provider from the cluster.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from quorate.model.runs.trap import RunStatus
 log = logging.getLogger("quorate.node")
 
 ANSWER_S = 120.0
-"""An actor that is silent for so long is lost."""
+"""The timeout of a call to an actor, after which the actor is considered lost."""
 CONNECT_S = 10.0
 NEEDS = "this machine must be a node of the cluster; all need this Quorate, and each slot a free CPU and its memory"
 
@@ -38,7 +38,7 @@ T = TypeVar("T")
 
 
 class _Lost(Exception):
-    """An actor is dead, silent or unfit."""
+    """An actor has died, has timed out, or cannot run guests."""
 
 
 @dataclass
@@ -47,7 +47,7 @@ class _RaySlot:
 
 
 def require_cluster(host: str, port: int) -> None:
-    """Ray itself would try a wrong address for many minutes."""
+    """Check that Ray is installed and the address is reachable. Ray itself would retry a wrong address for minutes."""
     if find_spec("ray") is None:
         raise MissingExtra("ray", "ray")
     try:
@@ -58,8 +58,8 @@ def require_cluster(host: str, port: int) -> None:
 
 
 class RayEngine:
-    """Implements `Engine`. Of `settings` it uses the slots, their memory and the engine for contracts. The run of a
-    lost actor ends as `worker_death`, and the next run of this slot gets a new actor."""
+    """An `Engine` on Ray. From `settings` it uses the slots, their memory and the contract engine. If an actor is lost,
+    its run ends as `worker_death`, and the slot's next run gets a new actor."""
 
     def __init__(self, address: str, settings: PoolSettings) -> None:
         self._address, self._settings = address, settings
@@ -72,11 +72,11 @@ class RayEngine:
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """What the offer says beyond the self-test: where guests run, and the runtimes that all actors have."""
+        """Return the capabilities to offer besides the self-tested ones: ON_RAY, and the runtimes of all actors."""
         return (ON_RAY, *sorted(self._facts.runtimes))
 
     async def start(self) -> None:
-        os.environ["RAY_DISABLE_FAILURE_SIGNAL_HANDLER"] = "1"  # it would report a plain stop as a crash
+        os.environ["RAY_DISABLE_FAILURE_SIGNAL_HANDLER"] = "1"  # the handler reports a normal stop as a crash
         import ray
 
         self._ray = ray
@@ -174,11 +174,11 @@ class RayEngine:
         try:
             self._require_as_offered(await self._place(slot))
         except asyncio.CancelledError:
-            self._drop(slot)  # nobody has checked it
+            self._drop(slot)  # the new actor has not been checked yet
             raise
 
     def _require_as_offered(self, facts: ActorFacts) -> None:
-        """Another engine might count other fuel, and the provider would answer for that with its bond."""
+        """Raise _Lost unless the actor matches the offer. Another engine could count other fuel and cost the bond."""
         if facts.unfit or replace(facts, runtimes=facts.runtimes & self._facts.runtimes) != self._facts:
             raise _Lost(facts.unfit or "the machines differ in their Quorate, jail layers or runtimes")
 
@@ -193,7 +193,7 @@ class RayEngine:
 async def _ask(answer: type[T], method: Any, *given: object) -> T:
     try:
         async with asyncio.timeout(ANSWER_S):
-            # Shielded, because Ray complains when it finds the future of an answer cancelled.
+            # Shielded, because Ray reports an error if the future of a response was cancelled.
             return msgpack.decode(await asyncio.shield(method.remote(*given)), type=answer)
     except Exception as fault:
-        raise _Lost(type(fault).__name__) from None  # its text may quote an input
+        raise _Lost(type(fault).__name__) from None  # the error's message may quote an input

@@ -1,4 +1,4 @@
-"""Runs saved container images in `execute/sandbox/`, beside the pool of workers (docs/adr/dependencies.md).
+"""Runs saved container images in `execute/sandbox/`, separately from the worker pool (docs/adr/dependencies.md).
 
-`archive` and `tree` read an image, at the client and in a supervisor. `engine` is the provider's side.
+`archive` and `layers` read an image, at the client and in a jail supervisor. `engine` is the provider's side.
 """

@@ -31,15 +31,15 @@ UNPACKED_BYTES_MAX = 16_384 * MIB
 ENTRIES_MAX = 500_000
 LAYERS_MAX = 128
 PIECE_BYTES = MIB
-"""The most that is read at once. So it is also the limit for a header of tar, and for a JSON document."""
+"""The largest single read, and therefore also the size limit of a tar header and of a JSON document."""
 LISTING_BYTES_MAX = 32 * MIB
-"""The limit for the headers of the outer archive together, and again for its small files that are kept in memory."""
+"""The limit for all headers of the outer archive together, and separately for its small files cached in memory."""
 GLOBAL_HEADERS_MAX = 64
 SKIMMED_BYTES_MAX = 32 * MIB
-"""Twice what gzip needs for UNPACKED_BYTES_MAX zeros."""
+"""`refuse_bomb` scans layers up to this total size, twice the gzipped size of UNPACKED_BYTES_MAX zeros."""
 INDEX_DEPTH_MAX = 3
 PROCESSORS = {"x86_64": "amd64", "aarch64": "arm64"}
-"""What the jail calls a processor, and what an image calls it."""
+"""Maps the jail's architecture names to the names that images use."""
 SAVE_AGAIN = "save the image again: docker save NAME -o tool.tar"
 _GZIP, _ZSTD = b"\x1f\x8b", b"\x28\xb5\x2f\xfd"
 
@@ -60,7 +60,7 @@ class _Descriptor(msgspec.Struct):
 
 
 class _OciManifest(msgspec.Struct):
-    """An index has `manifests`; the manifest of one image has the other two."""
+    """An OCI index, which has `manifests`, or the manifest of one image, which has `config` and `layers`."""
 
     manifests: tuple[_Descriptor, ...] = ()
     config: _Descriptor | None = None
@@ -105,15 +105,15 @@ class SavedImage(NamedTuple):
     layers: tuple[ImageLayer, ...]
     working_dir: str
     entrypoint: tuple[str, ...]
-    """The first words of `command`, which Docker also puts before the user's arguments."""
+    """The image's ENTRYPOINT: the first words of `command`, which Docker also puts before the user's arguments."""
 
     def order_layers(self) -> list[tuple[int, ImageLayer]]:
-        """Return the numbered layers in the order of the archive. A step back would decompress all of it again."""
+        """Return (index, layer) pairs in archive order. Seeking backwards would decompress the archive again."""
         return sorted(enumerate(self.layers), key=lambda numbered: numbered[1].header.offset)
 
 
 def read_image(archive: bytes | IO[bytes]) -> SavedImage:
-    """Raises a UserError unless `archive` holds one image for Linux, on a processor that providers can have."""
+    """Parse a saved image. Raise a UserError unless it holds exactly one Linux image for a supported processor."""
     with damage_named():
         files = _list_files(io.BytesIO(archive) if isinstance(archive, bytes) else archive)
         paths = files.only_image()
@@ -135,7 +135,7 @@ def read_image(archive: bytes | IO[bytes]) -> SavedImage:
 
 
 def refuse_bomb(image: SavedImage) -> None:
-    """Raise TooLarge if small layers unpack beyond the limit. Hashing so many bytes would take ten times as long."""
+    """Raise TooLarge if small layers unpack beyond the limit. Finding that while hashing would be ten times slower."""
     if sum(layer.header.size for layer in image.layers) > SKIMMED_BYTES_MAX:
         return
     sizes = (entry.size for _, layer in image.order_layers() for entry, _ in entries(layer))
@@ -145,7 +145,7 @@ def refuse_bomb(image: SavedImage) -> None:
 
 
 class LayerCheck:
-    """Lists and hashes a layer in one pass. Its `position` counts on from the bytes of the layers before it."""
+    """Lists and hashes a layer in one pass. `position` starts at the total size of the layers read before it."""
 
     def __init__(self, layer: ImageLayer, position: int) -> None:
         self.position = position
@@ -154,7 +154,7 @@ class LayerCheck:
         self._hash = hashlib.sha256()
 
     def list_entries(self, number: int) -> Iterator[tarfile.TarInfo]:
-        """Yield the entries, and then raise a UserError if layer `number` is not the one that the image names."""
+        """Yield the entries, then raise a UserError if the layer's digest is wrong. `number` is for the message."""
         tar = _tar(cast(IO[bytes], self))
         yield from _read_headers(tar)
         while self.read(PIECE_BYTES):
@@ -182,17 +182,17 @@ class LayerCheck:
 
 
 def entries(layer: ImageLayer) -> Iterator[tuple[tarfile.TarInfo, tarfile.TarFile]]:
-    """The entries of a layer in their order, each with the archive that has its content."""
+    """Return the entries of a layer in order, each with the tar archive from which to read its content."""
     tar = _tar(_decompressed(layer.stream))
     return ((entry, tar) for entry in _read_headers(tar))
 
 
 def _read_headers(tar: tarfile.TarFile, *, keeps_links: bool = False) -> Iterator[tarfile.TarInfo]:
-    """Yield the headers of an archive. tarfile would keep them all in memory, but needs that only to follow links."""
+    """Yield the headers of an archive. Clear tarfile's list of them to save memory, unless links must be followed."""
     while (entry := tar.next()) is not None:
         if len(tar.pax_headers) > GLOBAL_HEADERS_MAX:
             raise ValueError("it has too many global headers")
-        if entry.size < 0:  # it would lead back to an earlier header, without end
+        if entry.size < 0:  # this would seek back to an earlier header and loop forever
             raise ValueError("a header has a negative size")
         if not keeps_links:
             vars(tar)["members"].clear()
@@ -222,7 +222,7 @@ def require_entries(count: int) -> None:
 
 @contextlib.contextmanager
 def damage_named() -> Iterator[None]:
-    """Turns the many errors of tarfile, gzip, zstd and JSON into one of ours."""
+    """Convert the many errors of tarfile, gzip, zstd and JSON into an InvalidField that reports a damaged image."""
     packing = (tarfile.TarError, gzip.BadGzipFile, zlib.error, zstd.ZstdError, EOFError, msgspec.MsgspecError)
     try:
         yield
@@ -276,7 +276,7 @@ class _ArchiveFiles(NamedTuple):
 
 
 def _list_files(archive: IO[bytes]) -> _ArchiveFiles:
-    """List the outer archive. Its documents are read on the way, because a compressed one has no random access."""
+    """List the outer archive and cache its small files, because a compressed archive has no fast random access."""
     files = _ArchiveFiles(_tar(_decompressed(archive)), {}, {})
     header_bytes = 0
     kept_bytes = 0
@@ -305,7 +305,7 @@ def _only(images: set[Document]) -> Document:
 
 
 class _BoundedStream(NamedTuple):
-    """tarfile believes the sizes in headers. This stream refuses those that would fill the memory or never end."""
+    """Rejects reads and seeks that would exhaust memory or never end, since tarfile trusts the sizes in headers."""
 
     stream: IO[bytes]
 

@@ -1,4 +1,4 @@
-"""The engine of a provider whose operator has turned containers on."""
+"""The engine that runs containers, for a provider that has enabled them and for the local user."""
 
 from __future__ import annotations
 
@@ -61,11 +61,11 @@ IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/person
 
 ROOT, FACTS = "root", "image.json"
 UNPACKING_S = 120
-"""What any image gets. A large one gets more time for its size."""
+"""The base timeout for unpacking an image. A large image gets extra time in proportion to its size."""
 
 
 class Containers(SandboxEngine):
-    """Runs the containers of others. Their roots last as long as the process."""
+    """Runs a provider's container jobs. Unpacked images are deleted when the engine starts and when it closes."""
 
     field = FIELD
 
@@ -98,7 +98,7 @@ class Containers(SandboxEngine):
         if lack := diagnose_jail_support(self._place, "QUORATE_HOME") if processor else NEEDS_LINUX:
             self.lack = lack
             return
-        find_backend(None)  # raises before the image is built, if the system has none that fits
+        find_backend(None)  # fail before building the image if no jail backend is suitable
         image = await asyncio.to_thread(probe_image)
         probe = ContainerTask(id=b"probe", module=image, digest=blob_digest(image))
         async with self._roots.root_of(probe) as (root, _):
@@ -116,7 +116,7 @@ class Containers(SandboxEngine):
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)
         try:
-            if task.workspace.data:  # a large image takes minutes to unpack, in which other jobs may use the slot
+            if task.workspace.data:  # unpack a large image before taking a slot, as that can take minutes
                 async with self._roots.root_of(task):
                     pass
             async with self._slots, self._roots.root_of(task) as (root, image), self.cores.hold(task.limits.cpu_cores):
@@ -124,12 +124,12 @@ class Containers(SandboxEngine):
         except DiskFull as fault:
             if not self.logs_failures:
                 raise
-            # As a refusal, the reason reaches the requester, whose node then asks another provider.
+            # A refusal passes the reason to the requester, whose node then tries another provider.
             raise QuotaReached(f"disk full: {fault.message}") from None
 
 
 class OwnContainers(Containers):
-    """Runs the user's own containers. Their roots stay for the next command."""
+    """Runs the local user's containers. Unpacked images stay cached for the next command."""
 
     logs_failures = False
 
@@ -138,18 +138,19 @@ class OwnContainers(Containers):
         with contextlib.suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         is_usable = os.access(folder, os.W_OK) and not forbids_execution(folder) and not is_shared(folder)
-        # The temporary folder may be in memory, so a full cache sends only a small image there.
+        # The temporary directory may be in memory, so only a small image falls back to it when the cache's disk is
+        # full.
         if not (is_usable and (task.workspace.data or measure_free_bytes(folder) > 2 * INLINE_UNPACKED_BYTES_MAX)):
             folder = Path(stack.enter_context(temporary_place())) / "containers"
         super().__init__(folder, slots)
         self._roots.note = note
 
     async def _clear_roots(self) -> None:
-        """Keep the roots, which other commands may be using."""
+        """Keep the unpacked images, because other commands may be using them."""
 
 
 def temporary_place() -> tempfile.TemporaryDirectory[str]:
-    """A folder from which the programs of an image may run, also if that for temporary files is mounted `noexec`."""
+    """Create a temporary directory whose files can be executed. Use the cache if the default location is `noexec`."""
     parent = Path(tempfile.gettempdir())
     if forbids_execution(parent):
         parent = cache_folder()
@@ -158,7 +159,7 @@ def temporary_place() -> tempfile.TemporaryDirectory[str]:
 
 
 async def lack_of_containers() -> str:
-    """Why this machine cannot run containers. Empty if it has just run one."""
+    """Try to run a container, and return the reason why this machine cannot, or "" on success."""
     with temporary_place() as folder:
         containers = Containers(Path(folder) / "containers", 1)
         await containers.start()
@@ -167,7 +168,7 @@ async def lack_of_containers() -> str:
 
 
 def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
-    """Turns the task of a container into the command of its jail."""
+    """Convert a container task into the command for its jail."""
     is_named = task.is_revised and f"{START_VARIABLE}={image.working_folder}" in task.workspace.environment
     command = JailCommand(
         argv=(task.workspace.name, *task.args),
@@ -199,12 +200,12 @@ class ContainerTrial(NamedTuple):
 
 
 def probe_image() -> bytes:
-    """The image of the self-test has programs of this machine."""
+    """Build the self-test's image from this machine's own shell and `date`."""
     return oci_archive([layer_of_programs(SHELL, "/bin/date")], {"config": {"WorkingDir": "/bin"}})
 
 
 def trials(image: bytes, processor: str) -> list[ContainerTrial]:
-    """For what a machine may lack although its walls stand: overlays, and fixed addresses."""
+    """Return self-tests for features that a working jail may still lack: overlay mounts and fixed memory addresses."""
     cases = [(IN_IMAGE_FOLDER, True, b""), (IS_REVISED, False, b"")]
     if processor == PINNED_PROCESSOR:
         cases += [(IS_PINNED, False, pins_digest()), (f"{IS_PINNED} && {IN_IMAGE_FOLDER}", True, pins_digest())]
@@ -227,10 +228,8 @@ def trials(image: bytes, processor: str) -> list[ContainerTrial]:
 
 
 class ImageRoots:
-    """Unpacks each image once, and keeps its root until other images need the room.
-
-    The unpacked images below `folder`, which several processes may share. `note` is told of slow unpacking.
-    """
+    """A cache of unpacked images (roots) below `folder`, which several processes may share. Each image is unpacked
+    once, and kept until other images need the space. `note` receives progress messages about slow unpacking."""
 
     def __init__(self, folder: Path, supervisors: JailSupervisors) -> None:
         self.note: Callable[[str], None] = lambda line: None
@@ -244,7 +243,7 @@ class ImageRoots:
 
     @contextlib.asynccontextmanager
     async def root_of(self, task: ContainerTask) -> AsyncIterator[tuple[Path, ImageUnpacked]]:
-        """Yield the root of the task's image, which stays while the block lasts. Raises a UserError or a WorldError."""
+        """Yield the task's unpacked image, protected from eviction meanwhile. Raise a UserError or a WorldError."""
         name = _name_entry(task)
         with contextlib.ExitStack() as held:
             if not await in_thread(partial(self._cache.hold, name, held)):
@@ -270,7 +269,7 @@ class ImageRoots:
             raise DiskFull("there is no room to unpack the image", field=FIELD, fix=fix) from None
 
     async def _unpack_inline(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
-        with contextlib.suppress(DiskFull):  # its size is not known yet, and it may fit all the same
+        with contextlib.suppress(DiskFull):  # the real size is not known yet, and may still fit
             await self._cache.reserve(draft, CacheRecord(INLINE_UNPACKED_BYTES_MAX), "the image")
         room_bytes = min(INLINE_UNPACKED_BYTES_MAX, max(0, shutil.disk_usage(draft).free - SPARE_BYTES))
         order = UnpackImage(task.module, room_bytes, task.is_pinned, task.is_revised)
@@ -289,15 +288,16 @@ class ImageRoots:
             if await in_thread(partial(stream_digest, archive)) != image.digest:
                 said = "the image is not the one that the job names, so it has changed since it was checked"
                 raise InvalidField(said, field=FIELD, fix="wait until nothing writes to it, then try again")
-            await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")  # beside the archive
+            # the archive now takes space too
+            await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")
             order = UnpackImage(b"", image.disk_bytes, is_revised=True, handles=JailHandles(inputs=archive.fileno()))
             async with asyncio.timeout(UNPACKING_S + (size_bytes + image.disk_bytes) / UNPACKED_BYTES_PER_MS / 1000):
                 return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
 
 def _name_entry(task: ContainerTask) -> str:
-    """Name the root of a task. Anybody can copy the program of another's large image, so the name also depends on the
-    key and the chunks of its data set, which the provider has fetched and checked for this job."""
+    """Return the cache key of a task's image. Anyone can copy the program that describes another user's large image, so
+    the name also covers the data set's key and chunks, which the provider has fetched and checked for this job."""
     sets = msgspec.msgpack.encode([(data.key, data.chunks) for data in task.workspace.data])
     form = "revised" if task.is_revised else "pinned" if task.is_pinned else "plain"
     return f"{form}-{digest('image root', task.digest, sets).hex()}"

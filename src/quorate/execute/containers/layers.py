@@ -1,6 +1,6 @@
-"""Lays the layers of an image over each other, in memory, and refuses what no provider should unpack.
+"""Merges the layers of an image into an in-memory file tree, and refuses images that are unsafe to unpack.
 
-Links are followed in this tree only, never on a disk. So the finished tree can be written without following any.
+Links are resolved in this tree only, never on disk, so the finished tree can be written without following a link.
 Source: `layer.md` of the OCI image specification 1.1.
 """
 
@@ -18,18 +18,18 @@ from quorate.model.runs.workspace import NAME_BYTES_MAX, PATH_BYTES_MAX
 
 WORK = "work"
 MOUNTED = ("dev", "proc", "tmp", WORK)
-"""The folders that each run gets anew."""
+"""The directories over which each run gets a fresh mount."""
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
 LINKS_MAX = 40
 DEPTH_MAX = 64
 DEV_CHANGES_MAX = 1000
-"""Each whiteout below /dev is compared with each file there, so a hostile image must not have many of them examined."""
+"""Limits the changes examined below /dev. Each whiteout (deletion) is compared with each file, which is quadratic."""
 BLOCK_BYTES = 4096
 PRELOAD = "etc/ld.so.preload"
 
 
 class LayerFile(NamedTuple):
-    """A file, by its place among the entries of its layer. Hard links share one."""
+    """A file, identified by its layer and its index (`place`) in that layer. Hard links share one instance."""
 
     layer: int
     place: int
@@ -39,7 +39,7 @@ class LayerFile(NamedTuple):
 
 ImageFolder: TypeAlias = "dict[str, ImageEntry]"
 ImageEntry: TypeAlias = "ImageFolder | LayerFile | str"
-"""A text is the target of a symbolic link."""
+"""A directory, a file, or a string that is the target of a symbolic link."""
 
 
 class _HardLink(NamedTuple):
@@ -47,11 +47,11 @@ class _HardLink(NamedTuple):
 
 
 _Change: TypeAlias = "tuple[str, ImageEntry | _HardLink | None]"
-"""A path of a layer, with what is put there. None stands for a whiteout."""
+"""A path in a layer and its new entry. None is a whiteout: a marker that deletes a path of the lower layers."""
 
 
 class _DevChange(NamedTuple):
-    """A file with content below /dev, or a whiteout there. They sort in the order in which they apply."""
+    """A non-empty file or a whiteout below /dev. Instances sort in the order in which they apply."""
 
     layer: int
     is_file: bool
@@ -72,7 +72,7 @@ class RootTree:
         for number in sorted(changes):
             self._lay(changes.pop(number))
         self.hidden_files = sorted({*self._list_covered_files(), *_list_dev_files(in_dev)})
-        """The paths of the image's files that no run sees, because it gets their directory anew."""
+        """The paths of the image's files that no run sees, because a fresh mount covers their directory."""
         work = self._root.get(WORK) or {}
         self._root.update({name: {} for name in MOUNTED})
         _require_short(image.working_dir.split("/"))
@@ -83,7 +83,7 @@ class RootTree:
         self._root[WORK] = work
         is_own = work or (start and start[0] not in MOUNTED and isinstance(self._at(start), dict))
         self.folder = "/" + "/".join(start) if is_own and "".join(start).isprintable() else ""
-        """The image's WorkingDir without links. Empty if that is the root, or no folder that the image keeps."""
+        """The image's WorkingDir with links resolved. Empty if that is the root, missing, or covered by a mount."""
         found = [entry for _, entry in self.walk()]
         files = {entry for entry in found if isinstance(entry, LayerFile)}
         self.disk_bytes = BLOCK_BYTES * len(found) + sum(file.size for file in files)
@@ -99,7 +99,7 @@ class RootTree:
         return tree
 
     def walk(self, top: ImageFolder | None = None) -> Iterator[tuple[str, ImageEntry]]:
-        """Every entry below `top` or the root, with its relative path. A folder comes before what it holds."""
+        """Yield each entry below `top` or the root with its relative path, directories before their contents."""
         waiting = [("", self._root if top is None else top)]
         while waiting:
             prefix, folder = waiting.pop()
@@ -120,12 +120,12 @@ class RootTree:
         return found is not None and bool(found.mode & 0o111)
 
     def takes_preload(self) -> bool:
-        """Whether the file that loads the pins can be added, without following a link."""
+        """Return whether PRELOAD, the file that loads the determinism shim, can be added without following a link."""
         return isinstance(self._root.get("etc", {}), dict) and self._at(PRELOAD.split("/")) is None
 
     def make_folder(self, path: str) -> str:
-        """Make a folder if it is missing, and return its path without links. That is empty if a file is in the way, or
-        if each run gets the place anew."""
+        """Create a directory if it is missing, and return its resolved path. Return "" if a file is in the way, or if
+        the path is covered by a mount."""
         try:
             names = self._resolved(path.split("/"))
             if not names or names[0] in MOUNTED:
@@ -145,7 +145,7 @@ class RootTree:
         return paths
 
     def _read_layer(self, number: int, layer: archive.ImageLayer, in_dev: list[_DevChange]) -> list[_Change]:
-        """Return the changes of a layer. Those below /dev, where devices are allowed, are only added to `in_dev`."""
+        """Return a layer's changes. Those below /dev, where devices are allowed, are not returned; see `in_dev`."""
         changes: list[_Change] = []
         check = archive.LayerCheck(layer, self.layer_bytes)
         for place, entry in enumerate(check.list_entries(number + 1)):
@@ -162,7 +162,7 @@ class RootTree:
         return changes
 
     def _lay(self, changes: list[_Change]) -> None:
-        """A whiteout hides only what lower layers have, so all whiteouts come first."""
+        """Apply a layer's changes. Whiteouts come first, because they delete only entries of lower layers."""
         for path, entry in sorted(changes, key=lambda change: change[1] is not None):
             names = path.split("/")
             if entry is None:
@@ -181,7 +181,7 @@ class RootTree:
         archive.require_entries(self.entry_count)
 
     def _hide(self, names: list[str]) -> None:
-        # No link is followed: the layer may be about to replace it with a folder.
+        # Do not follow links here: the layer may be about to replace a link with a directory.
         folder = self._at(names[:-1])
         if isinstance(folder, dict) and names[-1] == OPAQUE:
             folder.clear()
@@ -213,7 +213,7 @@ class RootTree:
         return folder
 
     def _resolved(self, names: Sequence[str]) -> list[str]:
-        """The path without links, as the container would see it: `..` ends at its root."""
+        """Resolve the links in a path as the container would, where `..` stops at the image's root."""
         done = list[str]()
         waiting = list(reversed(names))
         links = 0

@@ -40,7 +40,7 @@ def layer_of_programs(*names: str) -> bytes:
 
 
 def oci_archive(layers: Sequence[bytes], settings: Mapping[str, object]) -> bytes:
-    """An image of these layers, for this machine. `settings` adds to its configuration, or replaces parts of it."""
+    """Build an image from these layers for this machine's processor. `settings` overrides keys of its configuration."""
     files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
 
     def stored(media: str, content: bytes) -> dict[str, object]:

@@ -1,7 +1,7 @@
-"""A run of a container.
+"""The task that runs a container, and its entry: a string of flags that selects the run's behaviour.
 
-A *revised* entry gives the run a user name and a scratch /var/tmp, and allows a large image. Members of one vote must
-behave alike, so the other entries run as in release 0.5.0, and only providers that offer the revised one get its jobs.
+A *revised* entry (flag `v2`) gives the run a user name and a scratch /var/tmp, and allows a large image. Members of a
+vote must behave alike, so other entries run as in release 0.5.0, and revised jobs need providers that offer them.
 """
 
 from __future__ import annotations
@@ -15,28 +15,28 @@ from quorate.model.units import MIB, Hash
 IN_WORKDIR = "workdir"
 REVISED = "v2"
 START_VARIABLE = "PWD"
-"""Offers have no room for more entries. So a revised run starts in the image's WORKDIR if this variable names it."""
+"""A revised run starts in the image's WORKDIR if this variable names it. Offers have no room for another entry flag."""
 PINNED_PROCESSOR = "amd64"
 INLINE_BYTES_MAX, INLINE_UNPACKED_BYTES_MAX, INLINE_ENTRIES_MAX = 128 * MIB, 1024 * MIB, 200_000
-"""An image within these limits of release 0.5.0 is the job's program. Any other is large, and travels as a data set."""
+"""An image within these limits (from release 0.5.0) is sent as the job's program, and a larger one as a data set."""
 NEEDS_NEWER_PROVIDERS = (
     "an image above 128 MiB, or above 1 GiB unpacked, needs providers of release 0.6.0 that run containers for its "
     "processor; have such providers start with --containers, pass --here, or use a smaller image"
 )
 UNPACKED_BYTES_PER_MS = 1_000
-"""The slowest unpacking that the timeouts allow for."""
+"""The slowest unpacking rate that the timeouts allow for."""
 
 
 class LargeImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """In JSON, the program of a job whose image is its only data set. `digest` is the BLAKE3 of the saved image, so
-    the signed job and its receipt still say which image ran."""
+    """The program, as JSON, of a job whose image is sent as its only data set. `digest` is the BLAKE3 of the saved
+    image, so that the signed job and its receipt still identify the image."""
 
     digest: Hash
     disk_bytes: DataBytes
 
 
 class ContainerTask(Task, frozen=True, kw_only=True):
-    """`module` is the saved image, or a `LargeImage`. The command is the name of the workspace, followed by `args`."""
+    """A container run. `module` is the saved image or a `LargeImage`. The command is `workspace.name` plus `args`."""
 
     is_pinned: bool = False
 
@@ -46,7 +46,7 @@ class ContainerTask(Task, frozen=True, kw_only=True):
 
 
 def container_entry(processor: str, *, in_workdir: bool = False, is_revised: bool = False, pins: bytes = b"") -> str:
-    """A provider offers each entry that it can run, so an older one gets no job that it would misunderstand. `pins` is
-    their digest."""
+    """Build an entry string. `pins` is the digest of the determinism shim, if the run uses it. Providers offer each
+    entry that they support, so an older provider never gets a job that it would misinterpret."""
     words = (processor, IN_WORKDIR if in_workdir else "", REVISED if is_revised else "", pins.hex()[:16])
     return " ".join(filter(None, words))

@@ -1,4 +1,4 @@
-"""Writes the root file system of an image into an empty folder."""
+"""Writes the root file system of an image into an empty directory."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _HAS_ACCOUNT = re.compile(rb"(?m)^[^:#\n]+:[^:\n]*:%d:" % GUEST_ID)
 def unpack(
     image: SavedImage, folder: Path, room_bytes: int, *, is_pinned: bool = False, is_revised: bool = False
 ) -> ImageUnpacked:
-    """Write the root of an image, or nothing if it is refused or needs more than `room_bytes`.
+    """Write an image's root file system. Write nothing if the image is refused or needs more than `room_bytes`.
 
-    A revised root also gets a user name and a place for /var/tmp, and serves runs with and without pins.
+    `is_pinned` prepares it for the determinism shim. `is_revised` does too, and adds a user account and /var/tmp.
     """
     tree = RootTree(image)
     size = tree.disk_bytes
@@ -51,10 +51,10 @@ def unpack(
             if (number, place) in files:
                 _write(header, tar, *files[number, place])
     if scratch and (any((folder / scratch).iterdir()) or not scratch.isprintable()):
-        scratch = ""  # a scratch folder would hide what the image keeps there
+        scratch = ""  # a scratch mount would hide the image's files there
     for name, line in ACCOUNTS.items() if settings else ():
         _add_account(folder / settings / name, line)
-    if takes_preload and (is_pinned or is_revised):  # a mount in a read-only root needs a file to cover
+    if takes_preload and (is_pinned or is_revised):  # a read-only root needs an existing file as mount point
         (folder / PRELOAD).parent.mkdir(exist_ok=True)
         (folder / PRELOAD).touch()
         os.utime(folder / PRELOAD, (0, 0))
@@ -62,7 +62,7 @@ def unpack(
 
 
 def _add_account(path: Path, line: str) -> None:
-    """Add the guest to a list of users or groups that lacks its id. A link is left alone, and never followed."""
+    """Add the guest to a passwd or group file that lacks its id. A symbolic link is left alone, and never followed."""
     if path.is_symlink() or path.is_dir() or (path.exists() and path.stat().st_size > PIECE_BYTES):
         return
     known = path.read_bytes() if path.exists() else b""

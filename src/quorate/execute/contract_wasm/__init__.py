@@ -1,2 +1,1 @@
-"""Contracts in WebAssembly: their declaration, their host functions, their engine, and the translation from
-bytecode."""
+"""WebAssembly contracts: their declaration, host functions and engine, and the translation from bytecode."""

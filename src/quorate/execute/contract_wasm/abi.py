@@ -16,10 +16,10 @@ MEMORY: Final = "memory"
 ARGUMENTS: Final = "quorate_arguments"
 """The exported constant with the address for bytes arguments."""
 ANSWER: Final = "quorate_answer"
-"""The exported constant with the address of the contract's answer, for everything that has no import."""
+"""The exported constant with the address of the `ContractAnswer`, which carries the results that no import handles."""
 ALIGNMENT: Final = 8
 NOTHING: Final = 0xFFFF_FFFF
-"""As a size, it removes an entry of the state. As an answer, it says that there is no such entry."""
+"""As a size, this value deletes a state entry. As a return value, it means that the entry does not exist."""
 
 
 class HostFunction(NamedTuple):
@@ -49,8 +49,8 @@ IMPORTS: Final[dict[str, HostFunction]] = {
 
 
 class ContractAnswer(NamedTuple):
-    """The contract's answer. If a run ends at `unreachable`, `end` says why: 0 for an abort with `code`, the number of
-    another trap, or DONE. After a successful run, `emitted_size` bytes at `emitted_at` are the emitted bytes."""
+    """The record in a contract's memory that reports how a run ended. After `unreachable`, `end` is 0 for an abort with
+    `code`, another trap's number, or DONE. On success, the emitted data is `emitted_size` bytes at `emitted_at`."""
 
     code: int
     end: int
@@ -61,12 +61,12 @@ class ContractAnswer(NamedTuple):
 ANSWER_FORM: Final = struct.Struct("<qIIIxxxx")
 CODE_AT, END_AT, EMITTED_AT, EMITTED_SIZE_AT = 0, 8, 12, 16
 DONE: Final = 255
-"""The run has succeeded without results, possibly from inside nested calls."""
+"""The value of `end` for a run that succeeded without results, possibly from inside nested calls."""
 NAMED_TRAPS: Final = {int(trap): trap for trap in Trap if trap not in (Trap.NONE, Trap.OUT_OF_CYCLES)}
-"""The traps that a contract may name. It cannot name OUT_OF_CYCLES, which only the engine reports."""
+"""The traps that a contract may report in `end`. Only the engine can report OUT_OF_CYCLES."""
 
 
 def parameters_of(function: FunctionSignature) -> tuple[str, ...]:
-    """The WebAssembly types of a function's parameters: a number of 64 bits, or address and size of bytes."""
+    """Return the WebAssembly types of a function's parameters: i64 for an integer, and address and size for bytes."""
     kinds = {"int": ("i64",), "bytes": ("i32", "i32")}
     return tuple(kind for parameter in function.parameters for kind in kinds[parameter.kind])

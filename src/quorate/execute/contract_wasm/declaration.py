@@ -1,5 +1,4 @@
-"""Reads and writes the declaration of a WebAssembly contract. A contract is refused if its module does not match its
-declaration."""
+"""Reads and writes the declaration of a WebAssembly contract, and checks that the module matches it."""
 
 from __future__ import annotations
 
@@ -21,8 +20,8 @@ FIX: Final = "build the contract again from its source"
 
 
 class Interface(NamedTuple):
-    """What an engine needs of a checked contract. The area for bytes arguments is from `arguments_at` to
-    `arguments_end`. `answer_at` is the address of the contract's answer, or None."""
+    """The declaration and memory layout of a checked contract. Bytes arguments go between `arguments_at` and
+    `arguments_end`. `answer_at` is the address of the `abi.ContractAnswer`, or None."""
 
     contract: Contract
     arguments_at: int
@@ -34,20 +33,20 @@ class Interface(NamedTuple):
 
 
 def declare(module: bytes, declaration: Declaration) -> bytes:
-    """Adds the declaration to `module`, or replaces the one that it has. Raises the errors of `interface_of`."""
+    """Return `module` with the declaration added or replaced. Raise the errors of `interface_of`."""
     declared = with_section(module, abi.SECTION, encode(declaration))
     interface_of(declared)
     return declared
 
 
 def contract_of(module: bytes) -> Contract:
-    """The declaration of a WebAssembly contract. Raises the errors of `interface_of`."""
+    """Return the declaration of a WebAssembly contract. Raise the errors of `interface_of`."""
     return interface_of(module).contract
 
 
 def interface_of(module: bytes) -> Interface:
-    """Checks a contract as far as this is possible without compiling it. Raises TooLarge, NotWasm, MalformedModule,
-    ForbiddenImport, MissingEntry, BadContract, and InvalidField for limits outside of their tier."""
+    """Check a contract as far as possible without compiling it, and return its interface. Raise TooLarge, NotWasm,
+    MalformedModule, ForbiddenImport, MissingEntry, BadContract, or InvalidField for limits outside their tier."""
     outline = inspect(module, CONTRACTS)
     declared = _declaration(module)
     contract = Contract(
@@ -95,7 +94,7 @@ def _declaration(module: bytes) -> Declaration:
 
 
 def check_import(item: Import) -> None:
-    """Raises ForbiddenImport or MalformedModule unless the import is one of the host's functions."""
+    """Raise ForbiddenImport or MalformedModule unless the import is one of the host's functions."""
     known = abi.IMPORTS.get(item.name) if item.module == abi.MODULE else None
     if known is None:
         fix = "define it in the contract, or remove the code that uses it"
@@ -148,7 +147,7 @@ def _check_function(outline: Outline, function: FunctionSignature) -> None:
 
 
 def _arguments_at(module: bytes, outline: Outline, declared: Declaration) -> int:
-    """The start of the area for bytes arguments; 0 if the contract takes none."""
+    """Return the start of the memory area for bytes arguments, or 0 if the contract has none."""
     at = _place(module, outline, abi.ARGUMENTS, declared.argument_bytes)
     takes_bytes = any(one.kind == "bytes" for function in declared.functions for one in function.parameters)
     if at is None and (takes_bytes or declared.argument_bytes):
@@ -161,8 +160,8 @@ def _arguments_at(module: bytes, outline: Outline, declared: Declaration) -> int
 
 
 def _place(module: bytes, outline: Outline, name: str, size: int) -> int | None:
-    """The address in the exported constant `name`; None if there is no such export. Checks that all `size` bytes there
-    are inside the initial memory."""
+    """Return the address in the exported constant `name`, or None if there is no such export. Raise BadContract unless
+    it is aligned and `size` bytes from it fit in the initial memory."""
     at = constant(module, outline, name)
     held = outline.memory_pages_min * WASM_PAGE_BYTES
     if at is not None and (at % abi.ALIGNMENT or at + size > held):

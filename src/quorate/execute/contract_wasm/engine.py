@@ -1,9 +1,9 @@
-"""Runs WebAssembly contracts on wasmtime. Each call has its own instance and store. Settings, guard and memory are
-those of `wasm/wasmtime_engine.py`.
+"""Runs WebAssembly contracts on wasmtime, with a new instance and store for each call. It reuses the settings, module
+checks and memory of `wasm/wasmtime_engine.py`.
 
 One cycle is one unit of wasmtime's fuel. The number of cycles is exact if the run returned, ended at `unreachable`, or
-was ended by the host. Any other trap costs the whole limit, because the engine then does not know the exact number.
-`find_bill` finds what such a call is billed for, which leaves its outcome as it is. `pc` is always 0.
+was ended by the host. After any other trap the exact number is unknown, so the outcome reports the whole limit.
+`find_bill` then measures the cycles to bill, without changing the outcome. An outcome's `pc` is always 0.
 """
 
 from __future__ import annotations
@@ -51,8 +51,7 @@ _NO_FINALIZER: Any = ctypes.cast(0, ctypes.CFUNCTYPE(None, ctypes.c_void_p))
 
 
 class NativeStackOverflow(Exception):
-    """The native stack was too small for a run. The compiler decides how much stack a run needs, so this is a failure
-    and not an outcome."""
+    """The native stack overflowed. Stack use depends on the compiler, so this is a machine failure, not an outcome."""
 
 
 class WasmContract(NamedTuple):
@@ -66,7 +65,7 @@ class WasmContract(NamedTuple):
 
 
 class _Run(NamedTuple):
-    """One run. `limit` is the most cycles that it may use."""
+    """One run of a contract. `limit` is its maximum number of cycles, and `paid` the number used so far."""
 
     interface: Interface
     session: ContractSession
@@ -79,8 +78,7 @@ class _Run(NamedTuple):
 
 
 class ContractEngine:
-    """Compiles and runs contracts, on an engine with their own settings. Not thread-safe: only one guest of any kind
-    may run at a time."""
+    """Compiles and runs contracts. It is not thread-safe: only one guest of any kind may run at a time."""
 
     def __init__(self) -> None:
         self._engine = WasmtimeEngine(CONTRACTS)
@@ -88,18 +86,17 @@ class ContractEngine:
         self._session: ContractSession | None = None
         self._ending: BaseException | None = None
         self._stale_cycles: int | None = None
-        """What the engine had stored when the last call crashed, or None if its cycles are exact."""
+        """The engine's possibly outdated cycle count when the last call crashed, or None if the count is exact."""
         self._imports = [self._define(name, function) for name, function in abi.IMPORTS.items()]
 
     def compile(self, module: bytes) -> WasmContract:
-        """Compiles a contract. This may take long, so the caller must watch the time and kill this process if needed.
-        Raises the errors of `declaration.interface_of`, and MalformedModule for an invalid module."""
+        """Compile a contract. This may take long, so the caller must enforce a timeout by killing this process. Raise
+        the errors of `declaration.interface_of`, and MalformedModule for an invalid module."""
         interface = interface_of(module)
         return self._compiled(interface, self._engine.compile(module))
 
     def load(self, module: bytes, artefact: bytes) -> WasmContract:
-        """Like `compile`, but loads an artefact of this engine. The artefact is native code that nothing checks again,
-        so the caller must have verified it."""
+        """Load a contract from this engine's `artefact`. That is native code, so the caller must have verified it."""
         return self._compiled(interface_of(module), self._engine.load(module, artefact))
 
     def artefact(self, compiled: WasmContract) -> bytes:
@@ -107,13 +104,13 @@ class ContractEngine:
 
     @property
     def guest_memory_bytes(self) -> int:
-        """The most linear memory that the last run held."""
+        """Return the peak linear memory of the last run."""
         return self._engine.memory.held_bytes
 
     def run(self, compiled: WasmContract, call: Call, state: ContractState | None, context: Context) -> CallEnd:
-        """Calls a function. `state` is None if the node does not have it; a run that needs it then ends as UNRESOLVED.
-        Raises UnknownFunction, WrongArguments, TooLarge, NativeStackOverflow, and HostFault if this machine fails.
-        Every other end is returned as a CallEnd."""
+        """Call a function. `state` is None if the node does not have it; a run that needs it then ends as UNRESOLVED.
+        Raise UnknownFunction, WrongArguments, TooLarge, NativeStackOverflow, or HostFault if this machine fails. Every
+        other result is returned as a CallEnd."""
         interface, contract = compiled.interface, compiled.interface.contract
         function = interface.function_named(call.function)
         if function is None:
@@ -144,8 +141,7 @@ class ContractEngine:
         return outcome
 
     def find_bill(self, compiled: WasmContract, outcome: CallEnd, repeat: Callable[[int], CallEnd]) -> int:
-        """Returns the cycles to bill for the last call, which has this `outcome`. `repeat` runs that call again with
-        another limit."""
+        """Return the cycles to bill for the last call, given its `outcome`. `repeat` reruns it with another limit."""
         if self._stale_cycles is None:
             return outcome.cycles
 
@@ -179,7 +175,7 @@ class ContractEngine:
         return WasmContract(interface, program.module, linked, program.memory_bytes_min, program.body_bytes_max)
 
     def _ended(self, run: _Run, results: Any) -> CallEnd:
-        """The outcome of a run that has returned or named DONE."""
+        """Return the outcome of a run that has returned or reported DONE."""
         answer, journal = self._answer(run), run.session.journal
         try:
             run.session.pay(0)
@@ -215,7 +211,7 @@ class ContractEngine:
         return CallEnd(CallStatus.TRAP, found, 0, run.limit)
 
     def _stopped(self, run: _Run) -> CallEnd:
-        """The outcome of a run that has ended at `unreachable`. The contract's answer says why it ended."""
+        """Return the outcome of a run that ended at `unreachable`, according to the contract's `ContractAnswer`."""
         answer = self._answer(run)
         if answer.end == abi.DONE:
             return self._ended(run, None)
@@ -231,8 +227,8 @@ class ContractEngine:
         return abi.ContractAnswer(*abi.ANSWER_FORM.unpack(data)) if data is not None else abi.ContractAnswer(0, 0, 0, 0)
 
     def _define(self, name: str, function: abi.HostFunction) -> Any:
-        """Defines a host function with the C interface, because exceptions in the package's own host functions can
-        disturb other threads. Keep the returned callback: nothing else keeps it alive."""
+        """Define a host function through wasmtime's C interface, because exceptions in its Python host functions can
+        disturb other threads. The caller must keep the returned callback, or it is garbage-collected."""
         kinds = [[getattr(wasmtime.ValType, kind)() for kind in side] for side in function.signature]
         kind, host = wasmtime.FuncType(*kinds), self._callback(name, function)
         error = bindings.wasmtime_linker_define_func_unchecked(
@@ -250,7 +246,7 @@ class ContractEngine:
 
         @bindings.wasmtime_func_unchecked_callback_t  # type: ignore[untyped-decorator]
         def host(environment: Any, caller: Any, values: Any, count: int) -> int:
-            # No exception may pass through native code. A trap ends the guest, and its reason is kept here.
+            # Exceptions must not unwind through native code, so store the exception and end the guest with a trap.
             try:
                 assert self._session is not None
                 operands = tuple(
@@ -271,7 +267,7 @@ class ContractEngine:
 
 
 def _text(text: str) -> tuple[Any, int]:
-    """A text in the form of the C interface."""
+    """Return a string as a buffer and a length, for the C interface."""
     return ctypes.create_string_buffer(text.encode()), len(text)
 
 
