@@ -46,13 +46,13 @@ class SlotActor:
 
     async def start(self, memory_bytes: int, contract_engine: str) -> bytes:
         store = RuntimeStore()
-        most = max(memory_bytes, FULL.memory_bytes)
-        settings = PoolSettings(slots=1, memory_bytes_max=most, contract_engine=contract_engine)
+        memory_max = max(memory_bytes, FULL.memory_bytes)
+        settings = PoolSettings(slots=1, memory_bytes_max=memory_max, contract_engine=contract_engine)
         self._pool = pool = WorkerPool(settings, None, store.files)
         try:
             await pool.start()
-        except QuorateError as fault:
-            return msgpack.encode(ActorFacts(unfit=str(fault)))
+        except QuorateError as error:
+            return msgpack.encode(ActorFacts(unfit=str(error)))
         runtimes = frozenset(store.capabilities(memory_bytes))
         return msgpack.encode(ActorFacts(__version__, pool.engine_version, pool.layers, runtimes))
 
@@ -75,8 +75,8 @@ class SlotActor:
             return msgpack.encode(RunNews(self._pool.glimpse(self._id), wants.result() if wants.done() else None))
         try:
             return msgpack.encode(RunNews(execution=run.result()))
-        except UserError as fault:
-            refused = RefusedTask(0, type(fault).__name__, fault.message, fault.field, fault.limit, fault.fix)
+        except UserError as error:
+            refused = RefusedTask(0, type(error).__name__, error.message, error.field, error.limit, error.fix)
             return msgpack.encode(RunNews(refused=refused))
 
     async def end(self) -> bytes:

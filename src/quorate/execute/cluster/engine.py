@@ -88,9 +88,9 @@ class RayEngine:
             self._facts = replace(found[0], version=__version__, runtimes=runtimes)
             for facts in found:
                 self._require_as_offered(facts)
-        except Exception as fault:
+        except Exception as error:
             await self.close()
-            raise UnsupportedMachine(f"{self._address}: {str(fault)[:300]}", field="ray", fix=NEEDS) from None
+            raise UnsupportedMachine(f"{self._address}: {str(error)[:300]}", field="ray", fix=NEEDS) from None
         for slot in self._slots:
             self._free.put_nowait(slot)
 
@@ -101,7 +101,7 @@ class RayEngine:
             )
         if task.id in self._runs:
             raise InvalidField("a task with this id is already running", field="id")
-        run = self._runs[task.id] = asyncio.create_task(self._in_a_slot(task))
+        run = self._runs[task.id] = asyncio.create_task(self._run_in_slot(task))
         try:
             await asyncio.wait([run])
         except asyncio.CancelledError:
@@ -132,7 +132,7 @@ class RayEngine:
         if ray is not None:
             await asyncio.to_thread(ray.shutdown)  # actors end with their owner, and workers with their actor
 
-    async def _in_a_slot(self, task: Task) -> Execution:
+    async def _run_in_slot(self, task: Task) -> Execution:
         slot = await self._free.get()
         try:
             if slot.actor is None:
@@ -151,24 +151,24 @@ class RayEngine:
             replace(task, blocks=None, saves=None, compiling=None, workspace=task_frames.without_keys(task.workspace))
         )
         try:
-            news = await _ask(RunNews, actor.begin, sent, isinstance(task, Batch))
-            while news.execution is None:
-                if news.refused is not None:
-                    raise task_frames.refusal(news.refused)
-                self._glimpses[task.id] = news.glimpse
-                block = await task.blocks(*news.wants) if news.wants and task.blocks else None
-                news = await _ask(RunNews, actor.news, block)
+            update = await _call_actor(RunNews, actor.begin, sent, isinstance(task, Batch))
+            while update.execution is None:
+                if update.refused is not None:
+                    raise task_frames.refusal(update.refused)
+                self._glimpses[task.id] = update.glimpse
+                block = await task.blocks(*update.wants) if update.wants and task.blocks else None
+                update = await _call_actor(RunNews, actor.news, block)
         except _Lost:
             raise
         except (Exception, asyncio.CancelledError):
-            await _ask(RunNews, actor.end)
+            await _call_actor(RunNews, actor.end)
             raise
-        return news.execution
+        return update.execution
 
     async def _place(self, slot: _RaySlot) -> ActorFacts:
         memory_bytes = self._settings.memory_bytes_max
         slot.actor = self._ray.remote(num_cpus=1, memory=memory_bytes)(SlotActor).remote()
-        return await _ask(ActorFacts, slot.actor.start, memory_bytes, self._settings.contract_engine)
+        return await _call_actor(ActorFacts, slot.actor.start, memory_bytes, self._settings.contract_engine)
 
     async def _replace(self, slot: _RaySlot) -> None:
         try:
@@ -190,10 +190,10 @@ class RayEngine:
         return Execution(status=status, engine_version=self._facts.engine_version, layers=self._facts.layers)
 
 
-async def _ask(answer: type[T], method: Any, *given: object) -> T:
+async def _call_actor(kind: type[T], method: Any, *args: object) -> T:
     try:
         async with asyncio.timeout(ANSWER_S):
             # Shielded, because Ray reports an error if the future of a response was cancelled.
-            return msgpack.decode(await asyncio.shield(method.remote(*given)), type=answer)
-    except Exception as fault:
-        raise _Lost(type(fault).__name__) from None  # the error's message may quote an input
+            return msgpack.decode(await asyncio.shield(method.remote(*args)), type=kind)
+    except Exception as error:
+        raise _Lost(type(error).__name__) from None  # the error's message may quote an input

@@ -226,9 +226,9 @@ def damage_named() -> Iterator[None]:
     packing = (tarfile.TarError, gzip.BadGzipFile, zlib.error, zstd.ZstdError, EOFError, msgspec.MsgspecError)
     try:
         yield
-    except (*packing, ValueError, LookupError, OverflowError, RecursionError) as fault:
+    except (*packing, ValueError, LookupError, OverflowError, RecursionError) as error:
         raise InvalidField(
-            f"the file is not a saved image, or it is damaged: {str(fault)[:80]!r}", field=FIELD, fix=SAVE_AGAIN
+            f"the file is not a saved image, or it is damaged: {str(error)[:80]!r}", field=FIELD, fix=SAVE_AGAIN
         ) from None
 
 
@@ -270,7 +270,7 @@ class _ArchiveFiles(NamedTuple):
             if found.config is not None:
                 return _ImagePaths(found.config.path, tuple(layer.path for layer in found.layers))
             # An index also lists attestations, and the images for other processors that were not saved.
-            listed = {one.path for one in found.manifests if one.platform != _Platform("unknown")}
+            listed = {entry.path for entry in found.manifests if entry.platform != _Platform("unknown")}
             path = _only(listed & self.members.keys())
         raise ValueError("its index leads to no image")
 

@@ -82,8 +82,8 @@ class Containers(SandboxEngine):
         await self._clear_roots()
         try:
             await self._self_test()
-        except (QuorateError, OSError) as fault:
-            self.lack = str(fault) or type(fault).__name__
+        except (QuorateError, OSError) as error:
+            self.lack = str(error) or type(error).__name__
         self.supervisors.close()
 
     async def close(self) -> None:
@@ -95,8 +95,8 @@ class Containers(SandboxEngine):
 
     async def _self_test(self) -> None:
         processor = PROCESSORS.get(machine_name(), "")
-        if lack := diagnose_jail_support(self._place, "QUORATE_HOME") if processor else NEEDS_LINUX:
-            self.lack = lack
+        if problem := diagnose_jail_support(self._place, "QUORATE_HOME") if processor else NEEDS_LINUX:
+            self.lack = problem
             return
         find_backend(None)  # fail before building the image if no jail backend is suitable
         image = await asyncio.to_thread(probe_image)
@@ -105,13 +105,13 @@ class Containers(SandboxEngine):
             self.lack = await probe_walls(self.supervisors, root, is_image=True)
         if self.lack:
             return
-        shown = [f"{CONTAINER}:{processor}"]
+        capabilities = [f"{CONTAINER}:{processor}"]
         for capability, task in trials(image, processor):
             if (await self.run(task)).status == RunStatus.SUCCESS:
-                shown.append(capability)
+                capabilities.append(capability)
             else:
                 log.warning("%s is not offered: its self-test failed", capability)
-        self.capabilities = tuple(shown)
+        self.capabilities = tuple(capabilities)
 
     async def _run(self, task: Task) -> Execution:
         assert isinstance(task, ContainerTask)
@@ -121,11 +121,11 @@ class Containers(SandboxEngine):
                     pass
             async with self._slots, self._roots.root_of(task) as (root, image), self.cores.hold(task.limits.cpu_cores):
                 return await self._run_command(task, root, container_command(task, image))
-        except DiskFull as fault:
+        except DiskFull as error:
             if not self.logs_failures:
                 raise
             # A refusal passes the reason to the requester, whose node then tries another provider.
-            raise QuotaReached(f"disk full: {fault.message}") from None
+            raise QuotaReached(f"disk full: {error.message}") from None
 
 
 class OwnContainers(Containers):
@@ -186,8 +186,8 @@ def container_command(task: ContainerTask, image: ImageUnpacked) -> JailCommand:
     if not task.is_pinned:
         return command
     if not image.takes_preload:
-        said = f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable"
-        raise InvalidField(said, field=FIELD, fix="build the image without it")
+        message = f"the image has its own /{PRELOAD}, which Quorate needs to make the run repeatable"
+        raise InvalidField(message, field=FIELD, fix="build the image without it")
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     return pinned(command, digest("container random", task.digest, given))
 
@@ -286,8 +286,8 @@ class ImageRoots:
         with tempfile.TemporaryFile(dir=draft) as archive:
             await _copy_data_set(task, archive)
             if await in_thread(partial(stream_digest, archive)) != image.digest:
-                said = "the image is not the one that the job names, so it has changed since it was checked"
-                raise InvalidField(said, field=FIELD, fix="wait until nothing writes to it, then try again")
+                message = "the image is not the one that the job names, so it has changed since it was checked"
+                raise InvalidField(message, field=FIELD, fix="wait until nothing writes to it, then try again")
             # the archive now takes space too
             await self._cache.reserve(draft, CacheRecord(image.disk_bytes), "the image")
             order = UnpackImage(b"", image.disk_bytes, is_revised=True, handles=JailHandles(inputs=archive.fileno()))

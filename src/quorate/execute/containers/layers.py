@@ -70,18 +70,18 @@ class RootTree:
             archive.refuse_bomb(image)
             changes = {number: self._read_layer(number, layer, in_dev) for number, layer in image.order_layers()}
         for number in sorted(changes):
-            self._lay(changes.pop(number))
+            self._apply_layer(changes.pop(number))
         self.hidden_files = sorted({*self._list_covered_files(), *_list_dev_files(in_dev)})
         """The paths of the image's files that no run sees, because a fresh mount covers their directory."""
         work = self._root.get(WORK) or {}
         self._root.update({name: {} for name in MOUNTED})
         _require_short(image.working_dir.split("/"))
-        start = self._resolved(image.working_dir.split("/"))
+        start = self._resolve(image.working_dir.split("/"))
         if work and not (start == [WORK] and isinstance(work, dict)):
             fix = f"move it elsewhere, or end the Dockerfile with WORKDIR /{WORK}"
-            raise _refused(f"/{WORK}", "is not empty, and the job's files would cover it", fix)
+            raise _path_error(f"/{WORK}", "is not empty, and the job's files would cover it", fix)
         self._root[WORK] = work
-        is_own = work or (start and start[0] not in MOUNTED and isinstance(self._at(start), dict))
+        is_own = work or (start and start[0] not in MOUNTED and isinstance(self._lookup(start), dict))
         self.folder = "/" + "/".join(start) if is_own and "".join(start).isprintable() else ""
         """The image's WorkingDir with links resolved. Empty if that is the root, missing, or covered by a mount."""
         found = [entry for _, entry in self.walk()]
@@ -109,10 +109,10 @@ class RootTree:
                     waiting.append((f"{prefix}{name}/", entry))
 
     def has(self, path: str) -> bool:
-        return self._at(self._resolved(path.split("/"))) is not None
+        return self._lookup(self._resolve(path.split("/"))) is not None
 
     def file(self, path: str) -> LayerFile | None:
-        found = self._at(self._resolved(path.split("/")))
+        found = self._lookup(self._resolve(path.split("/")))
         return found if isinstance(found, LayerFile) else None
 
     def can_execute(self, path: str) -> bool:
@@ -121,16 +121,16 @@ class RootTree:
 
     def takes_preload(self) -> bool:
         """Return whether PRELOAD, the file that loads the determinism shim, can be added without following a link."""
-        return isinstance(self._root.get("etc", {}), dict) and self._at(PRELOAD.split("/")) is None
+        return isinstance(self._root.get("etc", {}), dict) and self._lookup(PRELOAD.split("/")) is None
 
     def make_folder(self, path: str) -> str:
         """Create a directory if it is missing, and return its resolved path. Return "" if a file is in the way, or if
         the path is covered by a mount."""
         try:
-            names = self._resolved(path.split("/"))
+            names = self._resolve(path.split("/"))
             if not names or names[0] in MOUNTED:
                 return ""
-            self._made(names)
+            self._make_dirs(names)
         except InvalidField:
             return ""
         return "/".join(names)
@@ -139,7 +139,7 @@ class RootTree:
         paths: list[str] = []
         for name in set(MOUNTED) - {WORK}:
             with contextlib.suppress(InvalidField):  # a loop of links leads to no file
-                top = self._at(self._resolved([name]))
+                top = self._lookup(self._resolve([name]))
                 below = self.walk(top) if isinstance(top, dict) else ()
                 paths += [f"/{name}/{path}" for path, entry in below if not isinstance(entry, dict)]
         return paths
@@ -149,8 +149,8 @@ class RootTree:
         changes: list[_Change] = []
         check = archive.LayerCheck(layer, self.layer_bytes)
         for place, entry in enumerate(check.list_entries(number + 1)):
-            self._count_one()
-            names = _names(entry.name)
+            self._count_entry()
+            names = _split_path(entry.name)
             is_whiteout = bool(names) and names[-1].startswith(WHITEOUT)
             if names[:1] == ["dev"] and (is_whiteout or (entry.isreg() and entry.size)):
                 in_dev.append(_DevChange(number, not is_whiteout, "/" + "/".join(names)))
@@ -161,65 +161,65 @@ class RootTree:
         self.layer_bytes = check.position
         return changes
 
-    def _lay(self, changes: list[_Change]) -> None:
+    def _apply_layer(self, changes: list[_Change]) -> None:
         """Apply a layer's changes. Whiteouts come first, because they delete only entries of lower layers."""
         for path, entry in sorted(changes, key=lambda change: change[1] is not None):
             names = path.split("/")
             if entry is None:
                 self._hide(names)
                 continue
-            above = self._resolved(names[:-1])
+            above = self._resolve(names[:-1])
             _require_short([*above, names[-1]])
-            folder = self._made(above)
+            folder = self._make_dirs(above)
             if isinstance(entry, _HardLink):
                 folder[names[-1]] = self._find_target(path, entry)
             elif not (isinstance(entry, dict) and isinstance(folder.get(names[-1]), dict)):
                 folder[names[-1]] = entry
 
-    def _count_one(self) -> None:
+    def _count_entry(self) -> None:
         self.entry_count += 1
         archive.require_entries(self.entry_count)
 
     def _hide(self, names: list[str]) -> None:
         # Do not follow links here: the layer may be about to replace a link with a directory.
-        folder = self._at(names[:-1])
+        folder = self._lookup(names[:-1])
         if isinstance(folder, dict) and names[-1] == OPAQUE:
             folder.clear()
         elif isinstance(folder, dict):
             folder.pop(names[-1].removeprefix(WHITEOUT), None)
 
     def _find_target(self, path: str, link: _HardLink) -> ImageEntry:
-        names = _names(link.target)
-        target = self._at([*self._resolved(names[:-1]), *names[-1:]])
+        names = _split_path(link.target)
+        target = self._lookup([*self._resolve(names[:-1]), *names[-1:]])
         if target is None or isinstance(target, dict):
-            raise _refused(path, "is a hard link to a file that is not in the image")
+            raise _path_error(path, "is a hard link to a file that is not in the image")
         return target
 
-    def _at(self, names: Sequence[str]) -> ImageEntry | None:
+    def _lookup(self, names: Sequence[str]) -> ImageEntry | None:
         found: ImageEntry | None = self._root
         for name in names:
             found = found.get(name) if isinstance(found, dict) else None
         return found
 
-    def _made(self, names: Sequence[str]) -> ImageFolder:
+    def _make_dirs(self, names: Sequence[str]) -> ImageFolder:
         folder = self._root
         for name in names:
             if name not in folder:
-                self._count_one()
+                self._count_entry()
             below = folder.setdefault(name, {})
             if not isinstance(below, dict):
-                raise _refused("/".join(names), "is used as a file and as a directory")
+                raise _path_error("/".join(names), "is used as a file and as a directory")
             folder = below
         return folder
 
-    def _resolved(self, names: Sequence[str]) -> list[str]:
+    def _resolve(self, names: Sequence[str]) -> list[str]:
         """Resolve the links in a path as the container would, where `..` stops at the image's root."""
         done = list[str]()
         waiting = list(reversed(names))
         links = 0
         while waiting:
             name = waiting.pop()
-            target = self._at([*done, name])
+            target = self._lookup([*done, name])
             if isinstance(target, str):
                 links += 1
                 done = [] if target.startswith("/") else done
@@ -229,7 +229,7 @@ class RootTree:
             elif name not in ("", "."):
                 done.append(name)
             if links > LINKS_MAX:
-                raise _refused("/".join(names), "leads through a loop of links")
+                raise _path_error("/".join(names), "leads through a loop of links")
         return done
 
 
@@ -252,16 +252,16 @@ def _parse_entry(entry: tarfile.TarInfo, file: LayerFile) -> ImageEntry | _HardL
         _require_short(entry.linkname.split("/"))
         return entry.linkname
     if entry.islnk():
-        return _HardLink("/".join(_names(entry.linkname)))
+        return _HardLink("/".join(_split_path(entry.linkname)))
     if not entry.isreg() or entry.issparse():
-        raise _refused(entry.name, "is a device, a pipe or a sparse file")
+        raise _path_error(entry.name, "is a device, a pipe or a sparse file")
     return file
 
 
-def _names(path: str) -> list[str]:
+def _split_path(path: str) -> list[str]:
     names = [name for name in path.split("/") if name not in ("", ".")]
     if ".." in names:
-        raise _refused(path, "is a path outside the image")
+        raise _path_error(path, "is a path outside the image")
     if names:
         _require_short(names)
     return names
@@ -271,7 +271,7 @@ def _require_short(names: Sequence[str]) -> None:
     path = "/".join(names)
     encoded = path.encode(errors="surrogateescape")
     if not path or "\0" in path:
-        raise _refused(path, "is not a valid path")
+        raise _path_error(path, "is not a valid path")
     if len(encoded) > PATH_BYTES_MAX or len(names) > DEPTH_MAX or max(map(len, encoded.split(b"/"))) > NAME_BYTES_MAX:
         limit = f"{PATH_BYTES_MAX} bytes, {DEPTH_MAX} directories, {NAME_BYTES_MAX} bytes for a name"
         raise InvalidField(
@@ -282,5 +282,5 @@ def _require_short(names: Sequence[str]) -> None:
         )
 
 
-def _refused(path: str, why: str, fix: str = "build the image without it") -> InvalidField:
-    return InvalidField(f"the image's path {path[:80]!r} {why}", field=FIELD, fix=fix)
+def _path_error(path: str, reason: str, fix: str = "build the image without it") -> InvalidField:
+    return InvalidField(f"the image's path {path[:80]!r} {reason}", field=FIELD, fix=fix)

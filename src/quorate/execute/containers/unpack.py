@@ -37,7 +37,7 @@ def unpack(
             fix="free some disk space",
         )
     scratch = tree.make_folder("var/tmp") if is_revised else ""
-    settings = tree.make_folder("etc") if is_revised else ""
+    etc = tree.make_folder("etc") if is_revised else ""
     files: dict[tuple[int, int], list[Path]] = {}
     for path, entry in tree.walk():
         if isinstance(entry, LayerFile):
@@ -52,8 +52,8 @@ def unpack(
                 _write(header, tar, *files[number, place])
     if scratch and (any((folder / scratch).iterdir()) or not scratch.isprintable()):
         scratch = ""  # a scratch mount would hide the image's files there
-    for name, line in ACCOUNTS.items() if settings else ():
-        _add_account(folder / settings / name, line)
+    for name, line in ACCOUNTS.items() if etc else ():
+        _add_account(folder / etc / name, line)
     if takes_preload and (is_pinned or is_revised):  # a read-only root needs an existing file as mount point
         (folder / PRELOAD).parent.mkdir(exist_ok=True)
         (folder / PRELOAD).touch()

@@ -72,7 +72,7 @@ def interface_of(module: bytes) -> Interface:
     for function in declared.functions:
         _check_function(outline, function)
     arguments_at = _arguments_at(module, outline, declared)
-    answer_at = _place(module, outline, abi.ANSWER, abi.ANSWER_FORM.size)
+    answer_at = _exported_address(module, outline, abi.ANSWER, abi.ANSWER_FORM.size)
     return Interface(contract, arguments_at, arguments_at + declared.argument_bytes, answer_at)
 
 
@@ -88,9 +88,9 @@ def _declaration(module: bytes) -> Declaration:
         )
     try:
         return decode(sections[0].contents, Declaration)
-    except MalformedBytes as fault:
-        field = f"{abi.SECTION}: {fault.field}"
-        raise BadContract(fault.message, field=field, limit=fault.limit, fix=FIX) from None
+    except MalformedBytes as error:
+        field = f"{abi.SECTION}: {error.field}"
+        raise BadContract(error.message, field=field, limit=error.limit, fix=FIX) from None
 
 
 def check_import(item: Import) -> None:
@@ -116,16 +116,16 @@ def check_import(item: Import) -> None:
         )
 
 
-def _check_memory(outline: Outline, most: int) -> None:
+def _check_memory(outline: Outline, bytes_max: int) -> None:
     if outline.exports.get(abi.MEMORY, ("", 0))[0] != "memory":
         raise MissingEntry("the module does not export its memory", field="module", fix=f"export it as `{abi.MEMORY}`")
-    held = outline.memory_pages_min * WASM_PAGE_BYTES
-    if held > most:
+    initial = outline.memory_pages_min * WASM_PAGE_BYTES
+    if initial > bytes_max:
         raise TooLarge(
-            f"the module's initial memory has {held} bytes, which is more than the contract declares",
+            f"the module's initial memory has {initial} bytes, which is more than the contract declares",
             field="max_memory_bytes",
-            limit=f"{most} bytes, as declared",
-            fix=f"build the contract with --limit memory={held} or more",
+            limit=f"{bytes_max} bytes, as declared",
+            fix=f"build the contract with --limit memory={initial} or more",
         )
 
 
@@ -148,8 +148,8 @@ def _check_function(outline: Outline, function: FunctionSignature) -> None:
 
 def _arguments_at(module: bytes, outline: Outline, declared: Declaration) -> int:
     """Return the start of the memory area for bytes arguments, or 0 if the contract has none."""
-    at = _place(module, outline, abi.ARGUMENTS, declared.argument_bytes)
-    takes_bytes = any(one.kind == "bytes" for function in declared.functions for one in function.parameters)
+    at = _exported_address(module, outline, abi.ARGUMENTS, declared.argument_bytes)
+    takes_bytes = any(param.kind == "bytes" for function in declared.functions for param in function.parameters)
     if at is None and (takes_bytes or declared.argument_bytes):
         raise MissingEntry(
             "the module has no memory area for arguments of type bytes",
@@ -159,13 +159,13 @@ def _arguments_at(module: bytes, outline: Outline, declared: Declaration) -> int
     return at or 0
 
 
-def _place(module: bytes, outline: Outline, name: str, size: int) -> int | None:
+def _exported_address(module: bytes, outline: Outline, name: str, size: int) -> int | None:
     """Return the address in the exported constant `name`, or None if there is no such export. Raise BadContract unless
     it is aligned and `size` bytes from it fit in the initial memory."""
     at = constant(module, outline, name)
-    held = outline.memory_pages_min * WASM_PAGE_BYTES
-    if at is not None and (at % abi.ALIGNMENT or at + size > held):
-        limit = f"a multiple of {abi.ALIGNMENT}, with {size} bytes in the {held} that the memory begins with"
+    initial = outline.memory_pages_min * WASM_PAGE_BYTES
+    if at is not None and (at % abi.ALIGNMENT or at + size > initial):
+        limit = f"a multiple of {abi.ALIGNMENT}, with {size} bytes in the {initial} that the memory begins with"
         raise BadContract(
             f"the contract's memory area {name} is at {at}, which is misaligned or outside the initial memory",
             field="module",

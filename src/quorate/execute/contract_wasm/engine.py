@@ -93,11 +93,11 @@ class ContractEngine:
         """Compile a contract. This may take long, so the caller must enforce a timeout by killing this process. Raise
         the errors of `declaration.interface_of`, and MalformedModule for an invalid module."""
         interface = interface_of(module)
-        return self._compiled(interface, self._engine.compile(module))
+        return self._link(interface, self._engine.compile(module))
 
     def load(self, module: bytes, artefact: bytes) -> WasmContract:
         """Load a contract from this engine's `artefact`. That is native code, so the caller must have verified it."""
-        return self._compiled(interface_of(module), self._engine.load(module, artefact))
+        return self._link(interface_of(module), self._engine.load(module, artefact))
 
     def artefact(self, compiled: WasmContract) -> bytes:
         return bytes(compiled.module.serialize())
@@ -162,14 +162,14 @@ class ContractEngine:
             function = wasmtime.Func._from_raw(raw_export(run.store, instance, name).of.func)
             results = function(run.store, *placed.cells)
         except wasmtime.Trap as trap:
-            return self._trapped(run, trap)
+            return self._trap_outcome(run, trap)
         except wasmtime.WasmtimeError as fault:
             raise HostFault(
                 f"the engine failed: {str(fault)[:200]} (a failure of WebAssembly on this machine, not of the contract)"
             ) from None
         return self._ended(run, results)
 
-    def _compiled(self, interface: Interface, program: CompiledProgram) -> WasmContract:
+    def _link(self, interface: Interface, program: CompiledProgram) -> WasmContract:
         assert isinstance(program.module, wasmtime.Module)
         linked = self._linker.instantiate_pre(program.module)
         return WasmContract(interface, program.module, linked, program.memory_bytes_min, program.body_bytes_max)
@@ -195,14 +195,14 @@ class ContractEngine:
             transfers=tuple(journal.transfers),
         )
 
-    def _trapped(self, run: _Run, trap: wasmtime.Trap) -> CallEnd:
+    def _trap_outcome(self, run: _Run, trap: wasmtime.Trap) -> CallEnd:
         if self._ending is not None:
             return _ended_by_host(run, self._ending)
         code = trap.trap_code
         if code is wasmtime.TrapCode.STACK_OVERFLOW:
             raise NativeStackOverflow
         if code is wasmtime.TrapCode.UNREACHABLE:
-            return self._stopped(run)
+            return self._unreachable_outcome(run)
         found = _TRAPS.get(code.name) if code is not None else None
         if found is None:
             raise HostFault(f"the engine stopped with an unknown trap: {trap.message[:200]}")
@@ -210,7 +210,7 @@ class ContractEngine:
             self._stale_cycles = run.paid
         return CallEnd(CallStatus.TRAP, found, 0, run.limit)
 
-    def _stopped(self, run: _Run) -> CallEnd:
+    def _unreachable_outcome(self, run: _Run) -> CallEnd:
         """Return the outcome of a run that ended at `unreachable`, according to the contract's `ContractAnswer`."""
         answer = self._answer(run)
         if answer.end == abi.DONE:
@@ -232,7 +232,7 @@ class ContractEngine:
         kinds = [[getattr(wasmtime.ValType, kind)() for kind in side] for side in function.signature]
         kind, host = wasmtime.FuncType(*kinds), self._callback(name, function)
         error = bindings.wasmtime_linker_define_func_unchecked(
-            self._linker.ptr(), *_text(abi.MODULE), *_text(name), kind.ptr(), host, None, _NO_FINALIZER
+            self._linker.ptr(), *_c_string(abi.MODULE), *_c_string(name), kind.ptr(), host, None, _NO_FINALIZER
         )
         if error:
             raise HostFault(
@@ -266,7 +266,7 @@ class ContractEngine:
         return host
 
 
-def _text(text: str) -> tuple[Any, int]:
+def _c_string(text: str) -> tuple[Any, int]:
     """Return a string as a buffer and a length, for the C interface."""
     return ctypes.create_string_buffer(text.encode()), len(text)
 
