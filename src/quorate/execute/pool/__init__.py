@@ -1,1 +1,1 @@
-"""The provider's side of the jail: it starts workers, gives them code and tasks, and ends them. Begin at `pool`."""
+"""The provider's pool of jailed workers: starts them, sends them code and tasks, and stops them. Start at `pool`."""

@@ -1,9 +1,8 @@
-"""One worker process, as the pool handles it: it starts with almost nothing, talks in frames, and can always be
-killed.
+"""The pool's handle for one worker process, which exchanges frames (messages) with it and can always be killed.
 
-The worker inherits its socket, its shared buffer, the files of the program that it is prepared for, an empty
-environment and a working folder that is already removed. The pool notices its end through its process descriptor
-(pidfd) and reaps it. Only then does it report the worker as gone.
+The worker inherits only its socket, its shared buffer, the files of the program that it is prepared for, an empty
+environment and a working directory that is already deleted. The pool detects its exit through a pidfd and reaps it.
+Only then is the worker reported as gone.
 """
 
 from __future__ import annotations
@@ -25,26 +24,25 @@ from quorate.model.runs.trap import RunStatus
 
 
 class Booking:
-    """One task in the pool. `outcome` gets its Execution, or the UserError if the task is refused."""
+    """One task in the pool. `outcome` receives its Execution, or a UserError if the task is refused."""
 
     __slots__ = ("data_blocks", "fault", "has_another_try", "outcome", "prepared", "preparing", "serial", "task")
 
     def __init__(self, task: Task, serial: int, outcome: asyncio.Future[Execution]) -> None:
-        self.has_another_try = True  # used if its worker is halted
+        self.has_another_try = True  # the task is retried once if its worker freezes
         self.task = task
         self.serial = serial
         self.outcome = outcome
         self.data_blocks = [block_count(data.size_bytes) for data in task.workspace.data]
-        self.fault: Exception | None = None  # why a block of a data set did not come
+        self.fault: Exception | None = None  # why a block of a data set could not be read
         self.preparing: asyncio.Task[None] | None = None
-        self.prepared: dict[bytes, PreparedFiles] = {}  # what its worker must have inherited
+        self.prepared: dict[bytes, PreparedFiles] = {}  # the files that its worker must have inherited
 
 
 class WorkerStep:
-    """One thing that a worker was asked to do. Steps are done in order, and the clock of a step starts when it becomes
-    the first.
+    """One request to a worker. Steps run in order, and a step's time limit starts when it reaches the front.
 
-    `booking` is None if the step was withdrawn, or if it is a compilation for which no task waits. `needs` has the
+    `booking` is None if the step was withdrawn, or if it is a compilation for which no task waits. `needs` holds the
     modules that the worker must keep until this step is done.
     """
 
@@ -69,11 +67,11 @@ class WorkerStep:
         self.has_repeats = False
         self.compiling = booking.task.compiling if booking else None
         self.needs = frozenset((digest,) if booking is None else (module.digest for module in booking.task.modules))
-        self.keep_artefact: Callable[[bytes], object] | None = None  # stores the compiled code, if it is kept
+        self.keep_artefact: Callable[[bytes], object] | None = None  # caches the compiled code, if wanted
 
 
 class Child:
-    """A worker process and its unfinished steps. `start` gets the descriptor of the shared buffer."""
+    """A worker process and its unfinished steps. `start` launches it, given the shared buffer's descriptor."""
 
     def __init__(
         self,
@@ -113,11 +111,11 @@ class Child:
         self._loop.add_reader(self._pidfd, self._ended)
 
     def glimpse(self) -> Glimpse:
-        """What the guest of the present step has done so far."""
+        """Return the progress and output of the guest that is currently running."""
         return self._shared_buffer.glimpse(self.steps[0].number, 1000 * ticks_of(self.pid) // os.sysconf("SC_CLK_TCK"))
 
     def give_notice(self, step: WorkerStep) -> None:
-        """Lets the guest of `step` see that it will be stopped."""
+        """Notify the guest of `step` that it will be stopped."""
         if not self.gone.is_set() and step in self.steps:
             self._shared_buffer.give_notice(step.number)
 
@@ -130,15 +128,14 @@ class Child:
         return self.ready and not self.steps and self.verdict is None
 
     def kill(self, verdict: RunStatus) -> None:
-        """Kills the process. `verdict` becomes the status of its present step. If it is called twice, the first verdict
-        counts."""
+        """Kill the process. `verdict` becomes the status of its current step; only the first call's verdict counts."""
         if self.verdict is None:
             self.verdict = verdict
             self.ready = False
             self.channel.kill()
 
     def _read(self) -> bool:
-        """Returns whether anything has come."""
+        """Read and handle pending data from the socket, and return whether there was any."""
         try:
             data = self.channel.socket.recv(frames.READ_BYTES)
         except BlockingIOError:
@@ -153,7 +150,7 @@ class Child:
 
     def _take(self, data: bytes) -> None:
         if self.verdict is not None:
-            return  # The process is being killed, so its answers no longer count.
+            return  # The process is being killed, so its responses are ignored.
         try:
             for frame in self._inbox.feed(data):
                 self._on_frame(self, frame)
@@ -163,7 +160,7 @@ class Child:
             self.kill(RunStatus.WORKER_DEATH)
 
     def _ended(self) -> None:
-        """Handles the end of the process: reads what it sent before, reaps it and reports it."""
+        """Handle the exit of the process: read its remaining messages, reap it, and call `on_gone`."""
         self._loop.remove_reader(self._pidfd)
         os.close(self._pidfd)
         while self.verdict is None and self._read():

@@ -1,7 +1,7 @@
-"""Compiles a large module in a jailed process of its own (`compiler_process`), with time and memory by its size.
+"""Compiles a large module in a separate jailed process (`compiler_process`), with limits that scale with its size.
 
-The clock counts processor time, so a busy machine does not make a module fail. The process cannot write files: a thread
-copies its output, and the event loop stays free.
+The time limit counts processor time, so a busy machine does not make a module fail. The process cannot write files, so
+its output is copied by a thread, which keeps the event loop free.
 """
 
 from __future__ import annotations
@@ -26,17 +26,17 @@ from quorate.model.units import KIB, MIB
 COMMAND = (*PYTHON, "-m", "quorate.execute.compiler_process")
 CPU_S_MAX = 1200.0
 WALL_S_PER_CPU_S = 6
-"""A process that is halted uses no processor time, so it needs a wall clock too."""
+"""A frozen process uses no processor time, so a wall-clock limit is needed too."""
 DATA_BYTES_MIN, DATA_BYTES_MAX = 1024 * MIB, 4096 * MIB
 DATA_BYTES_PER_BYTE = 64
-"""Python with its libraries needs 25."""
+"""The memory allowed for each byte of the module. Compiling Python with its libraries needs 25."""
 DATA_BYTES_PER_THREAD = 128 * MIB
-"""Each further thread holds one more function in the compiler's own form."""
+"""Each additional thread holds one more function in the compiler's intermediate form."""
 REFUSAL_BYTES_MAX = 4 * KIB
 
 
 class CompileFailed(Exception):
-    """A compilation ended without machine code. `is_lasting` says that another try would end the same way."""
+    """A compilation produced no machine code. `is_lasting` means that a retry would fail in the same way."""
 
     def __init__(self, message: str, status: RunStatus = RunStatus.WORKER_DEATH, *, is_lasting: bool = False) -> None:
         super().__init__(message)
@@ -44,17 +44,18 @@ class CompileFailed(Exception):
 
 
 def cpu_s_for(module_bytes: int, settings: PoolSettings) -> float:
-    """The pool's compile clock, and as much again for each 2 MiB. Threads that share a core count more time."""
+    """Return the CPU time limit: `compile_s`, plus as much again per 2 MiB. Threads sharing a core use more."""
     return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (2 * MIB)))
 
 
 async def compile_module(
     module: bytes, code: IO[bytes], settings: PoolSettings | None = None, busy_cores: int = 0
 ) -> None:
-    """Writes the machine code of `module` into the empty file `code`, which is open for reading and writing. Seal it
-    with `artefacts.seal_file`. Raises a UserError for a refused module, CompileFailed, and OSError if the disk is full.
-    If it is cancelled, it kills the process and returns once that is gone. It uses all cores but the `busy_cores`, and
-    only one on a machine that is held to a share of a core."""
+    """Compile `module` into the empty read-write file `code`, which the caller seals with `artefacts.seal_file`.
+
+    Raises a UserError for a refused module, CompileFailed, or OSError if the disk is full. Cancellation kills the
+    process and waits for it. It uses all cores except `busy_cores`, or only one if the pool's CPU use is throttled.
+    """
     settings = settings or PoolSettings()
     worker_jail.require(worker_jail.layers(), settings.minimum)
     cpu_s = cpu_s_for(len(module), settings)
@@ -86,8 +87,8 @@ async def compile_module(
 
 
 def _exchange(child: ChildProcess, order: frames.CompileOrder, module: bytes, code: IO[bytes]) -> int:
-    """Sends the module, copies the answer into `code`, and returns the exit status."""
-    with contextlib.ExitStack() as ending, contextlib.suppress(ConnectionError):  # the exit status says why
+    """Send the module, copy the response into `code`, and return the exit status."""
+    with contextlib.ExitStack() as ending, contextlib.suppress(ConnectionError):  # the exit status reports it
         ending.callback(child.end)
         child.socket.setblocking(True)
         child.socket.sendall(frames.encode(order))

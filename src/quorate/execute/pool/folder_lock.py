@@ -1,7 +1,7 @@
-"""A lock for the processes that share a folder (flock(2)). It saves work, and protects nothing.
+"""An flock(2) lock for processes that share a directory. It only avoids duplicate work, and is not needed for safety.
 
-The kernel frees the lock of a process that dies. A process that is halted would keep it. So the holder touches the
-folder each second, and the others stop waiting when it no longer does.
+The kernel releases the lock of a dead process, but a frozen process would keep it. The holder therefore touches the
+directory every second, and the others stop waiting when these updates stop.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ SILENCE_S = 10.0
 
 
 class FolderLock:
-    """One process's place at the folder. Leaving the `with` block frees the lock."""
+    """One process's handle for the lock. Leaving the `with` block releases the lock."""
 
     def __init__(self, folder: Path, silence_s: float = SILENCE_S) -> None:
         self._descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -35,7 +35,7 @@ class FolderLock:
         os.close(self._descriptor)
 
     def take(self) -> bool:
-        """Whether it is this process's turn now. It does not wait."""
+        """Try to take the lock without waiting. Return True on success, or if the holder appears to be frozen."""
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -1,8 +1,8 @@
-"""Finds workers that were halted from outside: stopped by a signal, or frozen with their group.
+"""Detects workers that were halted from outside: stopped by a signal, or frozen with their cgroup.
 
-Guests and the compiler only compute, so a worker with a task always uses some processor time, even on a busy machine.
-Without this check, a provider with halted workers would report for up to a day that it is working, until the time limit
-of the run. The check counts polls and not seconds, because a machine that was suspended has missed only one poll.
+Guests and the compiler never block, so a worker with a task always uses some processor time, even on a busy machine.
+Without this check, a provider with halted workers would report that it is working until the run's time limit, up to a
+day. The check counts polls instead of seconds, so that suspending the machine costs only one poll.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from pathlib import Path
 
 
 def ticks_of(pid: int) -> int:
-    """The processor time of all threads of a process (proc(5), stat fields 14 and 15). -1 if it cannot be read."""
+    """Return a process's CPU time in clock ticks (proc(5), stat fields 14 and 15), or -1 if it is unreadable."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     except OSError:
@@ -21,14 +21,14 @@ def ticks_of(pid: int) -> int:
 
 
 class Halts:
-    """A process counts as halted after `polls` polls in a row without progress."""
+    """Detects halted processes: those that used no processor time in `polls` consecutive polls."""
 
     def __init__(self, polls: int) -> None:
         self._polls = polls
         self._seen: dict[int, tuple[int, int]] = {}
 
     def poll(self, at_work: Iterable[int]) -> frozenset[int]:
-        """Returns the halted processes. `at_work` has the ids of all processes that have a task."""
+        """Return the ids of the halted processes among `busy_pids`, which must list all processes with a task."""
         seen: dict[int, tuple[int, int]] = {}
         for pid in at_work:
             ticks = ticks_of(pid)

@@ -1,6 +1,6 @@
-"""Sends small modules to workers, and keeps the code that they compile from them. Large ones go through `precompile`.
+"""Sends small modules to workers, and caches the code that they compile. Large modules go through `precompile`.
 
-Compiled code is stored only if it comes from a worker that had not run any guest. It is loaded only with a valid MAC.
+Compiled code is stored only if its worker had not yet run any guest, and is loaded only with a valid MAC.
 """
 
 from __future__ import annotations
@@ -31,15 +31,14 @@ def require_digest(module: Module, field: str) -> None:
 
 
 class ModuleLoading:
-    """The small modules of one pool. `next_number` numbers the steps of its workers."""
+    """Loads the small modules of one pool into its workers. `next_number` returns the next step number."""
 
     def __init__(self, settings: PoolSettings, artefacts: ArtefactStore | None, next_number: Callable[[], int]) -> None:
         self._settings, self._artefacts, self._next = settings, artefacts, next_number
         self._verified: dict[bytes, bytes] = {}
 
     def verify(self, module: Module, field: str) -> None:
-        """Like `require_digest`, but hashes the same bytes only once. Contracts are never prepared, so their size is
-        checked here."""
+        """Check a module's digest, once per bytes object, and its size, because contracts are never precompiled."""
         if len(module.code) > CONTRACTS.module_bytes:
             raise TooLarge(
                 f"the contract has {len(module.code)} bytes, which is too large",
@@ -53,7 +52,7 @@ class ModuleLoading:
             self._verified[module.digest] = module.code
 
     def require_allowance(self, task: Task, module: Module, children: Sequence[Child]) -> None:
-        """Raises QuotaReached if the module would have to be compiled, and the task may compile no more."""
+        """Raise QuotaReached if the module needs compiling and the task's compile allowance is used up."""
         if task.compiling is None or not task.compiling.is_used_up or self._loads_at_once(task):
             return
         for child in children:
@@ -63,7 +62,7 @@ class ModuleLoading:
         task.compiling.require()
 
     def orders(self, child: Child, booking: Booking) -> list[frames.Frame]:
-        """The frames that give `child` the modules that it lacks. Adds a step for each compilation."""
+        """Return the frames that send `child` its missing modules, and add a step for each compilation."""
         task = booking.task
         orders: list[frames.Frame] = []
         for module in task.modules:
@@ -78,8 +77,8 @@ class ModuleLoading:
         return orders
 
     def _loads_at_once(self, task: Task) -> bool:
-        """Whether nothing has to be compiled for `task`. Loading it then needs no step, no clock and no answer, which
-        would cost a fifth of the time of a small contract."""
+        """Return whether `task` needs no compilation. Loading it then skips the step, the timer and the response, which
+        would cost a fifth of the run time of a small contract."""
         interpreted = self._settings.contract_engine == MACHINE and task.module.startswith(MAGIC)
         return task.profile == CONTRACT and interpreted and not task.dependencies
 
@@ -95,7 +94,7 @@ class ModuleLoading:
         wants_artefact = self._artefacts is not None and artefact is None and child.runs_sent == 0
         if store is not None and wants_artefact:
             step.keep_artefact = partial(store.write, key, child.artefact_kind)
-        child.steps.append(step)  # from now on, the worker keeps everything that the task needs
+        child.steps.append(step)  # added first, so that none of the task's modules is evicted below
         load = frames.LoadModule(step.number, digest, code, artefact or b"", wants_artefact)
         return [*_held(child, module), load]
 
@@ -105,7 +104,7 @@ class ModuleLoading:
             step.keep_artefact(frame.artefact)
 
     def count_compilation(self, child: Child, step: WorkerStep) -> None:
-        """Counts the time of a compilation. All modules of a task share one compile clock."""
+        """Charge the time of a compilation. All modules of a task share one time limit for compiling."""
         spent_s = asyncio.get_running_loop().time() - child.head_since
         if step.compiling:
             step.compiling.spend(1000 * spent_s)
@@ -115,7 +114,7 @@ class ModuleLoading:
 
 
 def _held(child: Child, module: Module) -> list[frames.Frame]:
-    """Notes that `child` has `module`. Returns orders to forget other modules, to make room for it."""
+    """Record that `child` has `module`, and return the frames that evict other modules to make room."""
     forgotten = to_forget(child, len(module.code))
     for old in forgotten:
         del child.modules[old]

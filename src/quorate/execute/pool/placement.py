@@ -1,4 +1,4 @@
-"""The settings of a pool, and the choice of a worker by the past speed of programs. No I/O and no clock."""
+"""A pool's settings, and the logic that picks a worker from the past speed of programs. It uses no I/O or clock."""
 
 from __future__ import annotations
 
@@ -22,11 +22,14 @@ SPEEDS_KEPT = 1_024
 
 
 class PoolSettings(NamedTuple):
-    """The settings of a pool. `slots` 0 means one for each core, at most four. `warm` is how many idle workers are
-    kept. `contract_engine` is one of `CONTRACT_ENGINES`. The pool polls its workers every `poll_s`. A worker that
-    made no progress in `halted_polls` polls counts as halted. A module above `framed_bytes_max` is prepared
-    (`precompile`); a smaller one is sent to the worker, which compiles it. A `governor` holds each worker to a share of
-    a core. `engine` is the newest version of the engine that a prepared module may need."""
+    """The settings of a pool.
+
+    - `slots` is the maximum number of workers (0 means `slots_default()`), and `warm` idle workers are kept.
+    - A worker without progress in `halted_polls` polls, which are `poll_s` apart, counts as halted.
+    - A module above `framed_bytes_max` is compiled by `precompile`, and a smaller one by the worker.
+    - `contract_engine` is one of `CONTRACT_ENGINES`. `engine` is the newest version that a large module may need.
+    - `governor` throttles each worker to a share of a core.
+    """
 
     slots: int = 0
     warm: int = 1
@@ -51,18 +54,17 @@ class PoolSettings(NamedTuple):
 
     @property
     def late(self) -> RunStatus:
-        """How a run ends at its time limit. A worker only computes, so under a governor it was held back."""
+        """The status of a run that times out. Workers never block, so with a CPU throttle, that is the cause."""
         return RunStatus.CPU_SHARE if self.governor else RunStatus.WALL_CLOCK
 
     def govern(self, pid: int) -> None:
-        """Call it for each new worker."""
+        """Apply the CPU throttle, if any, to a new worker."""
         if self.governor:
             self.governor.hold(pid)
 
 
 class Speeds:
-    """The duration of the runs of each program, as a moving average. A slow run raises it at once; it falls only
-    slowly."""
+    """Tracks each program's run time as a moving average, which rises at once after a slow run and falls slowly."""
 
     def __init__(self, quick_us: int) -> None:
         self._quick_us = quick_us
@@ -73,7 +75,7 @@ class Speeds:
         self._average_us[digest] = max(wall_us, (7 * before + wall_us) // 8)
 
     def is_quick(self, task: Task) -> bool:
-        """Whether the program is known to be quick. False if it never ran here."""
+        """Return whether the program is known to be quick. A program that never ran here is not."""
         return self._average_us.get(task.digest, self._quick_us) < self._quick_us
 
     def expected_us(self, task: Task, unknown_us: int) -> int:
@@ -82,9 +84,8 @@ class Speeds:
 
 
 def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSettings) -> Child | None:
-    """An idle worker, preferably one that has the module. If none is idle: a worker whose tasks are all quick and that
-    can take one more.
-    """
+    """Return an idle worker, preferably one that has the module. If none is idle and the task is quick, return a worker
+    that has only quick tasks and room for one more."""
     idle = [child for child in children if child.idle]
     for child in idle:
         if task.digest in child.modules:
@@ -104,8 +105,8 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
 
 
 def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int) -> tuple[list[Booking], list[Child]]:
-    """The waiting tasks for which a worker is to be started, and the idle workers that must end first, because a task
-    needs one that is prepared for it, or that has served no other requester."""
+    """Return the waiting tasks that need a new worker, and the idle workers to stop to make room. An idle worker is
+    unsuitable if it is not prepared for the task's program, or has served another requester."""
     unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
     unserved = []
     for booking in bookings:
@@ -125,9 +126,7 @@ def _input_bytes(task: Task) -> int:
 
 
 def to_forget(child: Child, size: int) -> list[bytes]:
-    """The modules that `child` must forget to make room for one of `size` bytes, starting with the least recently used.
-    Never a module that it still needs.
-    """
+    """Return the least recently used modules to evict from `child` so that `size` bytes fit, except needed ones."""
     busy = frozenset[bytes]().union(*(step.needs for step in child.steps))
     count = len(child.modules)
     total = sum(child.modules.values()) + size

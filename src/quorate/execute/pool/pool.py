@@ -1,17 +1,16 @@
-"""The worker pool runs tasks in jailed processes, in order, each with its own time limit. It stays responsive whatever
-the guests do.
+"""The worker pool runs tasks in order in jailed processes, and stays responsive whatever the guests do.
 
-* Each job has one clock. The pool starts it when the guest starts, and kills the worker when it runs out. Compilation
-  has a separate clock, for all modules of the program together. A crashed run gets more time for its repeats.
-* Tasks start in the order of `run`. A worker gets more than one task only if the tasks before it have been quick so
-  far. If a guest turns out to be slow, the tasks behind it go to the next free worker.
-* The pool has `warm` to `slots` workers. It starts one when the queue is worth it, and ends one that was idle for
-  `idle_s`. So it grows at once and shrinks late.
-* A worker that ends is replaced, unless it was idle. A failure is reported only after the process is gone.
-* If a worker is halted from outside, it is killed, and its task is started once more.
-* A task with a large program joins the queue once that is prepared. It runs on a worker that was started with the
-  program's files. If all slots are taken, an idle worker ends to make room for such a one.
-* A worker that got a task of one requester never gets a task of another. Room is made in the same way.
+- Each task's timer starts with its guest, and the worker is killed when it expires. Compilation has a separate timer
+  for all modules of the program together. A crashed run gets extra time if it is repeated for billing.
+- Tasks start in the order of the calls to `run`. Tasks are queued at a worker only behind programs that have been quick
+  so far. If a guest turns out to be slow, the tasks behind it move to the next free worker.
+- The pool has between `warm` and `slots` workers. It starts one as soon as the queue justifies the cost, and stops one
+  only after it has been idle for `idle_s`.
+- A worker that exits is replaced, unless it was idle. A failure is reported only after the process is gone.
+- If a worker is stopped or frozen from outside, it is killed, and its task is retried once.
+- A task with a large program is queued once the program is compiled. It runs on a worker that was started with the
+  program's files. If all slots are taken, an idle worker is stopped to make room for that worker.
+- A worker never serves two requesters. If necessary, an idle worker is stopped to make room here too.
 """
 
 from __future__ import annotations
@@ -51,9 +50,7 @@ START_FAILURES_MAX = 3
 
 
 class WorkerPool:
-    """Implements `Engine`. The pool belongs to the event loop that starts it, and the thread of this loop must live as
-    long as the pool.
-    """
+    """Implements `Engine`. The pool belongs to the event loop that starts it, whose thread must outlive the pool."""
 
     def __init__(
         self,
@@ -82,9 +79,7 @@ class WorkerPool:
     # ---- the Engine interface
 
     async def start(self) -> None:
-        """Starts the pool. Raises UnsupportedMachine, with the missing layers, if this machine cannot jail workers.
-        Nothing is left running then.
-        """
+        """Start the pool. If this machine cannot jail workers, raise UnsupportedMachine and leave nothing running."""
         worker_jail.require(worker_jail.layers(), self._settings.minimum)
         if not worker_jail.machine_name():
             raise UnsupportedMachine("workers need Linux on x86-64 or aarch64", field="jail")
@@ -99,9 +94,7 @@ class WorkerPool:
         self._clocks.poll_for_halted()
 
     async def run(self, task: Task) -> Execution:
-        """Runs `task` when its turn comes. Raises a UserError if the task can never run. Failures are returned as an
-        Execution.
-        """
+        """Queue and run `task`. Raises a UserError if it can never run. Other failures are returned as an Execution."""
         large = self._preparations.needed_by(task)
         self._admit(task, large)
         booking = Booking(task, self._next(), asyncio.get_running_loop().create_future())
@@ -121,7 +114,7 @@ class WorkerPool:
             self._bookings.pop(task.id, None)
 
     def is_running(self, task_id: bytes) -> bool:
-        """Whether the guest has started. False while the task waits for a slot or for its module."""
+        """Return whether the guest has started, which is false while the task waits for a slot or its module."""
         booking = self._bookings.get(task_id)
         heads = (child.steps[0] for child in self._children if child.steps)
         return booking is not None and any(step.booking is booking and not step.loads for step in heads)
@@ -131,12 +124,12 @@ class WorkerPool:
         return holder.glimpse() if holder else None
 
     def is_preparing(self, task_id: bytes) -> bool:
-        """Whether the task waits for the machine code of a large program."""
+        """Return whether the task is waiting for the machine code of a large program."""
         booking = self._bookings.get(task_id)
         return booking is not None and booking.preparing is not None
 
     async def cancel(self, task_id: bytes) -> bool:
-        """Ends a task, and returns once its guest is gone. Returns False if there is no such task."""
+        """Cancel a task and wait until its guest is gone. Return False if there is no such task."""
         booking = self._bookings.get(task_id)
         if booking is None or booking.outcome.done():
             return False
@@ -160,7 +153,7 @@ class WorkerPool:
         return True
 
     async def close(self) -> None:
-        """Ends all tasks and workers, and waits until the processes are gone. It may be called twice."""
+        """Stop all tasks and workers, and wait until the processes are gone. Calling this twice is safe."""
         self._closed = True
         self._clocks.close()
         if self._nudge is not None:
@@ -175,11 +168,11 @@ class WorkerPool:
         for child in children:
             await child.gone.wait()
 
-    # ---- beyond the interface
+    # ---- additions to the Engine interface
 
     @property
     def waiting(self) -> int:
-        """How many tasks wait for a worker."""
+        """The number of tasks that are waiting for a worker."""
         return len(self._queue)
 
     @property
@@ -259,8 +252,8 @@ class WorkerPool:
             child.kill(RunStatus.CANCELLED)
 
     def _worth_a_spawn(self) -> bool:
-        """Whether to start another worker. It costs about 100 ms of processor time, which is too much for a queue that
-        will be empty sooner. But a guest that has run for as long already may go on for hours."""
+        """Return whether to start another worker. That costs about 100 ms of processor time, which is too much if the
+        queue will be empty sooner. However, a guest that has already run that long may continue for hours."""
         long_ago = asyncio.get_running_loop().time() - self._settings.spawn_worth_us / 10**6
         if all(
             child.steps and child.head_since <= long_ago for child in self._children if child.can_run(self._queue[0])
@@ -290,10 +283,10 @@ class WorkerPool:
         child.requester = requester
         for other in self._children:
             if other.idle and other.requester not in (b"", requester):
-                self._clocks.arm(other)  # or the warm worker would stay that of the first requester for ever
+                self._clocks.arm(other)  # otherwise the first requester would keep the warm worker forever
 
     def _take_back_from_slow(self) -> None:
-        """If a guest turns out to be slow, withdraws the tasks behind it, so that other workers can take them."""
+        """Withdraw the tasks that are queued behind a slow guest, so that other workers can take them."""
         self._nudge = None
         now = asyncio.get_running_loop().time()
         taken: list[Booking] = []
@@ -316,7 +309,7 @@ class WorkerPool:
         return taken
 
     def _requeue(self, bookings: Iterable[Booking]) -> None:
-        """Puts tasks back at the front of the queue, in their original order."""
+        """Put tasks back at the front of the queue, in their original order."""
         for booking in sorted(bookings, key=lambda item: item.serial, reverse=True):
             self._queue.appendleft(booking)
 
@@ -326,7 +319,7 @@ class WorkerPool:
                 return child
         return None
 
-    # ---- what workers say, and their end
+    # ---- messages from workers, and their exit
 
     def _spawn(self, booking: Booking | None = None) -> Child:
         prepared = booking.prepared if booking is not None else {}
@@ -403,7 +396,7 @@ class WorkerPool:
         self._dispatch()
 
     def _lost(self, child: Child) -> None:
-        """Handles the end of a process. Its present task has failed, and its waiting tasks go back to the queue."""
+        """Handle a worker's exit: fail its current task, requeue its waiting tasks, and replace it if necessary."""
         self._children.remove(child)
         self._count_failed_start(child)
         if child.steps:
@@ -447,7 +440,7 @@ class WorkerPool:
             self._started.set_exception(child.fault or WorldError(ended, field="worker", fix="run quorate doctor"))
 
     def _give_up_program(self, child: Child) -> None:
-        """Fails the tasks that wait for a prepared worker which did not start. Other tasks do not suffer from it."""
+        """Fail only the tasks that need the program of a prepared worker that failed to start."""
         log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
         if isinstance(child.fault, UnsupportedMachine):
             self._preparations.discard(child.prepared)
@@ -489,9 +482,9 @@ def _false(step: WorkerStep, frame: frames.Frame) -> bool:
 
 
 class WorkerClocks:
-    """Kills a worker that takes too long to start, to compile or to run, that is halted, or that nobody needs.
+    """Kills workers that take too long to start, compile or run, that are frozen, or that are idle for too long.
 
-    Watches `children`, the pool's own list. `warm` of them may stay idle.
+    `children` is the pool's own live list. `warm` of them may stay idle.
     """
 
     def __init__(self, settings: PoolSettings, children: Sequence[Child], warm: int) -> None:
@@ -508,18 +501,17 @@ class WorkerClocks:
         self.arm(child)
 
     def _due(self, child: Child) -> float | None:
-        """When the pool must check `child` again: at the deadline of its start, of its step, or of its idle time."""
+        """Return the deadline for the worker's start, its current step or its idle time, or None if it has none."""
         if not child.ready:
             return child.head_since + self._settings.start_s
         if child.steps:
             return child.head_since + child.steps[0].limit_s
-        # Workers that are ending do not count. Otherwise all would end in the same moment, and a new one would start.
+        # Ignore exiting workers. Otherwise all idle workers would stop at once, and a new one would have to start.
         staying = sum(one.verdict is None for one in self._children)
         return child.head_since + self._settings.idle_s if staying > self._warm else None
 
     def arm(self, child: Child) -> None:
-        """Sets the timer of a worker. Each worker has one, which is changed only to an earlier time, because most tasks
-        end long before it."""
+        """Set the worker's single timer. It is only ever moved earlier, because most tasks end long before it."""
         due = self._due(child)
         if due is None or child.verdict is not None:
             return
@@ -527,7 +519,7 @@ class WorkerClocks:
             if child.timer_due <= due:
                 return
             child.timer.cancel()
-        child.timer_due = due  # uvloop's handle does not say this if the time has come already
+        child.timer_due = due  # uvloop's handle has no deadline if that has already passed
         child.timer = asyncio.get_running_loop().call_at(due, self._on_deadline, child)
 
     def _on_deadline(self, child: Child) -> None:

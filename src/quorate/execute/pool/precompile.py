@@ -1,8 +1,8 @@
-"""Gets large programs ready before their tasks wait for a worker, and so before any clock of a run starts.
+"""Compiles large programs before their tasks are queued for a worker, and thus before any run's timer starts.
 
-A module is compiled once for each requester. Tasks that need it at the same time share the compilation, which ends when
-none of them waits any more. The store keeps the machine code, or the reason why there is none, over restarts. Pools
-that share a store compile one module at a time, each for all of them.
+A module is compiled once for each requester. Concurrent tasks share the compilation, which is cancelled when none of
+them waits any more. The store keeps the machine code, or the compile error, across restarts. Pools that share a store
+compile one module at a time, and share the results.
 """
 
 from __future__ import annotations
@@ -40,25 +40,25 @@ from quorate.model.units import MIB, Digest
 log = logging.getLogger("quorate.node")
 
 READY_MAX = 16
-"""Of how many programs the files stay open, so that their MAC is not checked again."""
+"""The number of programs whose files stay open, so that their MAC is not checked again."""
 DECRYPTED_BYTES_MAX = 128 * MIB
-"""The open files of sealed programs are in memory, which the kernel cannot reclaim. The newest always stays."""
+"""The limit on decrypted code of sealed programs, which the kernel cannot reclaim. The newest program always stays."""
 POLL_S = 0.05
 
 Installed: TypeAlias = Callable[[Digest], PreparedFiles | None]
-"""Checks and opens the files of a program that the operator has installed. It is called in a thread."""
+"""A function that verifies and opens the files of a program that the operator installed. It is called in a thread."""
 
 
 class LastingFailure(frames.Frame, frozen=True):
-    """What the store keeps of a valid module that could not be compiled."""
+    """The stored error for a valid module that could not be compiled."""
 
     message: str
     status: RunStatus
 
 
 class Preparations:
-    """The large programs of one pool. Without a store, their machine code lasts only while it is open.
-    `count_busy` returns how many cores the guests of the pool use."""
+    """Prepares the large programs of one pool. Without a store, machine code is kept only while its file is open.
+    `count_busy` returns how many cores the pool's guests are using."""
 
     def __init__(
         self,
@@ -78,8 +78,7 @@ class Preparations:
         self._turn = asyncio.Lock()
 
     def needed_by(self, task: Task) -> list[Module]:
-        """The modules that do not travel in frames: large ones, and installed ones, which a task names without
-        bytes."""
+        """Return the task's modules that need preparing: large ones, and installed ones, whose `code` is empty."""
         if task.profile == CONTRACT:
             return []
         return [
@@ -91,20 +90,20 @@ class Preparations:
     async def files_of(
         self, module: Module, key: Digest, allowance: Allowance | None = None, *, is_sealed: bool = False
     ) -> PreparedFiles:
-        """`key` is the `cache_key`. Raises a UserError if the module can never run, CompileFailed, and OSError if the
-        disk fails."""
+        """Return the module's machine code files, compiling it if necessary. `key` is the task's `cache_key`. Raises a
+        UserError if the module can never run, CompileFailed, or OSError if the disk fails."""
         ready = (
             self._ready.pop(key)
             if key in self._ready
             else (module.digest, await self._shared(module, key, allowance, is_sealed))
         )
-        self._ready[key] = ready  # as the newest
+        self._ready[key] = ready  # reinsert it as the newest
         if is_sealed:
             self._limit_decrypted(key, ready[1])
         return ready[1]
 
     def _limit_decrypted(self, newest: bytes, files: PreparedFiles) -> None:
-        """Closes the decrypted files of the oldest programs if they take too much memory."""
+        """Close the decrypted files of the oldest programs if they take too much memory."""
         sizes = {key: size for key, size in self._decrypted_bytes.items() if key in self._ready and key != newest}
         sizes[newest] = sum(os.fstat(descriptor).st_size for descriptor in files.descriptors.values())
         while len(sizes) > 1 and sum(sizes.values()) > DECRYPTED_BYTES_MAX:
@@ -113,7 +112,7 @@ class Preparations:
         self._decrypted_bytes = sizes
 
     def discard(self, digests: Container[bytes]) -> None:
-        """Drops machine code that a worker could not map, for example because it was made for another processor."""
+        """Drop machine code that a worker could not map, for example because it was made for another processor."""
         for key in [key for key, (digest, _) in self._ready.items() if digest in digests]:
             del self._ready[key]
             if self._store is not None:
@@ -123,7 +122,7 @@ class Preparations:
         self._ready.clear()
 
     async def _shared(self, module: Module, key: Digest, allowance: Allowance | None, is_sealed: bool) -> PreparedFiles:
-        wish = key, allowance  # one organisation's refusal is not another's
+        wish = key, allowance  # per allowance, so that one organisation's quota error cannot reach another
         if wish not in self._under_way:
             self._under_way[wish] = asyncio.create_task(self._prepare(module, key, allowance, is_sealed))
         work = self._under_way[wish]
@@ -173,7 +172,7 @@ class Preparations:
         return files
 
     def _kept(self, store: ArtefactStore, key: Digest) -> PreparedFiles | None:
-        """The machine code in the store. Raises the error of an earlier compilation again."""
+        """Return the stored machine code, or None. Re-raises the stored error of an earlier compilation."""
         if record := store.read(key, self._failure_kind):
             failure = msgspec.msgpack.decode(record, type=frames.RefusedTask | LastingFailure)
             if isinstance(failure, LastingFailure):
@@ -185,7 +184,7 @@ class Preparations:
     async def _compile_in_turn(
         self, store: ArtefactStore, module: Module, key: Digest, allowance: Allowance | None
     ) -> None:
-        """Waits until no other pool of the store compiles. Does nothing if one of them has dealt with the module."""
+        """Compile the module once no other pool of this store is compiling, unless one has handled it meanwhile."""
         with FolderLock(store.folder) as lock:
             while True:
                 has_turn = lock.take()

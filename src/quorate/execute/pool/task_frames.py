@@ -1,6 +1,6 @@
-"""Turns a task into a frame for a worker, and the worker's answer into an execution or an error.
+"""Converts a task into a frame (message) for a worker, and the worker's response into an execution or an error.
 
-A worker may send answers that are too large. `is_answer` checks whether a frame can be the answer to a task.
+A worker is not trusted to respect size limits, so `is_answer` validates each response against its task.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _REFUSALS = {kind.__name__: kind for kind in errors.UserError.__subclasses__()}
 
 
 def order(number: int, task: Task) -> frames.RunTask:
-    """The frame that starts `task`."""
+    """Return the frame that starts `task`."""
     dependencies = tuple(module.digest for module in task.dependencies)
     parts = (
         number, task.digest, task.id, task.profile, task.entry, task.args, task.stdin, task.world,
@@ -36,19 +36,19 @@ def order(number: int, task: Task) -> frames.RunTask:
 
 
 def without_keys(workspace: Workspace) -> Workspace:
-    """A worker gets no key. It asks for the blocks of data sets, see `feed`."""
+    """Return the workspace with zeroed data set keys. A worker must request decrypted blocks; see `feed`."""
     data = tuple(msgspec.structs.replace(one, key=bytes(len(one.key))) for one in workspace.data)
     return msgspec.structs.replace(workspace, data=data) if data else workspace
 
 
 def limit_s(task: Task) -> float:
-    """After how many seconds a worker without an answer is killed. In a batch, no run starts after the end of its turn.
-    So the last run has its whole time limit, and no run takes more than one turn longer."""
+    """Return the timeout after which a worker that has not responded is killed. In a batch, new runs start only during
+    the first TURN_MS, so adding that gives the last run its full time limit."""
     return (task.limits.run_ms + (TURN_MS if isinstance(task, Batch) else 0)) / 1000
 
 
 def is_answer(task: Task, frame: frames.Frame) -> bool:
-    """Whether `frame` can be the answer to `task`: it has the right type and respects the limits."""
+    """Return whether `frame` is a valid response to `task`: it has the right type and respects the limits."""
     if isinstance(frame, frames.DoneBatch):
         counted = isinstance(task, Batch) and 1 <= len(frame.ends) <= len(task.inputs)
         return counted and all(_fits(task.limits, end) for end in frame.ends)
@@ -62,7 +62,7 @@ def _fits(limits: Limits, end: RunEnd | frames.DoneTask) -> bool:
 
 
 def keep_save(child: Child, frame: frames.Saved) -> None:
-    """Passes a save on, or kills a worker that may not send it. That also ends a run that was withdrawn too late."""
+    """Store a run's saved state, or kill the worker if the frame is invalid or its run was already withdrawn."""
     step = child.steps[0] if child.steps else None
     task = step.booking.task if step and step.booking and step.number == frame.number and not step.loads else None
     if task and task.saves and _fits(task.limits, frame.end) and 0 <= frame.end.fuel_used <= task.limits.fuel:
@@ -72,8 +72,8 @@ def keep_save(child: Child, frame: frames.Saved) -> None:
 
 
 def allow_repeats(child: Child, frame: frames.Repeating) -> None:
-    """Gives a crashed run the time for its repeats, or kills a worker that may not ask for it. That also ends a run
-    that was withdrawn too late."""
+    """Extend the time limit of a crashed run, which the worker repeats to measure its fuel. Kill the worker if it is
+    not entitled to that, or if the run was already withdrawn."""
     step = child.steps[0] if child.steps else None
     task = step.booking.task if step and step.booking and step.number == frame.number and not step.loads else None
     if step and task and task.limits.bills_crashes_by_use and not step.has_repeats:
@@ -84,12 +84,12 @@ def allow_repeats(child: Child, frame: frames.Repeating) -> None:
 
 
 def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:
-    """The average time of one run."""
+    """Return the average duration of one run."""
     return frame.wall_us // len(frame.ends) if isinstance(frame, frames.DoneBatch) else frame.wall_us
 
 
 def _given_bytes(task: Task) -> int:
-    """The size of the files, the input and the arguments of all runs."""
+    """Return the total size of the files, input and arguments of all runs."""
     inputs = task.inputs if isinstance(task, Batch) else (task.stdin,)
     arguments = sum(len(argument.encode()) for argument in task.args)
     return files_bytes(task.workspace.files) + sum(map(len, inputs)) + len(inputs) * arguments
@@ -127,16 +127,17 @@ def execution(frame: frames.DoneTask | frames.DoneBatch, child: Child, task: Tas
 
 
 def refusal(frame: frames.RefusedTask) -> errors.QuorateError:
-    """The error for a task that the worker refused."""
+    """Return the exception for a task that the worker refused."""
     kind = _REFUSALS.get(frame.kind, errors.UserError)
     return kind(frame.message, field=frame.field, limit=frame.limit, fix=frame.fix)
 
 
 def feed(child: Child, ask: frames.AskBlock) -> None:
-    """Gives a worker the blocks of data sets that its guest reads. The worker has no key and can open no file.
+    """Start sending a worker the data set block that it requested. The worker has no key and cannot open files.
 
-    A worker may ask only for a block of the task that it is running, and only for one at a time. This begins to
-    answer, or kills a worker that may not ask this. That also ends a run that was withdrawn too late."""
+    A worker may request only blocks of its current task, one at a time. Otherwise it is killed, which also ends a run
+    that had already started when it was withdrawn.
+    """
     step = child.steps[0] if child.steps else None
     booking = step.booking if step is not None and step.number == ask.number and not step.loads else None
     is_flooding = child.feeding is not None or child.channel.unsent_bytes > frames.FRAME_BYTES_MAX

@@ -1,4 +1,4 @@
-"""The default number of workers. The command that starts a deployment needs it, so it imports nothing of the pool."""
+"""The default number of workers. It is separate so that starting a deployment does not have to import the pool."""
 
 from __future__ import annotations
 
@@ -6,8 +6,7 @@ import os
 
 
 def slots_default() -> int:
-    """How many guests run at once here: one for each core that this process may use, at most four. There are at least
-    two, so that a short job does not wait for one of hours."""
+    """Return the number of usable cores, at most four. The minimum is two, so short jobs can pass a long one."""
     return min(4, max(2, count_cores()))
 
 

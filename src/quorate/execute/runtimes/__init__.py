@@ -1,1 +1,1 @@
-"""Runtimes: which ones are published, how they are installed, and how a worker runs a script in one."""
+"""Lists the published runtimes, installs them, and runs scripts in them inside a worker."""

@@ -1,4 +1,4 @@
-"""The host's side of the format in `guest/chunks.py`. Providers vote on these bytes, so they never change."""
+"""The host's codec for chunks (batches of calls; see `guest/chunks.py`). It must never change: providers vote on it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ HEAD_BYTES = 5
 
 
 class CallChunk(NamedTuple):
-    """The inputs of the calls, and the limits of each. With 0, only those of the whole run hold."""
+    """The inputs of a chunk's calls, and the limits for each call. A limit of 0 leaves only the whole run's limit."""
 
     calls: list[bytes]
     output_bytes: int
@@ -20,7 +20,7 @@ class CallChunk(NamedTuple):
 
 
 def chunk_in(stdin: bytes) -> CallChunk | None:
-    """None for any other input. The limit of time is not used: fuel ends a call, and a sleep takes no time."""
+    """Parse a chunk, or return None for other input. Its time limit is unused: fuel ends calls, sleeps are free."""
     start = COPIES + _head(b"t", 4) + b"l"
     at = len(start) + 4
     count = int.from_bytes(stdin[len(start) : at])
