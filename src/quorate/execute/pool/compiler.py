@@ -83,7 +83,7 @@ async def compile_module(
             "compiling timed out, because the compiler got too little processor time", RunStatus.COMPILE_CLOCK
         )
     if exit_status := exchange.result():
-        raise _fault(exit_status, order, code)
+        raise _make_error(exit_status, order, code)
 
 
 def _exchange(child: ChildProcess, order: frames.CompileOrder, module: bytes, code: IO[bytes]) -> int:
@@ -101,7 +101,7 @@ def _exchange(child: ChildProcess, order: frames.CompileOrder, module: bytes, co
     return child.process.returncode
 
 
-def _fault(exit_status: int, order: frames.CompileOrder, code: IO[bytes]) -> Exception:
+def _make_error(exit_status: int, order: frames.CompileOrder, code: IO[bytes]) -> Exception:
     if exit_status == -signal.SIGPROF:
         took = f"compiling took more than {order.cpu_s:.0f} s of processor time"
         return CompileFailed(took, RunStatus.COMPILE_CLOCK, is_lasting=True)

@@ -27,12 +27,12 @@ class Halts:
         self._polls = polls
         self._seen: dict[int, tuple[int, int]] = {}
 
-    def poll(self, at_work: Iterable[int]) -> frozenset[int]:
+    def poll(self, busy_pids: Iterable[int]) -> frozenset[int]:
         """Return the ids of the halted processes among `busy_pids`, which must list all processes with a task."""
         seen: dict[int, tuple[int, int]] = {}
-        for pid in at_work:
+        for pid in busy_pids:
             ticks = ticks_of(pid)
-            before, still = self._seen.get(pid, (-1, 0))
-            seen[pid] = (ticks, still + 1 if ticks == before != -1 else 0)
+            before, stalls = self._seen.get(pid, (-1, 0))
+            seen[pid] = (ticks, stalls + 1 if ticks == before != -1 else 0)
         self._seen = seen
-        return frozenset(pid for pid, (_, still) in seen.items() if still >= self._polls)
+        return frozenset(pid for pid, (_, stalls) in seen.items() if stalls >= self._polls)

@@ -53,7 +53,7 @@ class ModuleLoading:
 
     def require_allowance(self, task: Task, module: Module, children: Sequence[Child]) -> None:
         """Raise QuotaReached if the module needs compiling and the task's compile allowance is used up."""
-        if task.compiling is None or not task.compiling.is_used_up or self._loads_at_once(task):
+        if task.compiling is None or not task.compiling.is_used_up or self._skips_compiling(task):
             return
         for child in children:
             is_loaded = child.requester == task.requester and module.digest in child.modules
@@ -70,13 +70,13 @@ class ModuleLoading:
                 continue
             if module.digest in child.modules:
                 child.modules.move_to_end(module.digest)
-            elif self._loads_at_once(task):
-                orders += [*_held(child, module), frames.LoadModule(frames.UNANSWERED, *module, b"", False)]
+            elif self._skips_compiling(task):
+                orders += [*_register_module(child, module), frames.LoadModule(frames.UNANSWERED, *module, b"", False)]
             else:
                 orders += self._load_orders(child, booking, module)
         return orders
 
-    def _loads_at_once(self, task: Task) -> bool:
+    def _skips_compiling(self, task: Task) -> bool:
         """Return whether `task` needs no compilation. Loading it then skips the step, the timer and the response, which
         would cost a fifth of the run time of a small contract."""
         interpreted = self._settings.contract_engine == MACHINE and task.module.startswith(MAGIC)
@@ -96,7 +96,7 @@ class ModuleLoading:
             step.keep_artefact = partial(store.write, key, child.artefact_kind)
         child.steps.append(step)  # added first, so that none of the task's modules is evicted below
         load = frames.LoadModule(step.number, digest, code, artefact or b"", wants_artefact)
-        return [*_held(child, module), load]
+        return [*_register_module(child, module), load]
 
     def loaded(self, child: Child, step: WorkerStep, frame: frames.Loaded) -> None:
         self.count_compilation(child, step)
@@ -113,7 +113,7 @@ class ModuleLoading:
                 later.limit_s -= spent_s
 
 
-def _held(child: Child, module: Module) -> list[frames.Frame]:
+def _register_module(child: Child, module: Module) -> list[frames.Frame]:
     """Record that `child` has `module`, and return the frames that evict other modules to make room."""
     forgotten = to_forget(child, len(module.code))
     for old in forgotten:

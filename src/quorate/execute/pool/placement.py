@@ -94,14 +94,14 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
         return min(idle, key=lambda child: (len(child.prepared), not child.requester))
     if not speeds.is_quick(task) or _input_bytes(task) > settings.prefetch_bytes:
         return None
-    able = [
+    candidates = [
         child
         for child in children
         if child.ready
         and len(child.steps) < settings.depth
         and all(step.booking and not step.loads and speeds.is_quick(step.booking.task) for step in child.steps)
     ]
-    return min(able, key=lambda child: len(child.steps), default=None)
+    return min(candidates, key=lambda child: len(child.steps), default=None)
 
 
 def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int) -> tuple[list[Booking], list[Child]]:
@@ -110,11 +110,11 @@ def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int
     unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
     unserved = []
     for booking in bookings:
-        able = next((child for child in unclaimed if child.can_run(booking)), None)
-        if able is None:
+        worker = next((child for child in unclaimed if child.can_run(booking)), None)
+        if worker is None:
             unserved.append(booking)
         else:
-            unclaimed.remove(able)
+            unclaimed.remove(worker)
     free = slots - len(children)
     ending = sum(child.verdict is not None for child in children)
     spare = sorted((child for child in unclaimed if child.idle), key=lambda one: (len(one.prepared), one.head_since))
@@ -130,11 +130,11 @@ def to_forget(child: Child, size: int) -> list[bytes]:
     busy = frozenset[bytes]().union(*(step.needs for step in child.steps))
     count = len(child.modules)
     total = sum(child.modules.values()) + size
-    leaving = []
+    evicted = []
     for digest, held in child.modules.items():
         if count < MODULES_PER_WORKER and total <= MODULE_BYTES_PER_WORKER:
             break
         if digest not in busy:
-            leaving.append(digest)
+            evicted.append(digest)
             count, total = count - 1, total - held
-    return leaving
+    return evicted

@@ -70,7 +70,7 @@ class WorkerPool:
         self._children: list[Child] = []
         self._speeds = Speeds(self._settings.quick_us)
         self._number = 0
-        self._nudge: asyncio.TimerHandle | None = None
+        self._recheck_timer: asyncio.TimerHandle | None = None
         self._clocks = WorkerClocks(self._settings, self._children, self._warm)
         self._start_failures = 0
         self._started: asyncio.Future[None] | None = None
@@ -101,7 +101,7 @@ class WorkerPool:
         self._bookings[task.id] = booking
         if large:
             booking.preparing = asyncio.create_task(self._prepare(booking, large))
-            booking.preparing.add_done_callback(partial(self._prepared, booking))
+            booking.preparing.add_done_callback(partial(self._on_prepared, booking))
         else:
             self._queue.append(booking)
             self._dispatch()
@@ -156,8 +156,8 @@ class WorkerPool:
         """Stop all tasks and workers, and wait until the processes are gone. Calling this twice is safe."""
         self._closed = True
         self._clocks.close()
-        if self._nudge is not None:
-            self._nudge.cancel()
+        if self._recheck_timer is not None:
+            self._recheck_timer.cancel()
         await asyncio.gather(*(self.cancel(name) for name in self._bookings if self.is_preparing(name)))
         self._preparations.close()
         while self._queue:
@@ -212,23 +212,23 @@ class WorkerPool:
                 module, task.cache_key(module), task.compiling, is_sealed=task.is_sealed
             )
 
-    def _prepared(self, booking: Booking, preparing: asyncio.Task[None]) -> None:
+    def _on_prepared(self, booking: Booking, preparing: asyncio.Task[None]) -> None:
         booking.preparing = None
         if preparing.cancelled():
             return self._fail(booking, RunStatus.CANCELLED)
-        fault = preparing.exception()
-        if isinstance(fault, CompileFailed | OSError | WorldError):
-            log.warning("program %s could not be prepared: %s", booking.task.digest.hex()[:8], fault)
-            return self._fail(booking, fault.status if isinstance(fault, CompileFailed) else RunStatus.WORKER_DEATH)
-        if fault is not None:
-            return booking.outcome.set_exception(fault)
+        error = preparing.exception()
+        if isinstance(error, CompileFailed | OSError | WorldError):
+            log.warning("program %s could not be prepared: %s", booking.task.digest.hex()[:8], error)
+            return self._fail(booking, error.status if isinstance(error, CompileFailed) else RunStatus.WORKER_DEATH)
+        if error is not None:
+            return booking.outcome.set_exception(error)
         self._queue.append(booking)
         return self._dispatch()
 
     def _dispatch(self) -> None:
         while self._queue and not self._closed:
-            able = [child for child in self._children if child.can_run(self._queue[0])]
-            child = pick(able, self._queue[0].task, self._speeds, self._settings)
+            candidates = [child for child in self._children if child.can_run(self._queue[0])]
+            child = pick(candidates, self._queue[0].task, self._speeds, self._settings)
             if child is None:
                 break
             self._assign(child, self._queue.popleft())
@@ -240,8 +240,8 @@ class WorkerPool:
             self._check_again_soon()
 
     def _check_again_soon(self) -> None:
-        if self._nudge is None:
-            self._nudge = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
+        if self._recheck_timer is None:
+            self._recheck_timer = asyncio.get_running_loop().call_later(SLOW_AFTER_S, self._take_back_from_slow)
 
     def _start_workers(self) -> None:
         busy = sum(child.ready and not child.idle for child in self._children)
@@ -287,18 +287,18 @@ class WorkerPool:
 
     def _take_back_from_slow(self) -> None:
         """Withdraw the tasks that are queued behind a slow guest, so that other workers can take them."""
-        self._nudge = None
+        self._recheck_timer = None
         now = asyncio.get_running_loop().time()
         taken: list[Booking] = []
         for child in self._children:
             if len(child.steps) > 1 and not child.steps[0].loads and now - child.head_since >= SLOW_AFTER_S:
-                taken += self._void_waiting(child)
+                taken += self._withdraw_waiting(child)
         self._requeue(taken)
         if any(step.booking for child in self._children for step in list(child.steps)[1:]):
             self._check_again_soon()
         self._dispatch()
 
-    def _void_waiting(self, child: Child) -> list[Booking]:
+    def _withdraw_waiting(self, child: Child) -> list[Booking]:
         taken = []
         for step in list(child.steps)[1:]:
             if step.booking is not None:
@@ -323,7 +323,7 @@ class WorkerPool:
 
     def _spawn(self, booking: Booking | None = None) -> Child:
         prepared = booking.prepared if booking is not None else {}
-        child = Child(partial(_start_worker, self._settings, prepared), prepared, self._on_frame, self._lost)
+        child = Child(partial(_start_worker, self._settings, prepared), prepared, self._on_frame, self._on_exit)
         self._children.append(child)
         self._settings.govern(child.pid)
         self._clocks.start(child)
@@ -331,7 +331,7 @@ class WorkerPool:
 
     def _on_frame(self, child: Child, frame: frames.Frame) -> None:
         if isinstance(frame, frames.WorkerReady) and not child.ever_ready:
-            self._welcome(child, frame)
+            self._on_ready(child, frame)
         elif isinstance(frame, frames.Unfit) and not child.ever_ready:
             child.fault = UnsupportedMachine(frame.message, field="worker")
             child.kill(RunStatus.WORKER_DEATH)
@@ -342,17 +342,17 @@ class WorkerPool:
         elif isinstance(frame, frames.Repeating):
             task_frames.allow_repeats(child, frame)
         elif isinstance(frame, frames.Withdrawn):
-            self._drop_void(child, frame.number)
+            self._drop_withdrawn(child, frame.number)
         elif isinstance(frame, (*task_frames.ENDS, frames.Loaded)) and child.steps:
             self._step_ended(child, frame)
         else:
             child.kill(RunStatus.WORKER_DEATH)
 
-    def _welcome(self, child: Child, frame: frames.WorkerReady) -> None:
+    def _on_ready(self, child: Child, frame: frames.WorkerReady) -> None:
         try:
             worker_jail.require(frame.layers, self._settings.minimum)
-        except UnsupportedMachine as fault:
-            child.fault = fault
+        except UnsupportedMachine as error:
+            child.fault = error
             return child.kill(RunStatus.WORKER_DEATH)
         child.ready = child.ever_ready = True
         child.layers, child.engine_version = frame.layers, frame.engine_version
@@ -364,7 +364,7 @@ class WorkerPool:
             self._started.set_result(None)
         return self._dispatch()
 
-    def _drop_void(self, child: Child, number: int) -> None:
+    def _drop_withdrawn(self, child: Child, number: int) -> None:
         for step in child.steps:
             if step.number == number and step.booking is None and not step.loads:
                 was_head = child.steps[0] is step
@@ -376,7 +376,11 @@ class WorkerPool:
 
     def _step_ended(self, child: Child, frame: task_frames.WorkerAnswer | frames.Loaded) -> None:
         step = child.steps[0]
-        if frame.number != step.number or isinstance(frame, frames.Loaded) != step.loads or _false(step, frame):
+        if (
+            frame.number != step.number
+            or isinstance(frame, frames.Loaded) != step.loads
+            or _is_invalid_response(step, frame)
+        ):
             return child.kill(RunStatus.WORKER_DEATH)
         child.steps.popleft()
         if isinstance(frame, frames.Loaded):
@@ -395,7 +399,7 @@ class WorkerPool:
         self._clocks.start(child)
         self._dispatch()
 
-    def _lost(self, child: Child) -> None:
+    def _on_exit(self, child: Child) -> None:
         """Handle a worker's exit: fail its current task, requeue its waiting tasks, and replace it if necessary."""
         self._children.remove(child)
         self._count_failed_start(child)
@@ -406,7 +410,7 @@ class WorkerPool:
             if ended is not None and child.halted and ended.has_another_try:
                 ended.has_another_try, ended = False, None
             if ended is not None:
-                self._fail(ended, self._verdict_of(child), child)
+                self._fail(ended, self._find_status(child), child)
             waiting = {step.booking.serial: step.booking for step in child.steps if step.booking not in (None, ended)}
             if self._closed:
                 for booking in waiting.values():
@@ -423,7 +427,7 @@ class WorkerPool:
         if len(self._children) < self._warm:
             self._spawn()
 
-    def _verdict_of(self, child: Child) -> RunStatus:
+    def _find_status(self, child: Child) -> RunStatus:
         if child.verdict is not None:
             return child.verdict
         return self._settings.late if child.exit_status == -signal.SIGALRM else RunStatus.WORKER_DEATH
@@ -470,14 +474,14 @@ def _start_worker(settings: PoolSettings, prepared: dict[bytes, PreparedFiles], 
     try:
         with tempfile.TemporaryDirectory(prefix="quorate-worker-") as folder:
             child = ChildProcess(settings.command, dict(settings.environment), folder=folder, inherited=inherited)
-    except OSError as fault:
-        raise WorldError(f"a worker process cannot be started: {fault}", field="worker") from None
+    except OSError as error:
+        raise WorldError(f"a worker process cannot be started: {error}", field="worker") from None
     data_bytes = settings.memory_bytes_max + COMPILE_DATA_BYTES
     child.send(frames.Setup(os.getpid(), data_bytes, settings.niceness, settings.contract_engine, files, shared_buffer))
     return child
 
 
-def _false(step: WorkerStep, frame: frames.Frame) -> bool:
+def _is_invalid_response(step: WorkerStep, frame: frames.Frame) -> bool:
     return step.booking is not None and not task_frames.is_answer(step.booking.task, frame)
 
 
@@ -500,7 +504,7 @@ class WorkerClocks:
         child.head_since = asyncio.get_running_loop().time()
         self.arm(child)
 
-    def _due(self, child: Child) -> float | None:
+    def _find_deadline(self, child: Child) -> float | None:
         """Return the deadline for the worker's start, its current step or its idle time, or None if it has none."""
         if not child.ready:
             return child.head_since + self._settings.start_s
@@ -512,22 +516,22 @@ class WorkerClocks:
 
     def arm(self, child: Child) -> None:
         """Set the worker's single timer. It is only ever moved earlier, because most tasks end long before it."""
-        due = self._due(child)
-        if due is None or child.verdict is not None:
+        deadline = self._find_deadline(child)
+        if deadline is None or child.verdict is not None:
             return
         if child.timer is not None:
-            if child.timer_due <= due:
+            if child.timer_due <= deadline:
                 return
             child.timer.cancel()
-        child.timer_due = due  # uvloop's handle has no deadline if that has already passed
-        child.timer = asyncio.get_running_loop().call_at(due, self._on_deadline, child)
+        child.timer_due = deadline  # uvloop's handle has no deadline if that has already passed
+        child.timer = asyncio.get_running_loop().call_at(deadline, self._on_deadline, child)
 
     def _on_deadline(self, child: Child) -> None:
         child.timer = None
-        due = self._due(child)
-        if due is None or child.verdict is not None:
+        deadline = self._find_deadline(child)
+        if deadline is None or child.verdict is not None:
             return
-        if asyncio.get_running_loop().time() < due:
+        if asyncio.get_running_loop().time() < deadline:
             self.arm(child)
         elif not child.ready:
             child.fault = WorldError("timed out waiting for a worker process to start", field="worker")

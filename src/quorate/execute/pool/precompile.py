@@ -122,18 +122,18 @@ class Preparations:
         self._ready.clear()
 
     async def _shared(self, module: Module, key: Digest, allowance: Allowance | None, is_sealed: bool) -> PreparedFiles:
-        wish = key, allowance  # per allowance, so that one organisation's quota error cannot reach another
-        if wish not in self._under_way:
-            self._under_way[wish] = asyncio.create_task(self._prepare(module, key, allowance, is_sealed))
-        work = self._under_way[wish]
-        self._waiting[wish] += 1
+        request = key, allowance  # per allowance, so that one organisation's quota error cannot reach another
+        if request not in self._under_way:
+            self._under_way[request] = asyncio.create_task(self._prepare(module, key, allowance, is_sealed))
+        work = self._under_way[request]
+        self._waiting[request] += 1
         try:
             await asyncio.wait([work])
             return work.result()
         finally:
-            self._waiting[wish] -= 1
-            if not self._waiting[wish]:
-                del self._waiting[wish], self._under_way[wish]
+            self._waiting[request] -= 1
+            if not self._waiting[request]:
+                del self._waiting[request], self._under_way[request]
                 work.cancel()
                 await asyncio.gather(work, return_exceptions=True)
 
@@ -157,9 +157,9 @@ class Preparations:
                 store = ArtefactStore(Path(folder), os.urandom(KEY_BYTES))
             if is_sealed:
                 store = EncryptedArtefacts(store, module.code)
-            return await self._kept_or_compiled(store, module, key, allowance)
+            return await self._load_or_compile(store, module, key, allowance)
 
-    async def _kept_or_compiled(
+    async def _load_or_compile(
         self, store: ArtefactStore, module: Module, key: Digest, allowance: Allowance | None
     ) -> PreparedFiles:
         files = await asyncio.to_thread(self._kept, store, key)
@@ -202,13 +202,13 @@ class Preparations:
             with store.draft() as code:
                 await compile_module(module.code, code, self._settings, self._count_busy())
                 await asyncio.to_thread(store.keep, key, self._kind, code)
-        except UserError as fault:
-            self._remember(store, key, frames.refusal_of(0, fault, fault.field))
+        except UserError as error:
+            self._store_failure(store, key, frames.refusal_of(0, error, error.field))
             raise
-        except CompileFailed as fault:
-            if fault.is_lasting:
-                self._remember(store, key, LastingFailure(str(fault), fault.status))
+        except CompileFailed as error:
+            if error.is_lasting:
+                self._store_failure(store, key, LastingFailure(str(error), error.status))
             raise
 
-    def _remember(self, store: ArtefactStore, key: Digest, failure: frames.Frame) -> None:
+    def _store_failure(self, store: ArtefactStore, key: Digest, failure: frames.Frame) -> None:
         store.write(key, self._failure_kind, msgspec.msgpack.encode(failure))

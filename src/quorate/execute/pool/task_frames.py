@@ -132,30 +132,32 @@ def refusal(frame: frames.RefusedTask) -> errors.QuorateError:
     return kind(frame.message, field=frame.field, limit=frame.limit, fix=frame.fix)
 
 
-def feed(child: Child, ask: frames.AskBlock) -> None:
+def feed(child: Child, request: frames.AskBlock) -> None:
     """Start sending a worker the data set block that it requested. The worker has no key and cannot open files.
 
     A worker may request only blocks of its current task, one at a time. Otherwise it is killed, which also ends a run
     that had already started when it was withdrawn.
     """
     step = child.steps[0] if child.steps else None
-    booking = step.booking if step is not None and step.number == ask.number and not step.loads else None
+    booking = step.booking if step is not None and step.number == request.number and not step.loads else None
     is_flooding = child.feeding is not None or child.channel.unsent_bytes > frames.FRAME_BYTES_MAX
-    if booking is None or booking.task.blocks is None or is_flooding or not _block_exists(booking, ask):
+    if booking is None or booking.task.blocks is None or is_flooding or not _block_exists(booking, request):
         child.kill(RunStatus.WORKER_DEATH)
     else:
-        child.feeding = asyncio.create_task(_send_block(child, booking, booking.task.blocks(ask.place, ask.block)))
+        child.feeding = asyncio.create_task(
+            _send_block(child, booking, booking.task.blocks(request.place, request.block))
+        )
 
 
-def _block_exists(booking: Booking, ask: frames.AskBlock) -> bool:
-    return 0 <= ask.place < len(booking.data_blocks) and 0 <= ask.block < booking.data_blocks[ask.place]
+def _block_exists(booking: Booking, request: frames.AskBlock) -> bool:
+    return 0 <= request.place < len(booking.data_blocks) and 0 <= request.block < booking.data_blocks[request.place]
 
 
 async def _send_block(child: Child, booking: Booking, reading: Awaitable[bytes]) -> None:
     try:
         plaintext = await reading
-    except Exception as fault:
-        booking.fault = fault
+    except Exception as error:
+        booking.fault = error
         child.kill(RunStatus.WORKER_DEATH)
     else:
         child.feeding = None

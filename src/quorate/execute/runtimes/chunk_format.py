@@ -22,19 +22,19 @@ class CallChunk(NamedTuple):
 def chunk_in(stdin: bytes) -> CallChunk | None:
     """Parse a chunk, or return None for other input. Its time limit is unused: fuel ends calls, sleeps are free."""
     start = COPIES + _head(b"t", 4) + b"l"
-    at = len(start) + 4
-    count = int.from_bytes(stdin[len(start) : at])
+    offset = len(start) + 4
+    count = int.from_bytes(stdin[len(start) : offset])
     if not stdin.startswith(start) or not 0 < count <= CALLS_MAX:
         return None
     fields = []
     for letter in [b"b"] * count + [b"i"] * 3:
-        end = at + HEAD_BYTES + int.from_bytes(stdin[at + 1 : at + HEAD_BYTES])
-        if stdin[at : at + 1] != letter:
+        end = offset + HEAD_BYTES + int.from_bytes(stdin[offset + 1 : offset + HEAD_BYTES])
+        if stdin[offset : offset + 1] != letter:
             return None
-        fields.append(stdin[at + HEAD_BYTES : end])
-        at = end
+        fields.append(stdin[offset + HEAD_BYTES : end])
+        offset = end
     limits = [int.from_bytes(field, signed=True) for field in fields[count:]]
-    if at != len(stdin) or not all(0 <= limit < 1 << 64 for limit in limits):
+    if offset != len(stdin) or not all(0 <= limit < 1 << 64 for limit in limits):
         return None
     return CallChunk(fields[:count], limits[0], limits[1])
 
