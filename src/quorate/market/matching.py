@@ -1,8 +1,8 @@
 """Finds the offers that fit a job, and creates its agreement (message 3 of docs/spec/protocol.md).
 
 Each offer must pass the rules here and in `market.offer_fit`; `quorate explain` prints the first rule that it fails.
-The remaining offers are then filtered as a group: by price relative to the majority (`market.majority`), to one
-execution engine, to the nearest providers (`market.discovery`), and to the budget, dropping the most expensive first.
+The remaining offers are then filtered as a group: by price relative to the majority (`outlier_filter`), to one
+execution engine, to the nearest providers (`offer_search`), and to the budget, dropping the most expensive first.
 The result is the *roster*: the candidates, sorted by provider, each with its weight in the random draw. A price above
 the median lowers that weight (`market.price_weights`). Roster and budget limit the rounds and substitutes (rule R7).
 
