@@ -72,7 +72,7 @@ class RayEngine:
 
     @property
     def capabilities(self) -> tuple[str, ...]:
-        """Return the capabilities to offer besides the self-tested ones: ON_RAY, and the runtimes of all actors."""
+        """Return the capabilities to offer besides the self-tested ones: ON_RAY, and runtimes that every actor has."""
         return (ON_RAY, *sorted(self._facts.runtimes))
 
     async def start(self) -> None:
@@ -178,7 +178,7 @@ class RayEngine:
             raise
 
     def _require_as_offered(self, facts: ActorFacts) -> None:
-        """Raise _Lost unless the actor matches the offer. Another engine could count other fuel and cost the bond."""
+        """Raise _Lost unless the actor matches the offer. A different fuel count could cost the provider its bond."""
         if facts.unfit or replace(facts, runtimes=facts.runtimes & self._facts.runtimes) != self._facts:
             raise _Lost(facts.unfit or "the machines differ in their Quorate, jail layers or runtimes")
 

@@ -145,7 +145,7 @@ class RootTree:
         return paths
 
     def _read_layer(self, number: int, layer: archive.ImageLayer, in_dev: list[_DevChange]) -> list[_Change]:
-        """Return a layer's changes. Those below /dev, where devices are allowed, are not returned; see `in_dev`."""
+        """Return a layer's changes outside /dev. Below /dev, append files and whiteouts to `in_dev`; skip devices."""
         changes: list[_Change] = []
         check = archive.LayerCheck(layer, self.layer_bytes)
         for place, entry in enumerate(check.list_entries(number + 1)):
