@@ -1,7 +1,7 @@
-"""Downloads and opens the chunks of a result's large files from the user's node (docs/adr/jobs.md).
+"""Downloads and decrypts the chunks of a result's large files from the user's node (docs/adr/jobs.md).
 
-A `Result` is read by plain methods, from any thread and also after its client was closed. So each download has an
-event loop and connections of its own.
+The methods of a `Result` are synchronous, and may be called from any thread, even after the client was closed. Each
+download therefore has its own event loop and connections.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ async def _stream_chunks(
 
 
 async def fetch_chunk(api: ApiClient, job: str, cipher: DataCipher, number: int, stop: Event) -> bytes:
-    """Return the plaintext of one chunk. Waits while the node is still fetching it, or restarts."""
+    """Return the plaintext of one chunk. Retry while the node is still fetching the chunk or is restarting."""
     until = time.monotonic() + STALL_S_MAX
     while not stop.is_set():
         try:

@@ -1,5 +1,5 @@
-"""Finds where two runs of one program differ, and the likely cause. Providers made these bytes, so every search is
-bounded, and all that is shown is short and printable."""
+"""Finds where two runs of one program differ, and the likely cause. The bytes come from untrusted providers, so every
+search is bounded, and every excerpt is short and printable."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ LikelyCause = Literal["order", "digits", "time", "address", "binary", "memory", 
 SHOWN_CHARACTERS = 40
 PATH_CHARACTERS = 80
 NEAR_BYTES = 200
-"""So much of a line on each side of the difference is searched for a cause."""
+"""How many bytes of a line are searched for a cause, on each side of the difference."""
 SORTED_LINES_MAX = 2_000_000
 LAST_DIGITS = 1e-4
-"""Numbers this close differ by rounding, also with 32 bits. It only words the error: a vote has no tolerance."""
+"""The relative error that rounding explains, even in 32-bit floats. Only messages use it: a vote is exact."""
 
 _NUMBER = re.compile(r"-?\d+\.\d+(?:[eE][-+]?\d+)?|-?\d+[eE]-\d+")
 _ADDRESS = re.compile(r"0x[0-9a-fA-F]{6,}")
@@ -51,7 +51,7 @@ class RunDifference(NamedTuple):
 
 
 def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
-    """Yield the differences between two runs. For a chunk, those of its calls come first."""
+    """Yield the differences between two runs. If they ran a chunk of function calls, compare each call first."""
     if ENDS in one.files and ENDS in other.files:
         try:
             chunks = [runs_of_chunk(each, b"", sys.maxsize) for each in (one, other)]
@@ -107,7 +107,7 @@ def _as_text(packed: bytes) -> bytes:
 
 
 def byte_differences(name: str, one: bytes, other: bytes) -> Iterator[RunDifference]:
-    """Yield the first difference, if there is one."""
+    """Yield the first difference between two byte strings, if any. `name` is what the message calls them."""
     if one == other:
         return
     place = count_common_bytes(one, other)
@@ -140,7 +140,7 @@ def text_near(data: bytes, place: int, reach: int) -> str:
     before = data[max(0, place - reach) : place].rpartition(b"\n")[2]
     after = data[place : place + reach].partition(b"\n")[0]
     text = (before + after).decode(errors="replace").rstrip("\r")
-    return text.rstrip("\ufffd") if len(after) == reach else text  # the last character may be cut
+    return text.rstrip("\ufffd") if len(after) == reach else text  # the limit may have cut a character in two
 
 
 def _cause(one: str, other: str) -> tuple[str, LikelyCause]:
@@ -150,7 +150,7 @@ def _cause(one: str, other: str) -> tuple[str, LikelyCause]:
     place = min(len(one), len(other)) if place is None else place
 
     def there(pattern: re.Pattern[str]) -> list[str]:
-        """Return the match at the difference in each line. Empty unless both have one."""
+        """Return each line's match of `pattern` at the difference, or [] unless both exist and differ."""
         found = [
             next((match[0] for match in pattern.finditer(line) if match.start() <= place <= match.end()), "")
             for line in (one, other)

@@ -1,8 +1,8 @@
-"""Writes the files of a result into a folder of the user.
+"""Writes the files of a result into a directory of the user.
 
-Providers chose the paths, and the program may be a stranger's. So nothing is written through a link, and no file of the
-user is replaced, unless the caller allows it. The folder in which the user works gets no file that tools would run
-unasked: a new `pandas.py` there would be imported by the next script.
+Providers chose the paths, and the program may be a stranger's. Unless the caller allows it, nothing is therefore
+written through a link, and no file of the user is replaced. Files that tools run automatically are never saved in the
+user's working directory: a new `pandas.py` there would be imported by the next script.
 """
 
 from __future__ import annotations
@@ -35,23 +35,24 @@ from quorate.model.runs.large_files import LargeFile
 from quorate.model.runs.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
-"""A folder takes two bytes of a result, and some kilobytes of the disk."""
+"""The most directories in a result. Each takes only two bytes of the result, but kilobytes of the disk."""
 _RUN_UNASKED = re.compile(
     r"(^|/)\.|\.(py|pyc|so|go|rs)$|(^|/)(site-packages|node_modules)/"
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
 )
-"""Hidden files, modules, and the files of build tools. With a `HEAD`, git takes any folder for a repository."""
+"""Matches hidden files, modules, files of build tools, and `HEAD`, which makes git see a directory as a repository."""
 MayReplace: TypeAlias = Literal["yes", "no", "unknown"]
-"""Whether a file may replace another. If nobody knows, it does, and the other one is kept under a new name."""
+"""Whether a result may replace an existing file. With `unknown` it does, but the old file is kept as a backup."""
 
 
 class SavedFile(NamedTuple):
     """Where and how the result's file `path` was saved.
 
-    `beside` means under another name, because a different file has its name. `withheld` means not at all, because tools
-    might run it, and `equivalent` because the user's file differs only in metadata or last digits. `backup` is where
-    the replaced file lies now. `is_guarded` says that the user's file would be kept even with `out`. `difference` says
-    how a project's result differs from the file that the user's own run has left.
+    In `how`, `beside` means saved under another name, because a different file has this name. `withheld` means not
+    saved, because tools might run the file. `equivalent` means not saved, because the user's file differs only in
+    metadata or last digits. `backup` is the new path of the replaced file. `is_guarded` means that the user's file
+    would be kept even with `--out`. `difference` describes how a project's result differs from the file of the user's
+    own run.
     """
 
     path: str
@@ -63,11 +64,11 @@ class SavedFile(NamedTuple):
 
 
 class OwnRules(NamedTuple):
-    """What holds for the results of the user's own project. The defaults are the rules for a stranger's job.
+    """The rules for saving results of the user's own project. The defaults are the rules for a stranger's job.
 
-    A file that `is_own`, because the same program saved it earlier, is always replaced. A result that is among the
-    `equivalent` ones gets no duplicate beside the user's file. Unless it `is_private`, its mode follows the umask.
-    `allow_link` raises a UserError if results must not be saved behind this link to a directory.
+    `is_own` returns whether the same program saved a file earlier; such a file is always replaced. The paths in
+    `equivalent` get no duplicate beside the user's file. If `is_private` returns false, a file's mode follows the
+    umask. `allow_link` gets a link to a directory, and raises a UserError if results must not be saved through it.
     """
 
     is_own: Callable[[Path], bool] = lambda place: False
@@ -88,11 +89,11 @@ def save_files(
     rules: OwnRules = _FOR_STRANGERS,
     before: Callable[[list[SavedFile]], None] = lambda planned: None,
 ) -> list[SavedFile]:
-    """Write the files, each completely or not at all, and by default readable only by the user.
+    """Write each file atomically, by default readable only by the user. Raises a UserError.
 
-    In `out` they replace older files, if they have the `right`. Without `out` they go to the current folder, where
-    nothing is replaced. A file from above the working folder goes there only if it `is_expected`, and else into
-    `outside/`. `before` is told the plan before anything is written. Raises a UserError.
+    In `out`, a file replaces an older one if `right` allows it. Without `out`, files go to the current directory, and
+    only replace those that `rules.is_own` accepts. A path above the working directory is used only if `is_expected`
+    accepts it; otherwise the file goes into `outside/`. `before` is called with the plan before anything is written.
     """
     files = list_contents(files)
     require_paths(sorted(files), "result")
@@ -121,10 +122,7 @@ def save_files(
 
 
 def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
-    """Return the relative path under which a file is saved.
-
-    The program may be a stranger's, so nothing lands in a folder of the system.
-    """
+    """Return a file's relative path for saving. The program is untrusted, so this is never in a system directory."""
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
     above = Path(os.path.abspath("../" * Path(name).parts.count("..")))
@@ -137,7 +135,7 @@ def _needs_writing(file: SavedFile, content: FileContent) -> bool:
 
 
 def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: int) -> None:
-    """Refuse large files before the first is transferred, if the disk cannot hold them all."""
+    """Raise DiskFull before any large file is transferred, if the disk has no room for all the files."""
     large = [content for content in contents if isinstance(content, LargeContent)]
     if not large:
         return
@@ -161,7 +159,7 @@ def _require_few_folders(files: Mapping[str, FileContent]) -> None:
 
 
 def _is_worked_in(out: Path) -> bool:
-    """Return whether `out` is a repository, or holds the current folder or the home folder."""
+    """Return whether `out` is a git repository, or contains the current directory or the user's home directory."""
     real, *own = (Path(os.path.realpath(folder)) for folder in (out, ".", os.path.expanduser("~")))
     return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
 
@@ -196,14 +194,14 @@ def _planned(
     if may == "unknown":
         return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
     free = next(one for one in places if not os.path.lexists(one) or rules.is_own(one) or _holds(one, files[path]))
-    # An existing duplicate must not go stale, and a step is skipped only while its large results are saved.
+    # An existing duplicate is still updated. Large files are saved too: a project step is skipped only if they exist.
     if path in rules.equivalent and out is None and not free.exists() and isinstance(files[path], bytes):
         return SavedFile(path, place, "equivalent")
     return SavedFile(path, free, "beside", is_guarded=given == "no")
 
 
 def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] | None) -> None:
-    """Raise a UserError if a file, or a link that is not allowed, lies where the result `inner` needs a directory."""
+    """Raise a UserError if a parent directory of the path `inner` is a file, or a link that is not allowed."""
     for folder in (root / parent for parent in inner.parents[:-1]):
         if allow_link and folder.is_symlink() and folder.is_dir():
             allow_link(folder)
@@ -240,11 +238,11 @@ def _write(saved: SavedFile, content: FileContent, mode: int) -> None:
 
 
 def _move(content: LargeContent, temporary: Path) -> bool:
-    """Move a large file over the empty `temporary` one, whose mode and group it takes."""
+    """Try to move a large file over the empty file `temporary`, keeping the latter's mode and group."""
     status = temporary.stat()
     if not isinstance(content.source, RunFolderSource) or not content.source.move(content.file, temporary):
         return False
-    with contextlib.suppress(PermissionError):  # the user may be no member of the directory's group
+    with contextlib.suppress(PermissionError):  # the user may not be in the directory's group
         os.chown(temporary, -1, status.st_gid)
     temporary.chmod(status.st_mode & 0o777)
     return True
@@ -254,7 +252,7 @@ def _in_the_way(what: str) -> InvalidField:
     return InvalidField(what, field="out", fix="save the files elsewhere: quorate result --out DIR")
 
 
-# Downloads a large file of a result into a hidden file beside its place, from which a later attempt continues.
+# A large file is downloaded into a hidden partial file beside its destination, so that a later attempt can resume.
 
 
 def locate_partial(file: LargeFile, place: Path) -> Path:
@@ -270,7 +268,7 @@ def measure_partial(content: FileContent, place: Path) -> int:
 
 
 def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path | None) -> None:
-    """Download a file, and rename it to `place` once it is whole and checked. An older file moves to `backup`."""
+    """Download and verify a file, then rename it to `place`. If `backup` is set, move the old file there first."""
     partial = locate_partial(file, place)
     with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as target:
         _claim(target.fileno(), partial)
@@ -278,7 +276,7 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
             source.resume_into(file, target)
             target.flush()
         except BaseException as fault:
-            # What an interruption leaves is kept. Wrong bytes are not, and a disk that is full gets its space back.
+            # Keep the data of an interrupted download. Delete it if it is wrong or empty, or to free a full disk.
             if isinstance(fault, BadCommitment | OSError) or not target.tell():
                 partial.unlink()
             raise
@@ -288,8 +286,8 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
 
 
 def _claim(descriptor: int, partial: Path) -> None:
-    """Make sure that no other download writes to the file, and that no other user or name can reach it."""
-    import fcntl  # not at the top: a client that gets no large files needs no lock, and its system may lack the module
+    """Lock the partial file against other downloads. Refuse it if it has another owner or a second hard link."""
+    import fcntl  # imported late: some systems lack the module, and only downloads of large files need it
 
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -298,7 +296,7 @@ def _claim(descriptor: int, partial: Path) -> None:
             "another command is downloading this result", field="out", fix="wait until that command finishes"
         ) from None
     facts = os.fstat(descriptor)
-    # The folder's owner is accepted too, because some file systems report one owner for all files.
+    # The directory's owner is accepted too, because some file systems report one owner for all files.
     is_own = facts.st_uid in (os.geteuid(), partial.parent.stat().st_uid)
     if not (is_own and stat.S_ISREG(facts.st_mode) and facts.st_nlink == 1):
         raise InvalidField(

@@ -1,4 +1,4 @@
-"""Explains a split vote: opens two of the differing results, and says where they differ and what to do."""
+"""Explains a vote whose members disagreed: compares two of their results, and reports the difference and a fix."""
 
 from __future__ import annotations
 
@@ -42,10 +42,7 @@ class _VotedRuns(NamedTuple):
 
 
 async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob) -> tuple[str, str]:
-    """Return the cause of a split vote, and a fix.
-
-    It compares the two commonest votes whose results match what their members claimed.
-    """
+    """Return the cause of a split vote and a fix, from the two commonest results that match their members' claims."""
     core = decode(receipt.job.body, Job).core
     terms = decode(receipt.agreement.body, Agreement)
     rounds = (list_split_voters(terms, record.openings) for record in reversed(receipt.rounds))

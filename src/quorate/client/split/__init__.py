@@ -1,5 +1,5 @@
-"""Split: this machine runs both ends of a model, and a provider the middle (docs/guides/privacy/split.md).
+"""Split models: this machine runs the first and last layers, and a provider the middle (docs/guides/privacy/split.md).
 
-Begin at `split_model`; `execute/models/split/` cuts and tests the model in a jailed worker. Every client must be able
-to pay for a split and to finish it, so budgets and tails are below this folder, in `client/models/`.
+Start at `split_model`. `execute/models/split/` cuts and tests the model in a jailed worker. Privacy budgets and the
+code that runs the last layers are in the lower package `client/models/`, because every client needs them.
 """

@@ -1,8 +1,4 @@
-"""Cuts a model, tests the cut, and makes the drafts of its middle.
-
-model = quorate.Split("topics.onnx", epsilon=64)
-compute.run(model.draft("my fever is back")).value()
-"""
+"""Cuts a model into three parts, tests what the cut reveals, and builds the jobs that run the middle part."""
 
 from __future__ import annotations
 
@@ -56,9 +52,9 @@ if TYPE_CHECKING:
 
 ORDER_S = 1800.0
 COPIES = 12
-"""While it cuts and tests, a worker has about so many copies of the weights."""
+"""The approximate number of copies of the weights that a worker holds while it cuts and tests a model."""
 TEST_VERSION = b"1"
-"""Raise it when the attack changes, so that its figures are measured again."""
+"""Increase this when the inversion test changes, so that its cached results are measured again."""
 _Answer = TypeVar("_Answer", bound=Frame)
 
 
@@ -131,17 +127,13 @@ class Split:
 
     @property
     def found(self) -> worker_messages.ModelCut:
-        """Where the neural network was cut into the layers that run here and at a provider, and how much of the work
-        each part has.
-        """
+        """Where the model was cut into local and remote layers, and how much of the work each part has."""
         found: worker_messages.ModelCut = self._answers[worker_messages.ModelCut]
         return found
 
     @cached_property
     def epsilon_milli(self) -> int:
-        """The differential privacy `epsilon` of each job in thousandths, rounded down (which adds noise), or 0 without
-        noise.
-        """
+        """The `epsilon` of each job in thousandths, rounded down (which adds noise), or 0 without noise."""
         if self.epsilon is None:
             return 0
         if not isinstance(self.epsilon, int | float) or not 0.001 <= self.epsilon <= split_files.BUDGET_MILLI / 1000:
@@ -160,9 +152,7 @@ class Split:
 
     @cached_property
     def digest(self) -> Digest:
-        """The hash of the whole model file. All jobs on one model share one differential privacy budget, wherever they
-        cut it.
-        """
+        """The hash of the whole model file. All jobs on one model share a privacy budget, wherever they cut it."""
         return blob_digest(self._read[0])
 
     @cached_property
@@ -178,7 +168,7 @@ class Split:
         return digest("split", self.digest, msgspec.msgpack.encode(msgspec.structs.replace(self._order, model=b"")))
 
     def _work(self, work: Callable[[ModelWorker], Any]) -> Any:
-        """A worker that has ended meanwhile is replaced, and the model is cut again."""
+        """Call `work` with a worker that has cut the model. If the worker has ended, a new one cuts it again."""
         order = self._order
 
         def when_cut(worker: ModelWorker) -> Any:
@@ -195,7 +185,7 @@ class Split:
             said = f"the worker that cuts and tests the model ended with {stop.status.replace('_', ' ')}"
             raise NotAModel(said, field="model", fix="increase --memory-mib, or pass fewer samples") from None
         finally:
-            answer.cancel()  # after Ctrl-C
+            answer.cancel()  # stops the work after Ctrl-C
 
     def _ask(self, order: Frame, answers: type[_Answer]) -> _Answer:
         answer: _Answer = self._work(lambda worker: worker.ask(order, answers, ORDER_S))
@@ -213,7 +203,7 @@ class Split:
     def _parts(self) -> tuple[tuple[Program, bytes], tuple[Program, bytes]]:
         return self._part("middle"), self._part("tail")
 
-    # The test
+    # The inversion test
 
     @cached_property
     def recovery(self) -> worker_messages.Recovery:
@@ -270,8 +260,7 @@ class Split:
         return self.builder(given, after).build()
 
     def builder(self, given: Any, after: Result | None = None) -> Builder:
-        """Run the first layers of this neural network here, and return a builder for the job that runs its middle
-        layers.
+        """Run the model's first layers on this machine, and return a builder for the job that runs its middle layers.
 
         This is the same job as from `draft`, but you can add limits or requirements before you build it.
 
@@ -294,8 +283,7 @@ class Split:
         return self._builder(self._ask(head, worker_messages.HeadRan), bytes.fromhex(after.job) if after else b"")
 
     def on_shares(self, given: Any, **options: Unpack[ProgramOptions]) -> Draft:
-        """Return the first of two jobs for privacy `shares,split`, which runs the model's first layers on secret
-        shares.
+        """Return the first of two jobs for privacy `shares,split`. It runs the first layers on secret shares.
 
         Three operators compute the layers up to the first cut, and none of them alone sees the input.
 
@@ -358,7 +346,7 @@ class Split:
         return builder.allow(*self.allow)
 
     def _noised(self, clean: bytes) -> bytes:
-        """Name, shape and type are sent as they are, so they must not depend on the input."""
+        """Add noise to the bottleneck tensor. Its name, shape and type are sent unchanged, so they must be fixed."""
         import numpy as np
 
         from quorate.execute.models.numpy_arrays import packed_arrays, unpacked_arrays

@@ -1,4 +1,4 @@
-"""What people are told about a split. No line may call a low figure private."""
+"""Messages about a split model. None may claim that the input is private because a test recovered little of it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Fits the hold of a job to the free credits of its user, if the user has named neither a budget nor fuel."""
+"""Reduces the money held for a job to fit the user's balance, if the user has set neither a budget nor fuel."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from quorate.model.responses.views import Quote
 from quorate.model.units import NodeId
 
 PATIENCE_S = 5
-"""A channel pays without the ledger, so a job does not wait for it long."""
+"""The timeout for reading the balance. It is short because a payment channel can pay while the ledger is down."""
 
 
 def may_shrink(draft: Draft) -> bool:
-    """Return whether the job's hold may be reduced to fit the user's balance.
+    """Return whether the money held for the job may be reduced to fit the user's balance.
 
-    Padded jobs are excluded because they must look alike, and favours and reserved machines because the balance does
-    not pay for them.
+    Padded jobs are excluded because they must all look alike. Jobs on a friend's machine or a reserved machine are
+    excluded because the balance does not pay for them.
     """
     is_paid_now = not draft.is_here and (draft.buy is None or draft.buy.way not in ("friend", "reserved"))
     return draft.hold != "named" and "fuel" in draft.left_open and not draft.tier.step_ms and is_paid_now
@@ -32,9 +32,9 @@ def may_shrink(draft: Draft) -> bool:
 async def affordable(
     api: ApiClient, user: NodeId, fitting: Awaitable[Fitted], quote: Callable[[Draft], Awaitable[Quote]]
 ) -> Fitted:
-    """Await `fitting`, and reduce the job's hold if neither a channel nor the user's balance covers it.
+    """Await `fitting`, and reduce the job's fuel if neither a channel nor the user's balance covers its escrow.
 
-    The balance is requested concurrently, so that it costs no time.
+    The balance is requested concurrently, so that it adds no latency.
     """
     asking = asyncio.ensure_future(_free_micro(api, user))
     try:

@@ -68,7 +68,7 @@ async def submit_jury(
 
 
 async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclose: bool) -> bytes:
-    """Return the secret that jurors need. It is empty for a public job."""
+    """Return the disputed job's secret, which jurors need to read the job. It is empty for a public job."""
     first = decode(case.job, Job)
     if not first.private:
         return b""
@@ -84,7 +84,7 @@ async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclos
 
 
 def _kept(keyring: Keyring, copy: Job, jury: JobId, secret: bytes) -> bytes:
-    """Seal the jury's secret with the vault of the disputed job, whose result key the jury shares."""
+    """Encrypt the secret for the jury's job with the disputed job's vault. The two jobs share a result key."""
     for vault in keyring.vaults():
         if SealKey(vault.seeds(copy.core.nonce).result).public == copy.core.result_key:
             return vault.keep(jury, secret)
@@ -122,10 +122,10 @@ async def recompute_scores(
 
 
 def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, now_ms: int, nonce: bytes) -> Job:
-    """Return the jury's copy of a disputed job.
+    """Return the copy of a disputed job that the jury runs.
 
-    It gets at least the usual time, because otherwise a cheat could set timeouts that no jury meets. That includes the
-    wait for busy jurors.
+    Its timeouts, including the wait for busy jurors, are at least the defaults. Otherwise a cheating requester could
+    set timeouts that no jury can meet.
     """
     first = decode(case.job, Job)
     core = first.core
@@ -152,7 +152,7 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
         budget_micro=MicroCredits(budget_micro),
         timeouts=replace(timeouts, transfer_ms=transfer_ms),
         expires_ms=Millis(now_ms + DAY_MS + clocks.run_ms),
-        nonce=core.nonce if first.private else nonce,  # a vault derives the result key from it
+        nonce=core.nonce if first.private else nonce,  # a vault derives the result key from the nonce
         dispute_disclosure="jury" if first.private else core.dispute_disclosure,
     )
     return replace(first, core=copy)

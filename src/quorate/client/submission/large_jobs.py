@@ -1,6 +1,6 @@
-"""Finishes the draft of a job with large files just before it is quoted or sealed: its large inputs become a data set,
-and its clock allows for large results. The fingerprint of a job is that of the draft before these changes, so a client
-key finds its job again without any upload."""
+"""Adapts a draft with large files just before it is quoted or sealed: large inputs become a data set, and the timeout
+is extended for large results. A job's fingerprint is computed before these changes, so a repeated submission with the
+same idempotency key finds its job without uploading anything."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from quorate.model.units import DIGEST_BYTES, ROUNDS_MAX, Digest, Millis
 
 
 def attach_data_set(draft: Draft, data: DataSet | None) -> Draft:
-    """Return the draft with `data` in the place of its local files. `data` is None if these are all empty."""
+    """Return the draft with `data` in place of its local files. `data` is None if those files are all empty."""
     given = decode(draft.input, RunInput)
     if data is None:
         files = (*given.workspace.files, *(RunFile(file.path, b"") for file in draft.local_files))
@@ -30,7 +30,7 @@ def attach_data_set(draft: Draft, data: DataSet | None) -> Draft:
 
 
 def assume_data_set(draft: Draft) -> Draft:
-    """Return the draft for a quote, which needs only the size of the data set that its local files will become."""
+    """Return the draft with a placeholder data set as large as its local files. A quote needs only the size."""
     if not (size_bytes := sum(file.size_bytes for file in draft.local_files)):
         return draft
     use = DataUse(digest=Digest(bytes(DIGEST_BYTES)), size_bytes=size_bytes)
@@ -40,7 +40,7 @@ def assume_data_set(draft: Draft) -> Draft:
 def add_sealing_time(draft: Draft) -> Draft:
     """Extend the run's timeout by the time that members need to seal large results after the run.
 
-    A timeout that the user has set apart from the time limit stays as it is.
+    A timeout that differs from the run's time limit was set by the user, and is left unchanged.
     """
     more_ms = estimate_sealing_ms(draft.limits.output_bytes)
     if not more_ms or draft.timeouts.run_ms != draft.limits.run_ms:

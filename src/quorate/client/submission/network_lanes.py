@@ -1,4 +1,7 @@
-"""Asks the user's node what `client/drafting/lane_choice.py` needs. The node learns nothing of an unchosen lane."""
+"""Chooses between WebAssembly and the native sandbox (the two "lanes") for a job on the network.
+
+It queries the user's node for `client/drafting/lane_choice.py`, without sending it any job's code or input.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ from quorate.verify.methods import method_of
 
 OFFERED_WITHIN_S = 30
 LOOK_S = 0.2
-"""Providers test a new root before they offer it."""
+"""How long and how often to poll for offers after the native runtime is installed. Providers test it first."""
 
 
 class NetworkLanes:
@@ -43,7 +46,7 @@ class NetworkLanes:
         self._caps = caps
 
     async def chosen(self, draft: Draft, key: str = "") -> Draft:
-        """Return the draft in its lane. If `key` already names a job, that job's lane is used."""
+        """Return the draft packed for the chosen runtime. If `key` already names a job, use that job's runtime."""
         if draft.vote:
             return await self._voted_model(draft)
         if key and draft.lanes and (known := await asyncio.to_thread(self._as_submitted, draft, draft.lanes, key)):
@@ -52,7 +55,7 @@ class NetworkLanes:
             return draft
         prepare = partial(self._prepare, replace(draft, choices=lanes.native.probes), lanes.note)
         if draft.is_here or (self._submitter.placer.may_ask and draft.proof == draft.usual_proof):
-            # A job that the user's own node can run must not be bought for the sake of its lane.
+            # Try the user's own node first, so that the choice of runtime does not turn a local job into a paid one.
             own = LaneChoice(draft, lanes, LanePlace(self._own_node, prepare))
             with suppress(*(() if draft.is_here else (UserError, WorldError))):
                 packing = await own.packing()
@@ -62,9 +65,10 @@ class NetworkLanes:
         return choice.chosen(await choice.packing())
 
     async def _voted_model(self, draft: Draft) -> Draft:
-        """Return the draft of a model in the runtime native, which a vote on its results needs.
+        """Return the draft of a model job for the native runtime, which is required for a vote on its results.
 
-        Raises a UserError. If nobody could run the model in any way, the job's own quote says why.
+        Raises a UserError if that runtime is unavailable. If no provider can run the model at all, the quote reports
+        it.
         """
         from quorate.client.drafting.voted_models import native_draft
 
@@ -102,7 +106,7 @@ class NetworkLanes:
         probe = replace(least_demanding(within_caps(draft, self._caps)), resources=PLAIN)
         try:
             return {offer.operator for offer in (await self._submitter.quote(probe, 0)).offers}
-        except (UserError, PeerError):  # an older node does not know the kind
+        except (UserError, PeerError):  # an older node does not know this kind of program
             return set()
 
     async def _own_node(self, draft: Draft) -> set[str]:

@@ -1,4 +1,4 @@
-"""Decides whether the user's own node runs a draft (`market/placement.py`), and wraps its key for that node."""
+"""Decides whether the user's own node runs a draft (`market/placement.py`), and encrypts its key for that node."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ from quorate.privacy.tiers import tier_of
 from quorate.verify.methods import OWN
 
 NO_AGREEMENT = body_digest("agreement", b"")
-"""A job that runs here has no agreement. Its wrap and its tags name the empty one."""
+"""A job on the user's own node has no agreement, so its wrapped key and its tags refer to this empty one."""
 
 
 class Placer:
-    """Places drafts at the user's own node or on the market.
+    """Decides whether drafts run on the user's own node or on the market.
 
-    `may_ask` says that the node runs jobs and is the user's own. Without it, a draft whose place is open goes to the
-    market without a question to the node.
+    `may_ask` is true if the node runs jobs and belongs to the user. Otherwise a draft that may run anywhere goes to the
+    market without a request to the node.
     """
 
     def __init__(self, parties: Parties, api: ApiClient, caps: JobLimits) -> None:
@@ -42,19 +42,16 @@ class Placer:
         self._machine: OwnMachine | None = None
 
     async def machine(self) -> OwnMachine:
-        """Fetch the description of the node's machine, without its offer if the user signs in there.
+        """Fetch the description of the node's machine. Drop its offer if the user has to sign in to the node.
 
-        Such a user is at somebody else's node, which could use an offer to obtain the keys of jobs.
+        Such a node belongs to somebody else, who could use an offer to obtain the keys of the user's jobs.
         """
         said = await self._api.ask(endpoints.own_machine, None)
         self._machine = msgspec.structs.replace(said, offer=None) if self._api.signs_in else said
         return self._machine
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:
-        """Decide where each draft runs, and return the placed drafts.
-
-        Raises CannotRunHere for one that must run here and cannot.
-        """
+        """Return the drafts with their placement. Raises CannotRunHere if one must run here but cannot."""
         if not any(map(self._is_due, drafts)):
             return drafts
         machine = await self.machine()
@@ -79,7 +76,7 @@ class Placer:
         return replace(draft, is_placed=True)
 
     def _sized(self, draft: Draft, machine: OwnMachine) -> Draft:
-        """Fit the limits that the user has left open to the machine."""
+        """Fit the limits that the user has not set to the machine's capacity."""
         caps = self._caps
         if machine.offer:
             draft = raise_limits(draft, caps, machine.offer.memory_bytes_max, machine.offer.storage_bytes)
@@ -91,7 +88,7 @@ class Placer:
         return quoted_core(assume_data_set(draft), self._parties, Millis(0))
 
     async def wrap(self, draft: Draft, sealed: SealedJob) -> bytes:
-        """Wrap the input key for the user's node. Returns empty bytes unless that node is to run a sealed job."""
+        """Encrypt the input key for the user's node. Return empty bytes unless that node is to run a sealed job."""
         if not draft.is_here or sealed.keys is None:
             return b""
         machine = self._machine or await self.machine()

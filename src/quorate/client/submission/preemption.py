@@ -1,7 +1,8 @@
-"""Goes on with a job that its provider has stopped (docs/adr/market.md).
+"""Resumes a job that its provider has stopped (docs/adr/market.md).
 
-Each leg is a job of its own, with its own receipt. Only the client can open what the last leg saved, and seal it as
-the input of the next. The keyring notes which job a leg continues, so that its result includes the earlier ones.
+Each part of the run between stops, called a *leg*, is a separate job with its own receipt. Only the client can decrypt
+the files that one leg saved and seal them as the input of the next. The keyring records which job a leg continues, so
+that the leg's result includes the results of earlier legs.
 """
 
 from __future__ import annotations
@@ -36,14 +37,14 @@ from quorate.model.serialization.codec import decode
 from quorate.model.units import MicroCredits
 
 FRESH_STARTS_MAX = 5
-"""How often in a row a job starts again after it was stopped without a new save."""
+"""The job is abandoned after this many consecutive stops at which it had saved nothing."""
 ROOM_TRIES = 60
 ROOM_PAUSE_S = 5
-"""How often a stopped job looks for a provider with a free machine, or for room under a quota."""
+"""The retries, and the pause between them, while no provider is free or a quota blocks the next leg."""
 Leg = Callable[[Draft], Awaitable[str]]
 Wait = Callable[[str], Awaitable[Result]]
 OnStop = Callable[[str, int | None], None]
-"""Hears of each stop: the job, and what it was paid. None if it had saved nothing."""
+"""Called after each stop with the job's id and the amount paid, which is None if the job had saved nothing."""
 
 
 class RunsLegs(RunsJobs, Protocol):
@@ -115,7 +116,7 @@ def _given_up(why: str, draft: Draft) -> JobStopped:
 
 
 def resumed(draft: Draft, stopped: Result) -> Draft:
-    """Return what is left of `draft` after `stopped`, which may be the last of several legs. Raises InvalidField."""
+    """Return the work of `draft` that remains after `stopped` and any earlier legs. Raises InvalidField."""
     if stopped.status != RunStatus.STOPPED:
         raise InvalidField(
             f"job {stopped.job[:12]} was not stopped, so it cannot be resumed",
@@ -128,7 +129,7 @@ def resumed(draft: Draft, stopped: Result) -> Draft:
 
 
 def continued(draft: Draft, leg: Result) -> Draft:
-    """Return the next leg: an array's unfinished elements, or else the same run with the files that it has left."""
+    """Return the draft of the next leg: an array's unfinished elements, or else the same run with its saved files."""
     has_files = draft.input_media == RUN_INPUT
     parts = leg.elements()
     if len(parts) != draft.elements:
