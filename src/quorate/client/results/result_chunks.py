@@ -65,18 +65,18 @@ async def _stream_chunks(
 
 async def fetch_chunk(api: ApiClient, job: str, cipher: DataCipher, number: int, stop: Event) -> bytes:
     """Return the plaintext of one chunk. Retry while the node is still fetching the chunk or is restarting."""
-    until = time.monotonic() + STALL_S_MAX
+    deadline = time.monotonic() + STALL_S_MAX
     while not stop.is_set():
         try:
             return b"".join(cipher.blocks_of(number, await api.ask(result_chunk, ResultChunk(job, number))))
         except BadSeal:
-            said = f"chunk {number} of the large files does not belong to the result that was voted on"
+            message = f"chunk {number} of the large files does not belong to the result that was voted on"
             raise BadSeal(
-                said, field="result", fix="try again later; if the error persists, run the job again"
+                message, field="result", fix="try again later; if the error persists, run the job again"
             ) from None
-        except (NotFinished, NoNetwork) as fault:
-            if time.monotonic() >= until:
+        except (NotFinished, NoNetwork) as error:
+            if time.monotonic() >= deadline:
                 raise
-            if isinstance(fault, NoNetwork):
+            if isinstance(error, NoNetwork):
                 await api.wait_for_return()
     raise Interrupted("the download was interrupted", field="result", fix=f"continue it with quorate result {job[:12]}")

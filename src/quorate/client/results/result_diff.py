@@ -71,7 +71,9 @@ def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
         limit, cause = _LIMITS[reached[0]]
         yield RunDifference(f"only some providers reached {limit}", cause)
     if (one.status, one.exit_code) != (other.status, other.exit_code):
-        yield RunDifference(f"the run ended with {_end(one)} at one provider, and with {_end(other)} at another")
+        yield RunDifference(
+            f"the run ended with {_describe_end(one)} at one provider, and with {_describe_end(other)} at another"
+        )
     first = list_contents(one.files)
     second = list_contents(other.files)
     for path in sorted(first.keys() | second.keys()):
@@ -91,7 +93,7 @@ def _differences(one: Element, other: Element) -> Iterator[RunDifference]:
         yield RunDifference("the script looked for other files or variables at one provider than at another")
 
 
-def _end(run: Element) -> str:
+def _describe_end(run: Element) -> str:
     if run.status in (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT):
         return f"exit code {run.exit_code}"
     return printable(run.status[:SHOWN_CHARACTERS].replace("_", " "))
@@ -116,7 +118,7 @@ def byte_differences(name: str, one: bytes, other: bytes) -> Iterator[RunDiffere
     elif len(one) == len(other) and _sorted_lines(one) == _sorted_lines(other):
         yield RunDifference(f"{name} has the same lines in another order", "order")
     else:
-        what, cause = _cause(text_near(one, place, NEAR_BYTES), text_near(other, place, NEAR_BYTES))
+        what, cause = _guess_cause(text_near(one, place, NEAR_BYTES), text_near(other, place, NEAR_BYTES))
         shown = " and ".join(f'"{printable(text_near(data, place, SHOWN_CHARACTERS // 2))}"' for data in (one, other))
         line = one.count(b"\n", 0, place) + 1
         yield RunDifference(f"line {line:,} of {name} {what}: {shown}", cause)
@@ -143,7 +145,7 @@ def text_near(data: bytes, place: int, reach: int) -> str:
     return text.rstrip("\ufffd") if len(after) == reach else text  # the limit may have cut a character in two
 
 
-def _cause(one: str, other: str) -> tuple[str, LikelyCause]:
+def _guess_cause(one: str, other: str) -> tuple[str, LikelyCause]:
     if one == other:
         return "ends in another way", "unknown"
     place = next((at for at, pair in enumerate(zip(one, other, strict=False)) if pair[0] != pair[1]), None)
@@ -161,8 +163,8 @@ def _cause(one: str, other: str) -> tuple[str, LikelyCause]:
         return "has the same items in another order", "order"
     if there(_ADDRESS):
         return "has a memory address", "address"
-    share = 1e-14 if there(_CLOCK) else LAST_DIGITS  # two readings of a clock are always close
-    if (pair := there(_NUMBER)) and math.isclose(float(pair[0]), float(pair[1]), rel_tol=share, abs_tol=1e-9):
+    rel_tol = 1e-14 if there(_CLOCK) else LAST_DIGITS  # two readings of a clock are always close
+    if (pair := there(_NUMBER)) and math.isclose(float(pair[0]), float(pair[1]), rel_tol=rel_tol, abs_tol=1e-9):
         return "differs in the last digits", "digits"
     if there(_CLOCK) or there(_DURATION):
         return "has a time or a duration", "time"

@@ -36,7 +36,7 @@ from quorate.model.runs.workspace import FILES_MAX, require_paths
 
 FOLDERS_MAX = 2 * FILES_MAX
 """The most directories in a result. Each takes only two bytes of the result, but kilobytes of the disk."""
-_RUN_UNASKED = re.compile(
+_AUTO_RUN_FILES = re.compile(
     r"(^|/)\.|\.(py|pyc|so|go|rs)$|(^|/)(site-packages|node_modules)/"
     r"|(^|/)(HEAD|(GNUm|m|M)akefile|(Cargo|pyproject)\.toml|rust-toolchain(\.toml)?|go\.(mod|work)|package\.json)$"
 )
@@ -100,28 +100,28 @@ def save_files(
     _require_few_folders(files)
     try:
         guarded = out is None or _is_worked_in(out)
-        paths = {_name(path, out, is_expected): path for path in sorted(files)}
+        paths = {_choose_path(path, out, is_expected): path for path in sorted(files)}
         if len(paths) < len(files):
             raise InvalidField(
                 "two files of the result have the same name", field="result", fix="let the program rename one"
             )
         named = {name: files[path] for name, path in paths.items()}
-        saved = [_planned(name, named, out, guarded, partial(right, path), rules) for name, path in paths.items()]
+        saved = [_plan_save(name, named, out, guarded, partial(right, path), rules) for name, path in paths.items()]
         unwritten = [file for file in saved if _needs_writing(file, named[file.path])]
         downloaded_bytes = sum(measure_partial(named[file.path], file.place) for file in unwritten)
         _require_space([named[file.path] for file in unwritten], out or Path(), downloaded_bytes)
         before(saved)
         for file in unwritten:
             _write(file, named[file.path], 0o600 if rules.is_private(file.place) else 0o666)
-    except OSError as fault:
-        what = f"{fault.filename or out or '.'}: {fault.strerror}"
-        if fault.errno in DISK_FULL_CODES:
+    except OSError as error:
+        what = f"{error.filename or out or '.'}: {error.strerror}"
+        if error.errno in DISK_FULL_CODES:
             raise DiskFull(what, field="out", fix="free some space, then run quorate result") from None
-        raise _in_the_way(what) from None
+        raise _out_error(what) from None
     return saved
 
 
-def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
+def _choose_path(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> str:
     """Return a file's relative path for saving. The program is untrusted, so this is never in a system directory."""
     if (name := name_of(path)).partition("/")[0] not in (".", ".."):
         return name
@@ -131,7 +131,7 @@ def _name(path: str, out: Path | None, is_expected: Callable[[str], bool]) -> st
 
 
 def _needs_writing(file: SavedFile, content: FileContent) -> bool:
-    return file.how in ("new", "replaced") or (file.how == "beside" and not _holds(file.place, content))
+    return file.how in ("new", "replaced") or (file.how == "beside" and not _has_content(file.place, content))
 
 
 def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: int) -> None:
@@ -143,10 +143,10 @@ def _require_space(contents: list[FileContent], folder: Path, downloaded_bytes: 
     moved = [one for one in large if isinstance(one.source, RunFolderSource) and one.source.can_move(one.file, device)]
     needed_bytes = sum(map(measure_content, contents)) - sum(map(measure_content, moved)) - downloaded_bytes
     if needed_bytes > (free_bytes := measure_free_bytes(folder)):
-        said = (
+        message = (
             f"the files need {needed_bytes / 1e6:,.0f} MB in {folder}, whose disk has {free_bytes / 1e6:,.0f} MB free"
         )
-        raise DiskFull(said, field="out", fix="free some space or choose another disk: quorate result --out DIR")
+        raise DiskFull(message, field="out", fix="free some space or choose another disk: quorate result --out DIR")
 
 
 def _require_few_folders(files: Mapping[str, FileContent]) -> None:
@@ -164,7 +164,7 @@ def _is_worked_in(out: Path) -> bool:
     return os.path.lexists(out / ".git") or any(folder.is_relative_to(real) for folder in own)
 
 
-def _planned(
+def _plan_save(
     path: str,
     files: Mapping[str, FileContent],
     out: Path | None,
@@ -175,12 +175,12 @@ def _planned(
     root = out or Path()
     inner = Path(path)
     place = root / inner
-    if guarded and _RUN_UNASKED.search(re.sub(r"^(\.\./)+", "", path)):
+    if guarded and _AUTO_RUN_FILES.search(re.sub(r"^(\.\./)+", "", path)):
         return SavedFile(path, place, "withheld")
     require_folders(root, inner, rules.allow_link)
     if not os.path.lexists(place):
         return SavedFile(path, place, "new")
-    if _holds(place, files[path]):
+    if _has_content(place, files[path]):
         return SavedFile(path, place, "same")
     if rules.is_own(place):
         return SavedFile(path, place, "replaced")
@@ -193,7 +193,9 @@ def _planned(
     places = (root / name for name in names if name.as_posix() not in files)
     if may == "unknown":
         return SavedFile(path, place, "replaced", next(other for other in places if not os.path.lexists(other)))
-    free = next(one for one in places if not os.path.lexists(one) or rules.is_own(one) or _holds(one, files[path]))
+    free = next(
+        one for one in places if not os.path.lexists(one) or rules.is_own(one) or _has_content(one, files[path])
+    )
     # An existing duplicate is still updated. Large files are saved too: a project step is skipped only if they exist.
     if path in rules.equivalent and out is None and not free.exists() and isinstance(files[path], bytes):
         return SavedFile(path, place, "equivalent")
@@ -206,10 +208,10 @@ def require_folders(root: Path, inner: Path, allow_link: Callable[[Path], None] 
         if allow_link and folder.is_symlink() and folder.is_dir():
             allow_link(folder)
         elif folder.is_symlink() or (folder.exists() and not folder.is_dir()):
-            raise _in_the_way(printable(f"{folder} is a link or a file, and the result needs a directory there"))
+            raise _out_error(printable(f"{folder} is a link or a file, and the result needs a directory there"))
 
 
-def _holds(place: Path, content: FileContent) -> bool:
+def _has_content(place: Path, content: FileContent) -> bool:
     if not place.is_file() or place.stat().st_size != measure_content(content):
         return False
     if not isinstance(content, LargeContent):
@@ -248,7 +250,7 @@ def _move(content: LargeContent, temporary: Path) -> bool:
     return True
 
 
-def _in_the_way(what: str) -> InvalidField:
+def _out_error(what: str) -> InvalidField:
     return InvalidField(what, field="out", fix="save the files elsewhere: quorate result --out DIR")
 
 
@@ -271,13 +273,13 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
     """Download and verify a file, then rename it to `place`. If `backup` is set, move the old file there first."""
     partial = locate_partial(file, place)
     with os.fdopen(os.open(partial, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600), "r+b") as target:
-        _claim(target.fileno(), partial)
+        _lock_partial(target.fileno(), partial)
         try:
             source.resume_into(file, target)
             target.flush()
-        except BaseException as fault:
+        except BaseException as error:
             # Keep the data of an interrupted download. Delete it if it is wrong or empty, or to free a full disk.
-            if isinstance(fault, BadCommitment | OSError) or not target.tell():
+            if isinstance(error, BadCommitment | OSError) or not target.tell():
                 partial.unlink()
             raise
         if backup:
@@ -285,7 +287,7 @@ def download_file(source: NodeSource, file: LargeFile, place: Path, backup: Path
         os.replace(partial, place)
 
 
-def _claim(descriptor: int, partial: Path) -> None:
+def _lock_partial(descriptor: int, partial: Path) -> None:
     """Lock the partial file against other downloads. Refuse it if it has another owner or a second hard link."""
     import fcntl  # imported late: some systems lack the module, and only downloads of large files need it
 
@@ -295,10 +297,10 @@ def _claim(descriptor: int, partial: Path) -> None:
         raise WorldError(
             "another command is downloading this result", field="out", fix="wait until that command finishes"
         ) from None
-    facts = os.fstat(descriptor)
+    status = os.fstat(descriptor)
     # The directory's owner is accepted too, because some file systems report one owner for all files.
-    is_own = facts.st_uid in (os.geteuid(), partial.parent.stat().st_uid)
-    if not (is_own and stat.S_ISREG(facts.st_mode) and facts.st_nlink == 1):
+    is_own = status.st_uid in (os.geteuid(), partial.parent.stat().st_uid)
+    if not (is_own and stat.S_ISREG(status.st_mode) and status.st_nlink == 1):
         raise InvalidField(
             f"{partial} is in the way, and is not a partial download of yours",
             field="out",

@@ -52,7 +52,7 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     for voter in sorted(voters, key=lambda voter: -counts[voter.body.vote]):
         if len(opened) < 2 and voter.body.vote not in opened:
             try:
-                opened[voter.body.vote] = await _opened(_outcome(terms.job, voter), core, keys, fetch)
+                opened[voter.body.vote] = await _read_runs(_assume_outcome(terms.job, voter), core, keys, fetch)
             except NoNetwork:
                 raise
             except QuorateError:
@@ -71,7 +71,7 @@ async def explain_split(receipt: Receipt, keys: JobKeys | None, fetch: FetchBlob
     return found.said, fix.for_command_line()
 
 
-def _outcome(job: JobId, voter: Opening) -> Outcome:
+def _assume_outcome(job: JobId, voter: Opening) -> Outcome:
     """Return the outcome as if this vote had won, so that its copy is checked like an accepted result."""
     return Outcome(
         job=job,
@@ -85,7 +85,7 @@ def _outcome(job: JobId, voter: Opening) -> Outcome:
     )
 
 
-async def _opened(outcome: Outcome, core: JobCore, keys: JobKeys | None, fetch: FetchBlob) -> _VotedRuns:
+async def _read_runs(outcome: Outcome, core: JobCore, keys: JobKeys | None, fetch: FetchBlob) -> _VotedRuns:
     if core.is_array:
         array = await read_array(outcome, keys, fetch, core.elements)
         return _VotedRuns(elements_of(array), await read_array_log(outcome, keys, fetch, core.elements))

@@ -182,8 +182,8 @@ class Split:
         try:
             return answer.result()
         except WorkerStopped as stop:
-            said = f"the worker that cuts and tests the model ended with {stop.status.replace('_', ' ')}"
-            raise NotAModel(said, field="model", fix="increase --memory-mib, or pass fewer samples") from None
+            message = f"the worker that cuts and tests the model ended with {stop.status.replace('_', ' ')}"
+            raise NotAModel(message, field="model", fix="increase --memory-mib, or pass fewer samples") from None
         finally:
             answer.cancel()  # stops the work after Ctrl-C
 
@@ -232,9 +232,9 @@ class Split:
 
     def _require_allowed(self) -> None:
         if self.recovery.percent > RECOVERED_PERCENT_MAX and READABLE not in self.allow:
-            said, limit = found_line(self.recovery, WORDS_OF[self.found.is_text]), f"{RECOVERED_PERCENT_MAX} %"
+            message, limit = found_line(self.recovery, WORDS_OF[self.found.is_text]), f"{RECOVERED_PERCENT_MAX} %"
             fix = f"accept that with --allow {READABLE}, or reveal less by using a bottleneck with --epsilon"
-            raise ReadableActivations(said, field="privacy", limit=limit, fix=fix)
+            raise ReadableActivations(message, field="privacy", limit=limit, fix=fix)
 
     # Jobs
 
@@ -340,12 +340,12 @@ class Split:
         ends = SplitEnds(
             terms=terms, model=self.digest, tail=tail[1], tail_digest=tail[0].digest, needs=ran.needs, fingerprint=clean
         )
-        sent = self._noised(ran.sent) if self.epsilon_milli else ran.sent
+        sent = self._add_noise(ran.sent) if self.epsilon_milli else ran.sent
         start = ModelStart(*middle, outline, sent, False, model_terms(outline, self._read[1], self.one_in))
         builder = Builder().started_model(start, public=False).privacy(*tier_called(self.privacy).privacy).ends(ends)
         return builder.allow(*self.allow)
 
-    def _noised(self, clean: bytes) -> bytes:
+    def _add_noise(self, clean: bytes) -> bytes:
         """Add noise to the bottleneck tensor. Its name, shape and type are sent unchanged, so they must be fixed."""
         import numpy as np
 
@@ -354,12 +354,12 @@ class Split:
         name, shape = self.found.names[0], self.found.shape
         values = unpacked_arrays(clean)[name]
         if values.shape != shape or values.size > BOTTLENECK_VALUES_MAX or values.dtype.kind != "f":
-            said, limit = (
+            message, limit = (
                 f"this input produces {values.dtype} {list(values.shape)} at the bottleneck, which is not the "
                 "expected type or shape",
                 f"floats {list(shape)}",
             )
-            raise WideBottleneck(said, field="input", limit=limit, fix="send one row in each job")
+            raise WideBottleneck(message, field="input", limit=limit, fix="send one row in each job")
         noisy = gaussian_noise.noised(values.ravel().tolist(), self.epsilon_milli)
         return packed_arrays({name: np.array(noisy, values.dtype).reshape(shape)})
 

@@ -36,14 +36,14 @@ async def affordable(
 
     The balance is requested concurrently, so that it adds no latency.
     """
-    asking = asyncio.ensure_future(_free_micro(api, user))
+    balance_task = asyncio.ensure_future(_free_micro(api, user))
     try:
         fitted = await fitting
         if fitted.quote.error or await _has_channel(api, user, fitted):
             return fitted
-        free_micro = await asking
+        free_micro = await balance_task
     finally:
-        asking.cancel()
+        balance_task.cancel()
     if free_micro is None or fitted.quote.escrow_micro <= free_micro:
         return fitted
     draft = within_balance(fitted, free_micro)

@@ -38,27 +38,27 @@ async def submit_jury(
     disclose: bool,
 ) -> str:
     draw_verifier, keyring, api, submitter, draw = parts
-    secret = await _disclosed(case, parties, submitter, disclose)
+    secret = await _load_secret(case, parties, submitter, disclose)
     genesis = draw_verifier.genesis
-    most = case.proof.replicas * (case.price_max_micro + case.attempt_max_micro)
+    cost_max = case.proof.replicas * (case.price_max_micro + case.attempt_max_micro)
     if budget_micro is None:
         budget_micro = case.proof.replicas * BUDGET_DEFAULT_MICRO
     pledge = pledge_micro(genesis, case.dispute)
-    if most + pledge > budget_micro:
-        said = (
-            f"the jury may cost up to {in_credits(most)} and the pledge is {in_credits(pledge)}, which exceeds the "
+    if cost_max + pledge > budget_micro:
+        message = (
+            f"the jury may cost up to {in_credits(cost_max)} and the pledge is {in_credits(pledge)}, which exceeds the "
             "budget"
         )
-        fix = f"set a budget of {most + pledge} (micro-credits)"
-        raise UnaffordableJob(said, field="budget", limit=in_credits(budget_micro), fix=fix)
+        fix = f"set a budget of {cost_max + pledge} (micro-credits)"
+        raise UnaffordableJob(message, field="budget", limit=in_credits(budget_micro), fix=fix)
     now_ms = wall_clock.now_ms()
     # A juror may raise its price before the escrow opens.
-    jury_micro = min(budget_micro - pledge, 2 * most) + (pledge if case.dispute.surety_micro else 0)
+    jury_micro = min(budget_micro - pledge, 2 * cost_max) + (pledge if case.dispute.surety_micro else 0)
     copy = jury_job(case, parties, genesis, jury_micro, now_ms, draw(KEY_BYTES))
     body = encode(copy)
     jury = JobId(body_digest("job", body))
     (signed,), stamp = draw_verifier.sign_jobs([(jury, body)])
-    kept = _kept(keyring, copy, jury, secret) if secret else b""
+    kept = _seal_secret(keyring, copy, jury, secret) if secret else b""
     order = Order(job=signed, key="", name=f"jury of {case.dispute.job.hex()[:8]}", kept=kept, wrap=b"")
     bundles = (draw_verifier.identity.bundle,)
     await api.ask(endpoints.submit, Submission(orders=(order,), stamps=(stamp,), bundles=bundles, blobs=(), wait_ms=0))
@@ -67,7 +67,7 @@ async def submit_jury(
     return jury.hex()
 
 
-async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclose: bool) -> bytes:
+async def _load_secret(case: Case, parties: Parties, submitter: Submitter, disclose: bool) -> bytes:
     """Return the disputed job's secret, which jurors need to read the job. It is empty for a public job."""
     first = decode(case.job, Job)
     if not first.private:
@@ -83,7 +83,7 @@ async def _disclosed(case: Case, parties: Parties, submitter: Submitter, disclos
     return (await submitter.keys.of(JobId(body_digest("job", case.job)))).secret.to_bytes()
 
 
-def _kept(keyring: Keyring, copy: Job, jury: JobId, secret: bytes) -> bytes:
+def _seal_secret(keyring: Keyring, copy: Job, jury: JobId, secret: bytes) -> bytes:
     """Encrypt the secret for the jury's job with the disputed job's vault. The two jobs share a result key."""
     for vault in keyring.vaults():
         if SealKey(vault.seeds(copy.core.nonce).result).public == copy.core.result_key:
@@ -129,19 +129,19 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
     """
     first = decode(case.job, Job)
     core = first.core
-    clocks = first.core.timeouts
+    old_timeouts = first.core.timeouts
     tier_ms = TIER_LIMITS.get(core.program.wasm_tier, (0, 0, DEFAULT_LIMITS.run_ms))[2]
     run_ms = Millis(max(core.limits.run_ms, min(tier_ms, genesis.caps.limits.run_ms)))
     timeouts = Timeouts(
         match_ms=Millis(MATCH_MS),
         transfer_ms=Millis(TRANSFER_MS),
-        run_ms=max(run_ms, clocks.run_ms),
+        run_ms=max(run_ms, old_timeouts.run_ms),
         verify_ms=Millis(VERIFY_MS),
         prove_ms=Millis(0),
     )
     transfer_ms = extend_transfer_ms(timeouts, case.proof, genesis, has_bond=False)
-    if clocks.transfer_ms > SLOT_WAIT_MS:
-        transfer_ms = clocks.transfer_ms
+    if old_timeouts.transfer_ms > SLOT_WAIT_MS:
+        transfer_ms = old_timeouts.transfer_ms
     copy = replace(
         without_wishes(core),
         requester=parties.requester,
@@ -151,7 +151,7 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
         proof=case.proof,
         budget_micro=MicroCredits(budget_micro),
         timeouts=replace(timeouts, transfer_ms=transfer_ms),
-        expires_ms=Millis(now_ms + DAY_MS + clocks.run_ms),
+        expires_ms=Millis(now_ms + DAY_MS + old_timeouts.run_ms),
         nonce=core.nonce if first.private else nonce,  # a vault derives the result key from the nonce
         dispute_disclosure="jury" if first.private else core.dispute_disclosure,
     )

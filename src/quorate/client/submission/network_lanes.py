@@ -49,7 +49,7 @@ class NetworkLanes:
         """Return the draft packed for the chosen runtime. If `key` already names a job, use that job's runtime."""
         if draft.vote:
             return await self._voted_model(draft)
-        if key and draft.lanes and (known := await asyncio.to_thread(self._as_submitted, draft, draft.lanes, key)):
+        if key and draft.lanes and (known := await asyncio.to_thread(self._find_submitted, draft, draft.lanes, key)):
             return known
         if not (lanes := open_lanes(draft)):
             return draft
@@ -74,24 +74,26 @@ class NetworkLanes:
 
         native = native_draft(draft)
         kind_of(draft.program).require_options(self._submitter.placer.core(draft))
-        lack = await self._prepare(native, lambda line: None)
-        if not await self._operators(native) and (lack or await self._operators(draft)):
-            lack = lack or UserError("no provider offers it, or a policy forbids it", fix=ADD_IT)
-            said = (
+        error = await self._prepare(native, lambda line: None)
+        if not await self._operators(native) and (error or await self._operators(draft)):
+            error = error or UserError("no provider offers it, or a policy forbids it", fix=ADD_IT)
+            message = (
                 f"the proof method {draft.proof.method} compares the results of providers, but a model needs the "
-                f"runtime native for that: {lack.message}"
+                f"runtime native for that: {error.message}"
             )
-            raise ContradictoryOptions(said, field="proof", fix=Fix.join(", or ", ("use --proof spot", lack.advice)))
+            raise ContradictoryOptions(
+                message, field="proof", fix=Fix.join(", or ", ("use --proof spot", error.advice))
+            )
         return native
 
-    def _as_submitted(self, draft: Draft, lanes: ScriptLanes, key: str) -> Draft | None:
+    def _find_submitted(self, draft: Draft, lanes: ScriptLanes, key: str) -> Draft | None:
         with suppress(IdempotencyConflict):
             if not self._keyring.submitted(key, draft.fingerprint):
                 return None
         order = (lanes.native, lanes.webassembly) if lanes.prefers_native else (lanes.webassembly, lanes.native)
-        for lane in order[:1] if lanes.forced_by else order:
+        for runtime in order[:1] if lanes.forced_by else order:
             with suppress(UserError, WorldError):
-                for packing in (lane.pack(), *lane.pack().older):
+                for packing in (runtime.pack(), *runtime.pack().older):
                     other = packed_draft(draft, packing.finish(), is_chosen=True)
                     with suppress(IdempotencyConflict):
                         if self._keyring.submitted(key, other.fingerprint):
@@ -121,10 +123,10 @@ class NetworkLanes:
         if not is_local(str(self._submitter.home)):
             return None
         was_installed = NativeStore().is_installed()
-        if (lack := await prepare_machine(note)) or was_installed:
-            return lack
-        until = time.monotonic() + OFFERED_WITHIN_S
-        while time.monotonic() < until:
+        if (error := await prepare_machine(note)) or was_installed:
+            return error
+        deadline = time.monotonic() + OFFERED_WITHIN_S
+        while time.monotonic() < deadline:
             if max([len(await self._operators(probe)) for probe in draft.variants]) >= method_of(draft.proof).places:
                 break
             await asyncio.sleep(LOOK_S)

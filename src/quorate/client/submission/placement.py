@@ -46,8 +46,8 @@ class Placer:
 
         Such a node belongs to somebody else, who could use an offer to obtain the keys of the user's jobs.
         """
-        said = await self._api.ask(endpoints.own_machine, None)
-        self._machine = msgspec.structs.replace(said, offer=None) if self._api.signs_in else said
+        machine = await self._api.ask(endpoints.own_machine, None)
+        self._machine = msgspec.structs.replace(machine, offer=None) if self._api.signs_in else machine
         return self._machine
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:
@@ -57,17 +57,17 @@ class Placer:
         machine = await self.machine()
         found = []
         for draft in drafts:
-            found.append(self._one(draft, machine))
+            found.append(self._place_draft(draft, machine))
             machine = msgspec.structs.replace(machine, busy=machine.busy + found[-1].is_here)
         return found
 
     def _is_due(self, draft: Draft) -> bool:
         return not draft.is_placed and (draft.is_here or (self.may_ask and draft.proof == draft.usual_proof))
 
-    def _one(self, draft: Draft, machine: OwnMachine) -> Draft:
+    def _place_draft(self, draft: Draft, machine: OwnMachine) -> Draft:
         if not self._is_due(draft):
             return draft
-        variants = [self._sized(variant, machine) for variant in draft.variants]
+        variants = [self._fit_limits(variant, machine) for variant in draft.variants]
         rule = hindrance if draft.is_here else place
         if fitting := next((one for one in variants if not rule(self.core(one), machine)), None):
             return replace(fitting, proof=OWN, is_placed=True)
@@ -75,7 +75,7 @@ class Placer:
             require_here(self.core(variants[-1]), machine)
         return replace(draft, is_placed=True)
 
-    def _sized(self, draft: Draft, machine: OwnMachine) -> Draft:
+    def _fit_limits(self, draft: Draft, machine: OwnMachine) -> Draft:
         """Fit the limits that the user has not set to the machine's capacity."""
         caps = self._caps
         if machine.offer:

@@ -79,11 +79,11 @@ async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop
         try:
             job = job or await leg(following)
             result = await wait(job)
-        except (CohortTooLarge, MatchTimeout, NoDeal, QuotaReached, UnaffordableJob) as fault:
+        except (CohortTooLarge, MatchTimeout, NoDeal, QuotaReached, UnaffordableJob) as error:
             if not (fresh_starts or following.continues):
                 raise
-            if not tries or isinstance(fault, UnaffordableJob):
-                raise _given_up(f"and cannot resume: {cause_and_fix(fault.message)[0]}", following) from None
+            if not tries or isinstance(error, UnaffordableJob):
+                raise _stopped_error(f"and cannot resume: {cause_and_fix(error.message)[0]}", following) from None
             job = ""
             tries = tries - 1
             await asyncio.sleep(ROOM_PAUSE_S)
@@ -92,7 +92,7 @@ async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop
             paid_micro = None
             fresh_starts = fresh_starts + 1
             if fresh_starts == FRESH_STARTS_MAX:
-                raise _given_up(f"{fresh_starts} times in a row before it had saved its work", following) from None
+                raise _stopped_error(f"{fresh_starts} times in a row before it had saved its work", following) from None
         else:
             if result.status != RunStatus.STOPPED:
                 return job
@@ -106,7 +106,7 @@ async def last_leg(draft: Draft, job: str, wait: Wait, leg: Leg, stopped: OnStop
         tries = ROOM_TRIES
 
 
-def _given_up(why: str, draft: Draft) -> JobStopped:
+def _stopped_error(why: str, draft: Draft) -> JobStopped:
     fix = (
         f"run it again with --resume {draft.continues[:12]}"
         if draft.continues
@@ -133,15 +133,15 @@ def continued(draft: Draft, leg: Result) -> Draft:
     has_files = draft.input_media == RUN_INPUT
     parts = leg.elements()
     if len(parts) != draft.elements:
-        what = f"job {leg.job[:12]} had {len(parts)} inputs, and this one has {draft.elements}"
-        raise InvalidField(what, field="resume", fix="pass the same program and input as before")
+        message = f"job {leg.job[:12]} had {len(parts)} inputs, and this one has {draft.elements}"
+        raise InvalidField(message, field="resume", fix="pass the same program and input as before")
     given = decode(draft.input, RunInput) if has_files else _as_run_input(draft)
     left = [item for item, part in zip(given.inputs, parts, strict=True) if part.status == RunStatus.STOPPED]
     items = packed(draft.private, left)
     workspace = given.workspace
     if draft.elements == 1:
         has_files = True
-        workspace = replace(workspace, files=_overlaid(workspace.files, parts[0]))
+        workspace = replace(workspace, files=_merge_files(workspace.files, parts[0]))
     return dataclasses.replace(
         draft,
         input=with_workspace(items, workspace, given.arguments) if has_files else items.content,
@@ -156,6 +156,6 @@ def _as_run_input(draft: Draft) -> RunInput:
     return RunInput(workspace=NO_WORKSPACE, arguments=(), inputs=inputs)
 
 
-def _overlaid(files: tuple[RunFile, ...], part: Element) -> tuple[RunFile, ...]:
+def _merge_files(files: tuple[RunFile, ...], part: Element) -> tuple[RunFile, ...]:
     contents = {file.path: file.content for file in files} | dict(part.files)
     return tuple(RunFile(path, contents[path]) for path in sorted(contents))
