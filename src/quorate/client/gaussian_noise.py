@@ -1,8 +1,8 @@
-"""The noise of a split's bottleneck and of an average of owners: the Gaussian mechanism on a fixed-point grid.
+"""Gaussian noise on a fixed-point grid, for the bottleneck of a split model and for averages over data owners.
 
-Its size comes from the exact condition of Balle and Wang (2018). The textbook formula adds too little above epsilon 8.
-It is drawn exactly, with whole numbers (Canonne, Kamath and Steinke 2020). A sampler of floats ends near 8 standard
-deviations, and at epsilon 64 two inputs lie that far apart: many outputs could then come from only one of them.
+Its size follows the exact condition of Balle and Wang (2018), as the textbook formula adds too little above epsilon 8.
+It is sampled exactly, with integers (Canonne, Kamath and Steinke 2020). A floating-point sampler ends near 8 standard
+deviations, and at epsilon 64 two inputs are that far apart, so many outputs would reveal which input was used.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from fractions import Fraction
 from functools import cache
 
 GRID = 1 << 16
-"""Values are whole multiples of 1 / GRID. Their vector is clipped to length 1."""
+"""Values are integer multiples of 1 / GRID. Their vector is clipped to length 1."""
 SENSITIVITY = 2
 """The largest distance between two clipped vectors, whatever the two inputs are."""
 DELTA_PPB = 10_000
 Below = Callable[[int], int]
-"""Draws a whole number from 0 to below its argument."""
+"""A function that returns a uniformly random integer in `range(argument)`."""
 
 
 def _log_normal_cdf(x: float) -> float:
@@ -29,13 +29,13 @@ def _log_normal_cdf(x: float) -> float:
 
 
 def delta_of(epsilon: float, scale: float) -> float:
-    """The least delta of Gaussian noise whose deviation is `scale` times the sensitivity."""
+    """Return the smallest delta for Gaussian noise whose standard deviation is `scale` times the sensitivity."""
     near, far = 1 / (2 * scale), epsilon * scale
     return max(0.0, math.exp(_log_normal_cdf(near - far)) - math.exp(epsilon + _log_normal_cdf(-near - far)))
 
 
 def scale_for(epsilon: float, delta: float) -> float:
-    """The least such scale."""
+    """Return the smallest ratio of standard deviation to sensitivity that achieves `epsilon` and `delta`."""
     low, high = 1e-4, 1e7
     for _ in range(80):
         middle = math.sqrt(low * high)
@@ -45,13 +45,13 @@ def scale_for(epsilon: float, delta: float) -> float:
 
 @cache
 def deviation(epsilon_milli: int) -> int:
-    """In steps of the grid. With one step more, the discrete noise is continuous noise that was rounded at random, so
-    the condition holds for it too."""
+    """Return the standard deviation of the noise, in grid steps. One step is added so that the discrete noise equals
+    randomly rounded continuous noise, and therefore meets the same privacy condition."""
     return math.ceil(scale_for(epsilon_milli / 1000, DELTA_PPB / 10**9) * SENSITIVITY * GRID) + 1
 
 
 def clipped(values: Iterable[float]) -> list[int]:
-    """The values on the grid, with a length of at most GRID. What is no finite number counts as 0."""
+    """Return the values in grid steps, scaled to a vector length of at most GRID. NaN and infinity count as 0."""
     steps = [int(Fraction(value) * GRID) if math.isfinite(value) else 0 for value in values]
     square = sum(step * step for step in steps)
     if square <= GRID * GRID:
@@ -64,7 +64,7 @@ def noised(values: Iterable[float], epsilon_milli: int, below: Below = secrets.r
 
 
 def gaussian(sigma: int, below: Below) -> int:
-    """A whole number k, with a probability in proportion to exp(-k^2 / (2 sigma^2))."""
+    """Return a random integer k, with a probability proportional to exp(-k^2 / (2 sigma^2))."""
     while True:
         size = below(sigma)
         if not _happens(Fraction(size, sigma), below):
@@ -77,7 +77,7 @@ def gaussian(sigma: int, below: Below) -> int:
 
 
 def _happens(rate: Fraction, below: Below) -> bool:
-    """True with the probability exp(-rate)."""
+    """Return True with probability exp(-rate)."""
     while rate > 1:
         if not _happens(Fraction(1), below):
             return False

@@ -88,7 +88,7 @@ class GrantsClient:
             )
         recipient = account_of(to)
         function, sealed, data = "", b"", b""
-        public = await self.key_of(recipient)  # for all kinds, so that a mistyped name is noticed
+        public = await self.key_of(recipient)  # for every kind, to detect a mistyped recipient
         if kind == "function":
             thing, function = await self._function(what)
         elif kind == "data":

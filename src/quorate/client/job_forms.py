@@ -1,4 +1,4 @@
-"""Makes a job from a web form: that of the dashboard, or one that is sent to `quorate api`."""
+"""Builds a job from a web form that was sent to the dashboard or to `quorate api`."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ LIMITS = {
     "run_ms": ("run-seconds", 1000),
     "output_bytes": ("output-kib", 1024),
 }
-"""The field of the form and its unit for each limit."""
+"""For each job limit, the name of its form field and the factor that converts the field's unit."""
 
 
 class Form:
@@ -54,7 +54,7 @@ class Form:
         return "".join(self.texts(name)[-1:]).strip()
 
     def number(self, name: str) -> int | None:
-        """None if the field is empty. It takes the spellings of the option with this name."""
+        """Parse an integer field like the command-line option of the same name. Return None if it is empty."""
         if not (text := self.text(name)):
             return None
         if not 0 <= (number := whole_number(text, name)) < 10**DIGITS_MAX:
@@ -70,14 +70,16 @@ class Form:
 
 @contextmanager
 def upload_folder(note: Callable[[str], None]) -> Iterator[tuple[Path, Callable[[str], None]]]:
-    """Compilers and the reader of scripts need files. They get them in a folder that only this user can open. Errors
-    do not name it, and neither does the `note` that comes with it."""
+    """Yield a private temporary directory for uploads, because compilers and the script parser need real files.
+
+    Also yield a wrapper of `note`. The directory's path is removed from its notes and from raised errors.
+    """
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         try:
             yield Path(folder), lambda line: note(line.replace(f"{folder}/", ""))
         except QuorateError as fault:
             fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
-            if isinstance(fault, MissingPackage):  # the usual fix may name a file of the current folder
+            if isinstance(fault, MissingPackage):  # the default fix may refer to a file in the current directory
                 fault.fix = "send the module as a file, list its package in a `# /// script` block, or use quorate run"
             raise
 
@@ -116,7 +118,7 @@ def _tier(form: Form) -> Tier:
 
 
 def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
-    """The arguments of a contract are its function, and then NAME=VALUE for each parameter."""
+    """Return the job's builder. A contract's arguments are its function name, then NAME=VALUE for each parameter."""
     path, (function, *words) = Path(request.program), request.arguments or ("",)
     if not (is_proved or is_contract(path)):
         return builder_of(request)
@@ -175,7 +177,7 @@ def _request(form: Form, folder: Path) -> RunRequest:
 
 
 def _variable(entry: str) -> tuple[str, str]:
-    """Unlike `--env NAME`, a form never takes a value from this machine."""
+    """Parse NAME=value. Unlike `--env NAME`, a form never takes a value from this machine's environment."""
     name, equals, value = entry.partition("=")
     if not (name and equals):
         raise InvalidField(
@@ -201,10 +203,10 @@ def _saved(upload: UploadFile, folder: Path) -> Path:
 
 def _give_proof(builder: Builder, form: Form) -> None:
     if not form.text("proof") and form.number("replication") is None:
-        return  # the builder knows whether providers can vote on this program
+        return  # keep the builder's default, which depends on whether providers can vote on this program
     method, replicas = form.text("proof") or QUORUM.method, form.number("replication")
     if (method, replicas) == (QUORUM.method, None):
-        builder.proof(QUORUM.method)  # `Client.fit` chooses how many
+        builder.proof(QUORUM.method)  # `Client.fit` chooses the number of replicas
         return
     proof = choose_proof(cast(ProofMethod, method), replicas)
     builder.replication(proof.replicas).proof(proof.method)

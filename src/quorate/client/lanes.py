@@ -1,5 +1,6 @@
-"""A script can run in two lanes: natively, or in WebAssembly. They need other programs, packages and starters, and only
-the place of the run shows which is right. So a draft can pack both. `drafting/lane_choice.py` chooses."""
+"""Describes the two runtimes ("lanes") of a script: the native sandbox and WebAssembly. Each needs its own programs,
+packages and startup code. A draft can pack either, and `drafting/lane_choice.py` chooses once it is known where it
+runs."""
 
 from __future__ import annotations
 
@@ -15,11 +16,13 @@ Choices = tuple[tuple[Program, bytes], ...]
 
 
 class Packing(NamedTuple):
-    """What a lane adds to the user's files. `name` is the name of the workspace. `notes` are told only if it is chosen.
+    """The programs and files that a runtime adds to the user's files.
 
-    A native one has the version of each of its `packages`; the script has `named` some of them itself. `summary` has
-    the lines that say what was chosen. `older` has the same job in each earlier edition that can run it, the newest
-    first, for providers of earlier releases."""
+    `name` is the workspace's name. `notes` are shown only if this packing is chosen, and `summary` describes the
+    choice. A native packing has the versions of its `packages`; `named` lists the packages that the script names
+    itself. `older` has the same job for each earlier edition that can run it, newest first, for providers of earlier
+    releases.
+    """
 
     choices: Choices
     files: tuple[RunFile, ...] = ()
@@ -34,16 +37,17 @@ class Packing(NamedTuple):
     private: tuple[str, ...] = ()
     """The packages from a private index."""
     warnings: tuple[str, ...] = ()
-    """What the user was told about the lock. A bundle repeats each `VersionNote` among them."""
+    """The warnings that the user saw about the locked versions. A bundle records each `VersionNote` among them."""
     lookups: Mapping[str, tuple[str, ...]] = {}
-    """How a run asks for each package of the activated environment that the job has only if it does."""
+    """For each package of the activated environment that is sent only on demand, the lookups that show a need for
+    it."""
     spare: tuple[str, ...] = ()
-    """The R packages that the job gets if its run probes for them."""
+    """The R packages that are added to the job only if its run checks whether they are installed."""
     unchecked_imports: tuple[str, ...] = ()
-    """What the steps surely import, if the job has a whole environment that may lack it."""
+    """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
     rebuild: Callable[[], Choices] | None = None
-    """An older packing has this if its source packages were built in another edition. Builds take minutes, so they are
-    repeated only for the packing that is chosen. Until then, its `choices` only serve to ask for offers."""
+    """Rebuilds source packages for an older edition, if they were built in another one. Builds take minutes, so only
+    the chosen packing is rebuilt. Until then, its `choices` are only good for requesting offers."""
 
     def finish(self) -> Packing:
         """Return the packing as it can be submitted. Raises a QuorateError if a build fails."""
@@ -53,16 +57,17 @@ class Packing(NamedTuple):
 
 
 class ScriptLane(NamedTuple):
-    """`pack` may ask an index, and raises if the lane cannot run the script. `probes` are programs that the same
-    providers offer, and that cost nothing to make."""
+    """One runtime for a script. `pack` may query a package index, and raises if the runtime cannot run the script.
+    `probes` are programs that cost nothing to build and are offered by the same providers, so they can be used to count
+    those."""
 
     pack: Callable[[], Packing]
     probes: Choices
 
 
 class ScriptLanes(NamedTuple):
-    """`forced_by` names the option that allows only native. `packing` is what the draft holds now. `native_loss` says
-    what a script that is written for WebAssembly would lose natively."""
+    """Both runtimes of a script. `forced_by` names the option that requires a native run. `packing` is the draft's
+    current packing. `native_loss` describes what a script written for WebAssembly would lose in a native run."""
 
     native: ScriptLane
     webassembly: ScriptLane

@@ -1,4 +1,4 @@
-"""`quorate.Policy`: the demands of a job as release 0.1.0 named them."""
+"""`quorate.Policy`: a job's requirements on its providers, in the form of release 0.1.0."""
 
 from __future__ import annotations
 
@@ -24,16 +24,14 @@ class FirstDemands(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, demands: Demands) -> FirstDemands:
-        """Convert a job's requirements on its providers, `demands`, to this older form of release 0.1.0, which has four
-        fields.
+        """Convert `demands` to this older form, which keeps only four of its fields.
 
         For internal use.
         """
         return cls(*(getattr(demands, name) for name in cls.__struct_fields__))
 
     def over(self, demands: Demands) -> Demands:
-        """Return a copy of a job's requirements on its providers, `demands`, with the four fields of this older form
-        replaced.
+        """Return a copy of `demands` in which the four fields of this older form are replaced.
 
         For internal use.
         """

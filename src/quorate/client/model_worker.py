@@ -1,4 +1,4 @@
-"""The client's own jailed workers. A stranger's model is read and run only there, never in the user's process."""
+"""The client's jailed worker processes. Untrusted models are parsed and run only there, never in the user's process."""
 
 from __future__ import annotations
 
@@ -16,20 +16,23 @@ from quorate.model.units import MIB
 
 MEMORY_BYTES = 1024 * MIB
 WORKERS_MAX = 3
-"""A split needs one for its head, one for its tail, and sometimes one to check its middle."""
+"""A split model needs a worker for its first layers, one for its last, and sometimes one to check the middle."""
 _T = TypeVar("_T")
 
 
 @cache
 def _own(process: int) -> tuple[ThreadPoolExecutor, WarmWorkers]:
-    """One thread starts all workers, because they end with it. A forked `process` needs its own."""
+    """Return the thread and the worker pool for this process id; a forked process needs its own.
+
+    A single thread starts all workers, because a worker exits when the thread that started it ends.
+    """
     workers = WarmWorkers(PoolSettings(niceness=0), WORKERS_MAX)
     atexit.register(lambda: workers.close() if os.getpid() == process else None)
     return ThreadPoolExecutor(1, "model"), workers
 
 
 def with_worker(digest: bytes, memory_bytes: int, work: Callable[[ModelWorker], _T]) -> Future[_T]:
-    """Does `work` with a worker for this model, in another thread. To cancel the future kills the worker."""
+    """Call `work` with a worker for this model, in another thread. Cancelling the future kills the worker."""
     require_packages()
     thread, workers = _own(os.getpid())
     answer: Future[_T] = Future()

@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 
 async def find_native_request(client: Client, draft: Draft, view: JobView) -> RunRequest | None:
-    """Return the request that runs `draft` natively, if the job of `view` lacked room for its results, the user has
-    named neither that limit nor the runtime, and enough providers offer more."""
+    """Return a request to rerun `draft` natively, or None. A rerun needs a job that hit the output limit, a user who
+    chose neither that limit nor the runtime, and enough providers that offer a higher limit."""
     lanes = open_lanes(draft)
     if view.outcome != "output_limit" or view.kind == NATIVE or "output_bytes" not in draft.left_open:
         return None
     if lanes is None or lanes.native_loss or draft.request is None:
         return None
-    # Natively these would lose anonymity, the jury or the sealing of their data, which only the user may give up.
+    # A native run would cost these jobs their anonymity, jury or sealed data, which only the user may give up.
     if lanes.is_anonymous or not draft.private or draft.data or draft.local_files:
         return None
     forced = lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None)

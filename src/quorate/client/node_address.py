@@ -1,4 +1,4 @@
-"""Finds the address of a user's node: the one in `door.json` beside the keys, or else the local socket."""
+"""Finds the API address of a user's node: the address in `door.json` beside the keys, or else the local socket."""
 
 from __future__ import annotations
 

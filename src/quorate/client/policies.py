@@ -1,7 +1,7 @@
 """The policies of this machine's users, in the file `policies.jsonl` under QUORATE_HOME.
 
-The node has a copy, by which it matches. But the client does not believe its node: it wraps no key for a member that
-its own copy refuses.
+The node uses a copy to match jobs with offers. The client does not trust the node, so it never wraps a job's key for a
+member that the client's own copy rejects.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _read = lru_cache(maxsize=4)(Rulebook.from_bytes)
 
 
 class ProvenQuestion(NamedTuple):
-    """`presentations` are those that hold by `trust`."""
+    """The input of a policy decision, with the credential `presentations` that are valid under `trust`."""
 
     question: JobQuestion
     presentations: tuple[str, ...] = ()
@@ -44,7 +44,7 @@ class ProvenQuestion(NamedTuple):
 
 
 def rulebook_in(home: Path) -> Rulebook:
-    """A file that cannot be read is an error, and never the same as no policy."""
+    """Load the rulebook. A missing file means no policies, but an unreadable file is an error."""
     try:
         return _read((home / POLICIES_FILE).read_bytes())
     except (FileNotFoundError, NotADirectoryError):
@@ -54,7 +54,7 @@ def rulebook_in(home: Path) -> Rulebook:
 
 
 def require_members(book: Rulebook, claims: Callable[[Offer], IssuersClaims], job: Job, drawn: Drawn) -> None:
-    """Raises PolicyRefused unless every member may get the key."""
+    """Raise PolicyRefused unless the enforced policies allow every drawn member to get the job's key."""
     if not book.enforced:
         return
     operators = [""] * len(drawn.offers) if drawn.is_by_channel else drawn.operators
@@ -79,11 +79,11 @@ class OwnPolicies:
         return rulebook_in(self._home)
 
     def check(self, text: SignedText) -> tuple[str, ...]:
-        """Raises BadText, StaleText, TooFewSignatures or BadSignature unless the text may stand."""
+        """Validate `text` and return its signers. Raises BadText, StaleText, TooFewSignatures or BadSignature."""
         return self.book().checked(text, now_ms(), self.trust().resolver(now_ms()))
 
     async def adopt(self, text: SignedText) -> PolicyView:
-        """Lets a policy or an order stand here, and at the user's own node. A tenant's holds for its client only."""
+        """Store a signed policy or order here and at the user's own node. A tenant's is stored only in its client."""
         self.check(text)
         if not self._api.signs_in:
             await self._api.ask(policies.adopt_policy, text.to_bytes())
@@ -96,14 +96,14 @@ class OwnPolicies:
         lock = os.open(self._home / f"{POLICIES_FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
             await_lock(lock)
-            self.check(text)  # another process may have published meanwhile
+            self.check(text)  # another process may have changed the file since the first check
             replace_file(self._home / POLICIES_FILE, (book := self.book().taking(text)).to_bytes())
         finally:
             os.close(lock)
         return book
 
     async def question(self, job: Fields, issuers: Collection[str]) -> ProvenQuestion:
-        """What a policy would be asked about this job now. The credentials are checked here."""
+        """Collect the facts on which a policy would decide this job now. Credentials are verified locally."""
         facts = await self._api.ask(policies.policy_facts, FactsWanted(job["region"]))
         trust = self.trust()
         held = [self._held(one, trust, issuers) for one in facts.offers]
@@ -116,7 +116,7 @@ class OwnPolicies:
         )
 
     async def for_draws(self, answer: Draws) -> Callable[[Job, Drawn], None]:
-        """The check of the members in this answer."""
+        """Return a function that checks the members of a draw in `answer` against the policies."""
         book, shown = self.book(), list[ShownOffer]()
         if book.enforced and book.issuers:
             providers = tuple(sorted({signed.signer.hex() for signed in answer.offers}))

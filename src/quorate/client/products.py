@@ -1,4 +1,4 @@
-"""What the products add to the client. Each is imported at its first use, so that a plain job loads none.
+"""The client attributes through which products are used. Each is imported on first use, so a plain job loads none.
 
 A product adds one property to `ProductNamespaces`, and one to `BlockingNamespaces` for code without asyncio.
 """
@@ -42,7 +42,7 @@ C = TypeVar("C", bound="ProductNamespaces")
 
 
 class ProductNamespaces(ABC):
-    """The base of `Client`. The attributes and `quote` are what a product gets beside the public methods."""
+    """The base class of `Client`. Products may use the attributes below and `quote`, besides the public methods."""
 
     parties: Parties
     api: ApiClient
@@ -67,7 +67,7 @@ class ProductNamespaces(ABC):
         """Speech, translation, embedding, chat and image models that providers sell; see `Models`."""
         from quorate.products.models.client.models import Models
 
-        return Models(cast(Any, self))  # it buys ordinary jobs, as any user of a `Client` does
+        return Models(cast(Any, self))  # `Models` submits ordinary jobs through the public `Client` methods
 
     @cached_property
     def clauses(self) -> Clauses:
@@ -129,7 +129,7 @@ class ProductNamespaces(ABC):
         return await blame_of(evidence)
 
     def _job_hook(self, tier: Tier) -> JobHook | None:
-        """The hook that applies to jobs of this tier."""
+        """Return the hook for jobs of this privacy tier, if there is one."""
         if tier.is_joint:
             from quorate.products.shares.client.sessions.job_hook import SharesHook
 
@@ -138,7 +138,7 @@ class ProductNamespaces(ABC):
 
 
 class BlockingNamespaces(Blocking[C]):
-    """The base of `Quorate`."""
+    """The base class of `Quorate`, with the same products for code without asyncio."""
 
     @property
     def services(self) -> BlockingServices:
@@ -183,11 +183,11 @@ class BlockingNamespaces(Blocking[C]):
         return BlockingTickets(self._client.tickets, self._loop)
 
 
-# Options of public functions that need a product.
+# Entry points for the options of public functions that need a product.
 
 
 async def anonymous_client(home: Path | None, user: str, anonymous: bool | str) -> AnonymousClient:
-    """For `connect(anonymous=...)`: a fresh identity, or the one that has sent the job with this id."""
+    """Return the client for `connect(anonymous=...)`, with a fresh identity or the one that sent the given job id."""
     from quorate.products.anonymity.client.anonymous import aconnect_anonymously, client_of_job
 
     if not isinstance(anonymous, str):
@@ -202,14 +202,14 @@ async def anonymous_client(home: Path | None, user: str, anonymous: bool | str) 
 
 
 def layers_on_shares(layers: FirstLayers, tensors: bytes, options: Mapping[str, Any]) -> Draft:
-    """For `Split.on_shares`."""
+    """Return the draft that runs a model's first layers on secret shares, for `Split.on_shares`."""
     from quorate.products.shares.client.model_layers import draft_on_shares
 
     return draft_on_shares(layers, tensors, options)
 
 
 def open_secure_sum(directory: Path) -> SecureSum:
-    """Opens a proposal for `request release --into`. Raises a QuorateError if it reveals more than a sum."""
+    """Open a proposal for `request release --into`. Raises a QuorateError if it would reveal more than a sum."""
     try:
         import numpy  # noqa: F401
     except ImportError:
@@ -221,7 +221,7 @@ def open_secure_sum(directory: Path) -> SecureSum:
 
 
 def clause_digest(text: bytes, name: str) -> str:
-    """For a proof whose purpose is a clause. Raises BadText if the text is no clause."""
+    """Return a clause's digest, for a proof that is bound to that clause. Raises BadText if `text` is not a clause."""
     from quorate.products.clauses.rules.parser import read_clause
 
     return read_clause(text, name).digest

@@ -1,6 +1,6 @@
-"""Checks the proof of a job with proof `stark` on the client's machine, before its result is shown.
+"""Verifies a job's `stark` proof on the client's machine, before its result is shown.
 
-The check is that of a receipt, so client, ledger and any reader judge the same bytes with the same file.
+It uses the receipt checker, so the client, the ledger and any other reader verify the same bytes with the same code.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ CHECK_LINE = "its proof was checked here"
 
 
 async def proof_of(api: ApiClient, receipt: Receipt) -> bytes:
-    """The file that the receipt names. Raises InvalidField if it names none, or UnknownBlob."""
+    """Download the proof file of a receipt. Raises InvalidField if the job has no proof, or UnknownBlob."""
     if (digest := proof_digest(receipt)) is None:
         raise InvalidField("the job has no proof of its run", field="job", fix="run a function with proof stark")
     return await api.get(digest)
 
 
 async def proved_result(found: Result, receipt: Receipt, api: ApiClient, network: Digest) -> Result:
-    """`found` with its statement. Raises BadProof unless the proof holds for this very job and output, or OtherVersion
-    if the network has another proof system."""
+    """Verify the proof, and return `found` with the proved statement attached. Raises BadProof unless the proof is
+    valid for exactly this job and output, or OtherVersion if the network uses another proof system."""
     if found.status == RunStatus.PROOF_TOO_LONG:
         raise too_long()
     if proof_digest(receipt) is None:

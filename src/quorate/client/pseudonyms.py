@@ -1,4 +1,4 @@
-"""Identities for single purposes. Each follows from the vault, and has a folder and an account of its own."""
+"""Pseudonyms: single-purpose identities that are derived from the vault, each with its own directory and account."""
 
 from __future__ import annotations
 
@@ -22,12 +22,13 @@ from quorate.messaging.signed_transactions import own_registration
 from quorate.model.users.grant import did_of
 
 ALLOWANCE_MICRO = 200_000_000
-"""Every payment to a pseudonym has this amount, so that the amount links nothing."""
+"""Every payment to a pseudonym has this amount, so that the amount cannot link a pseudonym to its owner."""
 
 
 class IdentityView(msgspec.Struct, frozen=True):
-    """`name` is empty for the first identity. `user` is for `quorate.connect`. The first of `vaults` seals new jobs.
-    `door` is empty unless the key has joined a tenant."""
+    """A description of one identity. `name` is empty for the main identity. `user` is the argument for
+    `quorate.connect`. The first of `vaults` seals new jobs. `door` is the node's API URL if the identity has joined a
+    tenant, or else empty."""
 
     name: str
     user: str
@@ -50,12 +51,12 @@ def _view(root: Path, name: str) -> IdentityView:
 
 
 def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
-    """Makes the keys, and sends nothing. The same vault, network and purpose always give the same keys."""
+    """Derive and store a pseudonym's keys offline. The same vault, network and purpose always give the same keys."""
     root = home_folder(str(home))
     folder = root / pseudonym_folder(purpose)
     first = Keyring(root / USER)
     network = value_digest(load_genesis(root))
-    first.identity()  # a provider's machine has no user, and must not get one here
+    first.identity()  # fails on a provider's machine, which has no user and must not get one here
     if (folder / "identity.key").exists():
         raise NameTaken(f"you already have a pseudonym {purpose}", field="name", fix=f"use it with --as {purpose}")
     Keyring(folder).begin(*first.vault(secrets.token_bytes).pseudonym(network, purpose))
@@ -63,7 +64,7 @@ def new_pseudonym(purpose: str, home: str | Path = "") -> IdentityView:
 
 
 async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
-    """Opens its account, so that it can be paid."""
+    """Open the pseudonym's account on the ledger, so that it can receive payments."""
     root = home_folder(str(home))
     keyring = pseudonym_keyring(root, purpose)
     if address_in(keyring.folder) or not (root / "node").is_dir():
@@ -84,8 +85,8 @@ async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
 
 
 async def fund_pseudonym(purpose: str, home: str | Path = "") -> None:
-    """Opens its account, and pays one allowance from the account of the user's own node. Each job names that node
-    anyway, so the payment shows nothing more. Raises TooFewCredits."""
+    """Open the pseudonym's account, and pay it one allowance from the account of the user's own node. Every job names
+    that node anyway, so the payment reveals nothing new. Raises TooFewCredits."""
     identity = await open_pseudonym(purpose, home)
     async with await aconnect(home_folder(str(home)), "node") as node:
         try:

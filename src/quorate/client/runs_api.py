@@ -1,4 +1,4 @@
-"""The routes of `quorate api` that run a script: they seal, sign and open for a program that has only HTTP."""
+"""The routes of `quorate api` that run a script. They encrypt, sign and decrypt for callers that only have HTTP."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ from quorate.receipt.verify import to_json
 from quorate.verify.methods import DEFAULT_FOR_ONE, choose_proof
 
 SUFFIXES = (".py", ".ipynb")
-"""No source for a compiler: it would run here, and could build a file of this machine into the program."""
+"""The accepted file types. Compiled languages are excluded: a compiler would run here and could embed local files."""
 AS_A_FORM = "send a form: curl -F program=@script.py -F file=@data.csv"
 NO_VOTE = "no vote: only one machine reported this result"
 
 
 class RunsApi:
-    """An ASGI app. It leaves all other paths to `others`."""
+    """An ASGI app that serves the paths under `RUNS`, and passes all other requests to `others`."""
 
     def __init__(self, client: Client, key: str, others: ASGIApp) -> None:
         self._client = client
@@ -80,7 +80,7 @@ class RunsApi:
             response = await handler(self._client, with_body(request, body))
             await response(request.scope, request.receive, send)
 
-        # A job that is half submitted would hold credits until its clock runs out.
+        # Only a GET is cancelled on disconnect: a half-submitted job would lock credits until it times out.
         await (send_until_gone(respond(), request.receive) if request.method == "GET" else respond())
 
 
@@ -113,7 +113,7 @@ def _require_known(names: Collection[str], known: Collection[str]) -> None:
             )
 
 
-# Sending
+# Submitting runs
 # ----------------------------------------------------------------------------------------------------------------------
 
 
@@ -131,7 +131,7 @@ async def start_run(client: Client, request: Request) -> Response:
 
 
 class _StrictParser(MultiPartParser):
-    """Starlette reads a text that is no UTF-8 as Latin-1, and drops the last part of a form that is cut off."""
+    """A form parser that rejects two inputs that Starlette accepts: text that is not UTF-8, and a truncated form."""
 
     _is_whole = False
 
@@ -186,7 +186,8 @@ async def _draft(request: Request, warnings: list[str]) -> Draft:
 
 
 def _checked(form: Form) -> Form:
-    """A page offers only what it reads. A program can send anything, and none of it may be dropped."""
+    """Validate the form strictly, so that no field is silently ignored. Unlike a web page, a caller can send
+    anything."""
     _require_known(form.fields, FIELDS)
     for name in form.fields:
         count = len(form.fields.getlist(name))
@@ -221,7 +222,7 @@ def _checked(form: Form) -> Form:
 
 
 async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
-    """As in the SDKs, a job that names no proof runs without a vote where too few providers fit."""
+    """Fit the draft to the offers. As in the SDKs, a job with the default proof skips the vote if too few fit."""
     try:
         fitted, found = await client.fit(draft)
     except errors.CohortTooLarge as error:
@@ -231,7 +232,7 @@ async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
         fitted, found = await client.fit(alone)
         if found.error == type(error).__name__:  # only the user may decide to trust a single provider
             raise
-        fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # so that its key still names this draft
+        fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # keeps its idempotency key valid
         warnings.append(f"the job gets no vote, because {error.message}; proof=quorum demands one")
     if found.error:
         said, fix = errors.cause_and_fix(found.detail)
@@ -248,7 +249,7 @@ async def cancel_run(client: Client, request: Request) -> Response:
     return await _described(client, request, view)
 
 
-# Reading
+# Reading results
 # ----------------------------------------------------------------------------------------------------------------------
 
 
@@ -279,7 +280,7 @@ async def run_file(client: Client, request: Request) -> Response:
         return Response(content, headers=PRIVATE, media_type=BYTES)
     assert isinstance(content.source, NodeSource)
     parts = content.source.stream(content.file)
-    first = await asyncio.to_thread(next, parts)  # A failure of the first part can still get its own status.
+    first = await asyncio.to_thread(next, parts)  # Read now, so that a failure can still set the HTTP status.
     headers = {**PRIVATE, "content-length": str(content.file.size_bytes)}
     return StreamingResponse(chain([first], parts), headers=headers, media_type=BYTES)
 
@@ -290,7 +291,7 @@ async def run_receipt(client: Client, request: Request) -> Response:
 
 
 async def _job(client: Client, request: Request) -> JobView:
-    """The key does not open what its owner has run by command or from Python."""
+    """Return the requested job if it was uploaded as a form. The API key gives no access to its owner's other jobs."""
     view = await client.status(request.path_params["job"])
     origin = client.origin_of(view.job)
     if origin is None or origin.folder or not origin.script:
@@ -303,7 +304,7 @@ async def _job(client: Client, request: Request) -> JobView:
 
 
 async def _good_result(client: Client, request: Request) -> Result:
-    """Bare bytes could not say that they are only a part, or that a jury has refuted them."""
+    """Wait for the result, and raise if it failed or a jury refuted it: a raw response could not flag either case."""
     view = await _job(client, request)
     if view.refuted_by:
         fix = "run the job again; the description of this run still has the refuted output"
@@ -343,7 +344,7 @@ async def _with_result(client: Client, shown: RunResult, view: JobView, url: str
     if view.refuted_by:
         warnings.insert(0, describe_refutation(view))
     files = list_contents(result.files()) if result.ok else {}
-    is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a second run by chance is no vote
+    is_voted = view.proof != DEFAULT_FOR_ONE and view.agreed > 1  # as in the SDKs, a random rerun is not a vote
     output = None
     with suppress(UnicodeDecodeError):
         output = result.decrypt().decode()

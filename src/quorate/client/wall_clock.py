@@ -1,4 +1,4 @@
-"""The wall clock of clients and commands. A node has its own, among its ports."""
+"""The wall clock for clients and commands. A node does not use it, because its clock is injected."""
 
 import time
 

@@ -1,22 +1,22 @@
 """Verifies who was drawn, before the client wraps the input key for anyone (protocol messages 3 and 4).
 
-The requester's node must not read the input, so it must not decide who reads it either. The client checks the draw in
-this order. If one check fails, the draw is refused and no key is wrapped:
+The requester's node must not read the input, so it must not decide who reads it either. The client makes these checks
+in order. If one fails, the draw is refused and no key is wrapped:
 
-1. the agreement is for this job, on its terms, and signed by the node that the job names;
-2. the escrow of this agreement is open: a ledger event, proven under a checkpoint that the ledger of the genesis
-   signed; neither requester nor node is a key of that ledger;
-3. the roster is the one the agreement commits to, and both keep to the job's tier and its choice of operators;
-4. the order follows from agreement and beacon; it is computed here. Rounds and reserves are no more than the roster
-   allows;
-5. each member's offer is the one in the roster, signed by that member, of the agreed engine, alive when the escrow
-   opened, and within the requester's demands.
+1. The agreement is for this job, has the job's terms, and is signed by the node that the job names.
+2. The agreement's escrow is open, as proven by a ledger event under a checkpoint that this network's ledger signed.
+   Neither the requester nor its node holds a signing key of that ledger.
+3. The agreement commits to the roster (the list of candidates), and both respect the job's tier and operator choice.
+4. The client computes the draw order from the agreement and the beacon. The roster must be large enough for the agreed
+   rounds and reserves.
+5. Each member's offer is the one in the roster, is signed by that member, has the agreed engine, had not expired when
+   the escrow opened, and meets the requester's demands.
 
-If a channel pays, nobody is drawn. The only member is then the provider to which the user's own key opened it.
-Nobody has checked its operator, so a job that names or shuns operators is refused.
+If a payment channel pays, there is no draw: the only member is the provider to which the user opened the channel. That
+provider's operator is unverified, so a job that requires or excludes operators is refused.
 
-Draws in one answer share rosters, offers, keys and signatures. `DrawEvidence` checks these once for each answer.
-Nothing is carried over to the next answer.
+The draws in one response share rosters, offers, keys and signatures. `DrawEvidence` caches the checked offers for that
+response only.
 """
 
 from __future__ import annotations
@@ -54,9 +54,9 @@ from quorate.verify.methods import method_of
 
 
 class Drawn(NamedTuple):
-    """A verified draw: the agreement's digest, and the offers of the members who may get the key of the job, in draw
-    order. So many are `needed` for a result. `evidence` is that of their enclaves, once it is verified. Nobody has
-    checked the `operators` if the job `is_by_channel`."""
+    """A verified draw: the agreement's digest, and the offers of the members who may get the job's key, in draw order.
+    `needed` is the number of members required for a result. `evidence` holds their enclave attestations, once verified.
+    The `operators` are unverified if `is_by_channel` is set."""
 
     agreement: Digest
     offers: tuple[Offer, ...]
@@ -67,7 +67,7 @@ class Drawn(NamedTuple):
 
 
 class DrawEvidence(NamedTuple):
-    """The evidence for the draws of one answer, by digest, and the offers that have been checked already."""
+    """The rosters and signed offers of one response, by digest. `members` caches the offers that are verified."""
 
     rosters: dict[Digest, Roster]
     offers: dict[Digest, Signed]
@@ -75,8 +75,8 @@ class DrawEvidence(NamedTuple):
 
 
 class DrawVerifier:
-    """Signs for the client and verifies the signatures of others, on one network. It remembers verified stamps. Several
-    threads may use it."""
+    """Signs for the client and verifies others' signatures on one network. It is thread-safe, and caches verified
+    stamps. A stamp is one signature over a batch of messages."""
 
     def __init__(self, identity: Identity, genesis: Genesis, draw: Callable[[int], bytes]) -> None:
         self.genesis = genesis
@@ -90,16 +90,17 @@ class DrawVerifier:
         self._verifier = EvidenceVerifier(self.network, directory, BatchSignatures(_no_stamp))
 
     def sign_jobs(self, jobs: Sequence[tuple[JobId, bytes]]) -> tuple[list[Signed], Stamp]:
-        """Signs all `jobs` with one stamp. Each job is its id and its bytes; the id is their digest."""
+        """Sign all `jobs` with one stamp. Each job is a pair of its id, which is its digest, and its bytes."""
         return self.sign("job", [(Digest(job_id), body) for job_id, body in jobs])
 
     def sign(self, type_tag: str, bodies: Sequence[tuple[Digest, bytes]]) -> tuple[list[Signed], Stamp]:
-        """Signs all `bodies` with one stamp. Each comes with its digest under `type_tag`."""
+        """Sign all `bodies` with one stamp. Each is a pair of its digest under `type_tag` and its bytes."""
         named = [(type_tag, key, body) for key, body in bodies]
         return sign_bodies(self.identity, self.network, named, draw_salts(self._draw, len(bodies)))
 
     def evidence(self, answer: Draws) -> DrawEvidence:
-        """The evidence in `answer`. Only its handovers are verified yet; a wrong one raises PeerError."""
+        """Index the evidence in `answer`. Only its validator handovers are verified here; a bad one raises
+        PeerError."""
         with self._lock:
             for handover in answer.handovers[self._validators.newest.era :]:
                 self._validators.add(handover)
@@ -115,7 +116,7 @@ class DrawVerifier:
         )
 
     def sales(self, answer: TicketSales) -> list[TicketsSold]:
-        """The issuer's keys, as the ledger has proven them. Raises PeerError."""
+        """Return the ledger events that list the issuer's ticket keys. Raises PeerError if one is not proven."""
         self.evidence(Draws((), answer.handovers, (), (), (), answer.stamps))
         with self._lock:
             for bundle in self._validators.keys.values():
@@ -133,7 +134,7 @@ class DrawVerifier:
         return found
 
     def check(self, draw: Draw, evidence: DrawEvidence, job: Job, job_id: JobId) -> Drawn:
-        """The members of `draw`. If it raises PeerError or PolicyRefused, do not wrap the key."""
+        """Verify `draw` and return its members. If this raises PeerError or PolicyRefused, do not wrap the key."""
         with self._lock:
             terms = self._terms(draw, job, job_id)
             agreement = body_digest("agreement", draw.agreement.body)
@@ -238,7 +239,8 @@ class DrawVerifier:
         return offer
 
     def _promised(self, entry: RosterEntry, offers: dict[Digest, Signed]) -> Offer:
-        """The offer that a roster entry names, as its member signed it. This check does not depend on the job."""
+        """Return the offer of a roster entry, after checking that its member signed it. The job plays no part in
+        this."""
         signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
         if signed is None or signed.noun != "offer" or signed.signer != entry.provider:
             raise BadSignature(
@@ -257,7 +259,7 @@ class DrawVerifier:
         return offer
 
     def _refuse_by_demands(self, offer: Offer, job: Job) -> None:
-        """Checks the requester's demands again, because the client does not trust the node to have done so."""
+        """Check the requester's demands again, because the client does not trust the node to have done so."""
         demands, name = job.core.demands, offer.provider.hex()[:8]
         if found := misfit(job.core, offer):
             fix = "tell your node's operator that it chose a provider that the job excludes"
@@ -278,7 +280,7 @@ class DrawVerifier:
 
 
 def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Funding) -> tuple[RosterEntry, ...]:
-    """The roster entries of the members who get the key. Refuses more rounds or reserves than the roster allows,
+    """Return the roster entries of the members who get the key. Refuse more rounds or reserves than the roster allows,
     because more members could then read the input."""
     size = method_of(terms.proof).places
     providers = [entry.provider for entry in roster.entries]
@@ -307,5 +309,5 @@ def offer_of(body: bytes) -> Offer:
 
 
 def _no_stamp(key: Digest) -> Stamp | None:
-    """Looks nothing up: an answer must bring all of its stamps."""
+    """Return None: stamps are never looked up elsewhere, because a response must include all that it uses."""
     return None
