@@ -67,19 +67,19 @@ def gaussian(sigma: int, below: Below) -> int:
     """Return a random integer k, with a probability proportional to exp(-k^2 / (2 sigma^2))."""
     while True:
         size = below(sigma)
-        if not _happens(Fraction(size, sigma), below):
+        if not _bernoulli_exp(Fraction(size, sigma), below):
             continue
-        while _happens(Fraction(1), below):
+        while _bernoulli_exp(Fraction(1), below):
             size += sigma
         is_negative = below(2)
-        if (size or not is_negative) and _happens(Fraction((size - sigma) ** 2, 2 * sigma * sigma), below):
+        if (size or not is_negative) and _bernoulli_exp(Fraction((size - sigma) ** 2, 2 * sigma * sigma), below):
             return -size if is_negative else size
 
 
-def _happens(rate: Fraction, below: Below) -> bool:
+def _bernoulli_exp(rate: Fraction, below: Below) -> bool:
     """Return True with probability exp(-rate)."""
     while rate > 1:
-        if not _happens(Fraction(1), below):
+        if not _bernoulli_exp(Fraction(1), below):
             return False
         rate -= 1
     count = 1

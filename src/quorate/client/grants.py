@@ -90,25 +90,25 @@ class GrantsClient:
         function, sealed, data = "", b"", b""
         public = await self.key_of(recipient)  # for every kind, to detect a mistyped recipient
         if kind == "function":
-            thing, function = await self._function(what)
+            target, function = await self._function(what)
         elif kind == "data":
             granted = self._keys.keyring.data(what).data
-            thing = use_of(chunk_list(granted)).digest
+            target = use_of(chunk_list(granted)).digest
             data = wrapped_data(granted, self._parties, recipient, public, self._draw)
             sealed = blob_digest(data)
         elif kind == "blob":
-            thing = endpoints.digest_named(what)
+            target = endpoints.digest_named(what)
             if (await self._ask(endpoints.missing_blobs, Ids((what,)))).digests:
                 raise UnknownBlob("the node has no blob with this digest", field="digest", fix="upload the blob first")
         else:
             view = await status_of(self._api, what)
-            thing = endpoints.digest_named(view.job)
+            target = endpoints.digest_named(view.job)
             if kind == "result" and not view.is_public:
-                sealed = await self._wrapped(JobId(thing), recipient, public)
+                sealed = await self._wrap_job_key(JobId(target), recipient, public)
         network, owner, node = self._parties
         until = Millis(now_ms() + days * DAY_MS)
         grant = AccessGrant(
-            network, node, owner, recipient, kind, thing, function, sealed, until, self._draw(DIGEST_BYTES)
+            network, node, owner, recipient, kind, target, function, sealed, until, self._draw(DIGEST_BYTES)
         )
         signature = self._identity.sign(GRANT_DOMAIN, network, value_digest(grant))
         return await self._ask(grants.add_grant, GrantOrder(grant, self._identity.bundle, signature, data))
@@ -130,7 +130,7 @@ class GrantsClient:
         assert head is not None
         return contract, function_named(head.deployment.contract.functions, function).name
 
-    async def _wrapped(self, job: JobId, recipient: NodeId, public: bytes) -> bytes:
+    async def _wrap_job_key(self, job: JobId, recipient: NodeId, public: bytes) -> bytes:
         keys = await self._keys.of(job)
         if not keys.input_secret:
             raise NotAllowed(
@@ -139,11 +139,11 @@ class GrantsClient:
                 fix="ask the job's owner",
             )
         if keys.job.parts:
-            said = (
+            message = (
                 "a result on shares needs the key of the input, so it cannot be granted without also revealing the "
                 "job's secret input"
             )
-            raise PolicyRefused(said, field="job", fix="send the result yourself, or grant the kind job")
+            raise PolicyRefused(message, field="job", fix="send the result yourself, or grant the kind job")
         return wrapped_for(keys, recipient, public)
 
     async def list(self) -> tuple[GrantView, ...]:

@@ -77,32 +77,32 @@ def upload_folder(note: Callable[[str], None]) -> Iterator[tuple[Path, Callable[
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         try:
             yield Path(folder), lambda line: note(line.replace(f"{folder}/", ""))
-        except QuorateError as fault:
-            fault.message, fault.field = (text.replace(f"{folder}/", "") for text in (fault.message, fault.field))
-            if isinstance(fault, MissingPackage):  # the default fix may refer to a file in the current directory
-                fault.fix = "send the module as a file, list its package in a `# /// script` block, or use quorate run"
+        except QuorateError as error:
+            error.message, error.field = (text.replace(f"{folder}/", "") for text in (error.message, error.field))
+            if isinstance(error, MissingPackage):  # the default fix may refer to a file in the current directory
+                error.fix = "send the module as a file, list its package in a `# /// script` block, or use quorate run"
             raise
 
 
 def shell_words(arguments: str) -> list[str]:
     try:
         return shlex.split(arguments)
-    except ValueError as fault:
+    except ValueError as error:
         raise InvalidField(
-            f"the arguments cannot be parsed: {fault}", field="arguments", fix="quote the arguments as in a shell"
+            f"the arguments cannot be parsed: {error}", field="arguments", fix="quote the arguments as in a shell"
         ) from None
 
 
 def draft_of(form: Form, notes: list[str]) -> Draft:
     with upload_folder(notes.append) as (folder, note):
-        request = replace(_request(form, folder), note=note)
-        builder = _builder(request, is_proved=method_named(form.text("proof")).is_proved)
+        request = replace(_read_request(form, folder), note=note)
+        builder = _make_builder(request, is_proved=method_named(form.text("proof")).is_proved)
     for listing in (file.filename for file in form.files("file") if file.filename in PACKAGE_LISTS):
         notes.append(f"{listing} chooses no packages for an upload; specify versions in a `# /// script` block")
-    if (tier := _tier(form)).step_ms:
+    if (tier := _read_tier(form)).step_ms:
         builder.privacy(*tier.privacy)
-    _give_proof(builder, form)
-    builder.privacy(*_tier(form).privacy)
+    _set_proof(builder, form)
+    builder.privacy(*_read_tier(form).privacy)
     if allowed := form.text("allow"):
         builder.allow(allowed)
     builder.buy(form.text("buy") or NOW)
@@ -113,11 +113,11 @@ def draft_of(form: Form, notes: list[str]) -> Draft:
     return replace(builder.build(), name=Path(request.program).name)
 
 
-def _tier(form: Form) -> Tier:
+def _read_tier(form: Form) -> Tier:
     return tier_called(form.text("privacy") or "sealed")
 
 
-def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
+def _make_builder(request: RunRequest, *, is_proved: bool) -> Builder:
     """Return the job's builder. A contract's arguments are its function name, then NAME=VALUE for each parameter."""
     path, (function, *words) = Path(request.program), request.arguments or ("",)
     if not (is_proved or is_contract(path)):
@@ -141,11 +141,13 @@ def _builder(request: RunRequest, *, is_proved: bool) -> Builder:
     return builder.everyday(request.limits)
 
 
-def _request(form: Form, folder: Path) -> RunRequest:
-    tier = _tier(form)
+def _read_request(form: Form, folder: Path) -> RunRequest:
+    tier = _read_tier(form)
     if tier.is_joint:
-        said = "a script for secret shares runs on this machine with your permissions, so a web page may not start it"
-        raise PolicyRefused(said, field="privacy", fix="use quorate run SCRIPT --file TABLE --privacy shares")
+        message = (
+            "a script for secret shares runs on this machine with your permissions, so a web page may not start it"
+        )
+        raise PolicyRefused(message, field="privacy", fix="use quorate run SCRIPT --file TABLE --privacy shares")
     if tier.is_split:
         fix = f"use quorate run MODEL.onnx --input FILE --privacy {tier.name}"
         raise PolicyRefused("this page cannot cut and test a model", field="privacy", fix=fix)
@@ -162,11 +164,11 @@ def _request(form: Form, folder: Path) -> RunRequest:
         )
     limits = {limit: count * unit for limit, (name, unit) in LIMITS.items() if (count := form.number(name)) is not None}
     return RunRequest(
-        program=_saved(programs[0], folder),
+        program=_save_upload(programs[0], folder),
         arguments=shell_words(form.text("arguments")),
-        files=[f"{file.filename}={_saved(file, folder)}" for file in form.files("file")],
+        files=[f"{file.filename}={_save_upload(file, folder)}" for file in form.files("file")],
         inputs=[b"".join([*map(str.encode, form.texts("input")), *(file.file.read() for file in form.files("input"))])],
-        environment=dict(map(_variable, form.texts("env"))),
+        environment=dict(map(_parse_variable, form.texts("env"))),
         runtime=form.text("runtime"),
         seed=form.number("seed"),
         public=not tier.wraps_keys,
@@ -176,7 +178,7 @@ def _request(form: Form, folder: Path) -> RunRequest:
     )
 
 
-def _variable(entry: str) -> tuple[str, str]:
+def _parse_variable(entry: str) -> tuple[str, str]:
     """Parse NAME=value. Unlike `--env NAME`, a form never takes a value from this machine's environment."""
     name, equals, value = entry.partition("=")
     if not (name and equals):
@@ -186,7 +188,7 @@ def _variable(entry: str) -> tuple[str, str]:
     return name, value
 
 
-def _saved(upload: UploadFile, folder: Path) -> Path:
+def _save_upload(upload: UploadFile, folder: Path) -> Path:
     name = upload.filename or ""
     if "=" in name or path_fault(name):
         raise InvalidField(
@@ -196,12 +198,12 @@ def _saved(upload: UploadFile, folder: Path) -> Path:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         with (folder / name).open("xb") as file:
             shutil.copyfileobj(upload.file, file)
-    except OSError as fault:
-        raise InvalidField(f"{name[:80]}: {fault.strerror}", field="file", fix="choose each file once") from None
+    except OSError as error:
+        raise InvalidField(f"{name[:80]}: {error.strerror}", field="file", fix="choose each file once") from None
     return folder / name
 
 
-def _give_proof(builder: Builder, form: Form) -> None:
+def _set_proof(builder: Builder, form: Form) -> None:
     if not form.text("proof") and form.number("replication") is None:
         return  # keep the builder's default, which depends on whether providers can vote on this program
     method, replicas = form.text("proof") or QUORUM.method, form.number("replication")

@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 
 @cache
-def _own(process: int) -> tuple[ThreadPoolExecutor, WarmWorkers]:
+def _get_pool(process: int) -> tuple[ThreadPoolExecutor, WarmWorkers]:
     """Return the thread and the worker pool for this process id; a forked process needs its own.
 
     A single thread starts all workers, because a worker exits when the thread that started it ends.
@@ -34,7 +34,7 @@ def _own(process: int) -> tuple[ThreadPoolExecutor, WarmWorkers]:
 def with_worker(digest: bytes, memory_bytes: int, work: Callable[[ModelWorker], _T]) -> Future[_T]:
     """Call `work` with a worker for this model, in another thread. Cancelling the future kills the worker."""
     require_packages()
-    thread, workers = _own(os.getpid())
+    thread, workers = _get_pool(os.getpid())
     answer: Future[_T] = Future()
 
     def serve() -> None:
@@ -47,8 +47,8 @@ def with_worker(digest: bytes, memory_bytes: int, work: Callable[[ModelWorker], 
         answer.set_result(found)
 
     def pass_on(served: Future[None]) -> None:
-        if (fault := served.exception()) and not answer.cancelled():
-            answer.set_exception(fault)
+        if (error := served.exception()) and not answer.cancelled():
+            answer.set_exception(error)
 
     thread.submit(serve).add_done_callback(pass_on)
     return answer

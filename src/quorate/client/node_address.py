@@ -21,18 +21,18 @@ def address_in(folder: Path) -> DoorAddress | None:
         path.stat()
     except (FileNotFoundError, NotADirectoryError):
         return None
-    except OSError as fault:
-        raise InvalidField(f"{path}: {fault}", field="door", fix="correct the file") from None
+    except OSError as error:
+        raise InvalidField(f"{path}: {error}", field="door", fix="correct the file") from None
     return read_settings(path, DoorAddress, "door")
 
 
 def api_client_of_process(home: Path, name: str) -> ApiClient:
-    there = sorted(path.parent.name for path in home.glob("*/config.json"))
-    if name not in there:
+    names = sorted(path.parent.name for path in home.glob("*/config.json"))
+    if name not in names:
         raise InvalidField(
             f"there is no process {name[:40]!r} in this home directory (QUORATE_HOME) to connect to",
             field="of",
-            limit=", ".join(there),
+            limit=", ".join(names),
             fix="choose one of these processes",
         )
     return ApiClient(home / name / Path(DOOR).name)

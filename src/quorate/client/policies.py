@@ -87,12 +87,12 @@ class OwnPolicies:
         self.check(text)
         if not self._api.signs_in:
             await self._api.ask(policies.adopt_policy, text.to_bytes())
-        view = view_of(await asyncio.to_thread(self._keep, text), text.digest)
+        view = view_of(await asyncio.to_thread(self._store, text), text.digest)
         for warning in view.warnings:
             logging.getLogger(__name__).warning("%s", warning)
         return view
 
-    def _keep(self, text: SignedText) -> Rulebook:
+    def _store(self, text: SignedText) -> Rulebook:
         lock = os.open(self._home / f"{POLICIES_FILE}.lock", os.O_CREAT | os.O_RDWR | os.O_CLOEXEC, 0o600)
         try:
             await_lock(lock)

@@ -68,11 +68,11 @@ async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
     root = home_folder(str(home))
     keyring = pseudonym_keyring(root, purpose)
     if address_in(keyring.folder) or not (root / "node").is_dir():
-        said, fix = (
+        message, fix = (
             "this works only for a pseudonym at your own node",
             f"run quorate tenant join INVITATION --as {purpose}",
         )
-        raise PolicyRefused(said, field="name", fix=fix)
+        raise PolicyRefused(message, field="name", fix=fix)
     identity, api = keyring.identity(), ApiClient(root / DOOR)
     async with await aconnect(root, pseudonym_folder(purpose)) as pseudonym:
         try:

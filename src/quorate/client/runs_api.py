@@ -71,7 +71,7 @@ class RunsApi:
 
     async def _serve(self, request: Request, held: ExitStack, send: Send) -> None:
         require_key(request, self._key)
-        handler = _handler_of(request)
+        handler = _find_handler(request)
         _require_known(request.query_params, ["wait"] if handler is run_result else [])
         refuse_above(INPUT_BYTES_MAX, declared_size(request) or 0, "use quorate data add, and quorate run --data")
         body = await whole_body(request, INPUT_BYTES_MAX if handler is start_run else 0, self._bodies, b"", held)
@@ -84,7 +84,7 @@ class RunsApi:
         await (send_until_gone(respond(), request.receive) if request.method == "GET" else respond())
 
 
-def _handler_of(request: Request) -> Callable[[Client, Request], Awaitable[Response]]:
+def _find_handler(request: Request) -> Callable[[Client, Request], Awaitable[Response]]:
     for handler in (start_run, run_result, run_output, run_file, run_receipt, cancel_run):
         route = ROUTES[handler.__name__]
         pattern = compile_path(route.path.replace("{path}", "{path:path}"))[0]
@@ -95,10 +95,10 @@ def _handler_of(request: Request) -> Callable[[Client, Request], Awaitable[Respo
 
 
 async def _no_route(client: Client, request: Request) -> Response:
-    said = f"this API has no route {request.method[:16]} {request.scope['path'][:120]!a}"
+    message = f"this API has no route {request.method[:16]} {request.scope['path'][:120]!a}"
     routes = ", ".join(f"{route.method} {route.path}" for route in ROUTES.values())
     return refusal(
-        errors.UserError(said, field="path", limit=routes, fix="use one of these routes"), HTTPStatus.NOT_FOUND
+        errors.UserError(message, field="path", limit=routes, fix="use one of these routes"), HTTPStatus.NOT_FOUND
     )
 
 
@@ -119,10 +119,10 @@ def _require_known(names: Collection[str], known: Collection[str]) -> None:
 
 async def start_run(client: Client, request: Request) -> Response:
     warnings: list[str] = []
-    draft = await _draft(request, warnings)
+    draft = await _read_draft(request, warnings)
     key = request.headers.get(idempotency.HEADER, "")
     if not (key and await client.knows(key, draft)):
-        draft = await _fitted(client, draft, warnings)
+        draft = await _fit_draft(client, draft, warnings)
     view = await client.status(await client.submit(draft, key))
     if view.replicas < draft.proof.replicas and draft.seeks_quorum:
         warnings.append(f"only {view.replicas} providers could run the job, so all {view.replicas} must agree")
@@ -162,7 +162,7 @@ class _StrictParser(MultiPartParser):
         return fields
 
 
-async def _draft(request: Request, warnings: list[str]) -> Draft:
+async def _read_draft(request: Request, warnings: list[str]) -> Draft:
     if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
         raise errors.InvalidField("the request body is not multipart/form-data", field="body", fix=AS_A_FORM)
     try:
@@ -170,7 +170,7 @@ async def _draft(request: Request, warnings: list[str]) -> Draft:
     except (MultiPartException, ValueError) as fault:
         raise errors.InvalidField(f"the request body cannot be parsed: {fault}", field="body", fix=AS_A_FORM) from None
     try:
-        draft = await asyncio.to_thread(draft_of, _checked(Form(fields)), warnings)
+        draft = await asyncio.to_thread(draft_of, _validate_form(Form(fields)), warnings)
     except errors.UnsentFiles as error:
         error.fix = "add -F 'file=@PATH;filename=PATH' for each, or -F skip-missing=yes"
         raise
@@ -185,7 +185,7 @@ async def _draft(request: Request, warnings: list[str]) -> Draft:
     return draft
 
 
-def _checked(form: Form) -> Form:
+def _validate_form(form: Form) -> Form:
     """Validate the form strictly, so that no field is silently ignored. Unlike a web page, a caller can send
     anything."""
     _require_known(form.fields, FIELDS)
@@ -221,7 +221,7 @@ def _checked(form: Form) -> Form:
     return form
 
 
-async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
+async def _fit_draft(client: Client, draft: Draft, warnings: list[str]) -> Draft:
     """Fit the draft to the offers. As in the SDKs, a job with the default proof skips the vote if too few fit."""
     try:
         fitted, found = await client.fit(draft)
@@ -235,17 +235,17 @@ async def _fitted(client: Client, draft: Draft, warnings: list[str]) -> Draft:
         fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # keeps its idempotency key valid
         warnings.append(f"the job gets no vote, because {error.message}; proof=quorum demands one")
     if found.error:
-        said, fix = errors.cause_and_fix(found.detail)
+        message, fix = errors.cause_and_fix(found.detail)
         if found.needed_micro:
             fix = fix or f"pass -F budget={found.needed_micro} (micro-credits), or more"
         raise error_named(
-            found.error, said, field="job", fix=fix or "run quorate quote to see who was left out, and why"
+            found.error, message, field="job", fix=fix or "run quorate quote to see who was left out, and why"
         )
     return fitted
 
 
 async def cancel_run(client: Client, request: Request) -> Response:
-    view = await client.cancel((await _job(client, request)).job)
+    view = await client.cancel((await _find_job(client, request)).job)
     return await _described(client, request, view)
 
 
@@ -255,7 +255,7 @@ async def cancel_run(client: Client, request: Request) -> Response:
 
 async def run_result(client: Client, request: Request) -> Response:
     wait_s = Form(request.query_params).number("wait")
-    view = await _job(client, request)
+    view = await _find_job(client, request)
     with suppress(TimeoutError):
         async with asyncio.timeout(wait_s):
             await client.wait_settled(view.job)
@@ -263,11 +263,11 @@ async def run_result(client: Client, request: Request) -> Response:
 
 
 async def run_output(client: Client, request: Request) -> Response:
-    return Response((await _good_result(client, request)).decrypt(), headers=PRIVATE, media_type=BYTES)
+    return Response((await _require_result(client, request)).decrypt(), headers=PRIVATE, media_type=BYTES)
 
 
 async def run_file(client: Client, request: Request) -> Response:
-    files = list_contents((await _good_result(client, request)).files())
+    files = list_contents((await _require_result(client, request)).files())
     if (path := request.path_params["path"]) not in files:
         error = errors.UserError(
             f"the script did not create {path[:80]!r}",
@@ -286,11 +286,11 @@ async def run_file(client: Client, request: Request) -> Response:
 
 
 async def run_receipt(client: Client, request: Request) -> Response:
-    view = await client.wait_settled((await _job(client, request)).job)
+    view = await client.wait_settled((await _find_job(client, request)).job)
     return Response(to_json(await client.receipt(view.job)), headers=PRIVATE, media_type=JSON)
 
 
-async def _job(client: Client, request: Request) -> JobView:
+async def _find_job(client: Client, request: Request) -> JobView:
     """Return the requested job if it was uploaded as a form. The API key gives no access to its owner's other jobs."""
     view = await client.status(request.path_params["job"])
     origin = client.origin_of(view.job)
@@ -303,9 +303,9 @@ async def _job(client: Client, request: Request) -> JobView:
     return view
 
 
-async def _good_result(client: Client, request: Request) -> Result:
+async def _require_result(client: Client, request: Request) -> Result:
     """Wait for the result, and raise if it failed or a jury refuted it: a raw response could not flag either case."""
-    view = await _job(client, request)
+    view = await _find_job(client, request)
     if view.refuted_by:
         fix = "run the job again; the description of this run still has the refuted output"
         raise errors.AlreadyRefuted(describe_refutation(view), field="job", fix=fix)

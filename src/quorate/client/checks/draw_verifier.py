@@ -136,7 +136,7 @@ class DrawVerifier:
     def check(self, draw: Draw, evidence: DrawEvidence, job: Job, job_id: JobId) -> Drawn:
         """Verify `draw` and return its members. If this raises PeerError or PolicyRefused, do not wrap the key."""
         with self._lock:
-            terms = self._terms(draw, job, job_id)
+            terms = self._check_terms(draw, job, job_id)
             agreement = body_digest("agreement", draw.agreement.body)
             opened = self._opened(draw, terms, agreement, job.core.demands)
             jury = opened.panel if job.core.disputes and isinstance(opened, EscrowOpened) else None
@@ -162,17 +162,17 @@ class DrawVerifier:
             if isinstance(opened, ChannelOpened):
                 check_channel(job, terms, roster, opened)
                 if needs_proven_operator(job.core):
-                    said, fix = (
+                    message, fix = (
                         "the job needs proof of who operates its provider, which a payment channel does not give",
                         "tell your node's operator that it must pay this job through an escrow",
                     )
-                    raise PolicyRefused(said, field="operators", fix=fix)
+                    raise PolicyRefused(message, field="operators", fix=fix)
             members = _members(roster, terms, agreement, opened)
-            offers = tuple(self._offer(entry, evidence, (terms, opened, job)) for entry in members)
+            offers = tuple(self._check_offer(entry, evidence, (terms, opened, job)) for entry in members)
             operators = tuple(entry.operator for entry in members)
             return Drawn(agreement, offers, operators, method_of(terms.proof).least, (), bool(terms.channel))
 
-    def _terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
+    def _check_terms(self, draw: Draw, job: Job, job_id: JobId) -> Agreement:
         signed, core = draw.agreement, job.core
         if signed.noun != "agreement" or signed.signer != core.node:
             raise BadSignature(
@@ -222,10 +222,12 @@ class DrawVerifier:
             )
         return opened
 
-    def _offer(self, entry: RosterEntry, evidence: DrawEvidence, context: tuple[Agreement, Funding, Job]) -> Offer:
+    def _check_offer(
+        self, entry: RosterEntry, evidence: DrawEvidence, context: tuple[Agreement, Funding, Job]
+    ) -> Offer:
         offer = evidence.members.get(entry)
         if offer is None:
-            offer = evidence.members[entry] = self._promised(entry, evidence.offers)
+            offer = evidence.members[entry] = self._verify_offer(entry, evidence.offers)
         terms, opened, job = context
         engine = agreed_engine(job.core.program.kind, offer.engine_for(job.core.program))
         if engine != terms.engine or offer.expires_ms < opened.time_ms:
@@ -238,7 +240,7 @@ class DrawVerifier:
         self._refuse_by_demands(offer, job)
         return offer
 
-    def _promised(self, entry: RosterEntry, offers: dict[Digest, Signed]) -> Offer:
+    def _verify_offer(self, entry: RosterEntry, offers: dict[Digest, Signed]) -> Offer:
         """Return the offer of a roster entry, after checking that its member signed it. The job plays no part in
         this."""
         signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
