@@ -1,4 +1,4 @@
-"""Decides what is left out when a whole folder is sent: the folders of tools, and files of keys and credentials."""
+"""Decides what is left out when a whole directory is sent: tool directories, and files with keys or credentials."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.files.user_notes import ImportantNote
 from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
-"""Holds the large results of runs on this machine while they last."""
+"""The directory that temporarily holds the large results of local runs."""
 NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
@@ -22,19 +22,19 @@ CACHES = frozenset(
 )
 PRIVATE_KEY = (
     rb"-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----"
-    rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # as a file, in YAML, or in a text of JSON
+    rb"(\r?\n[ \t]*[A-Za-z0-9+/\r\n]|(\\r)?\\n[A-Za-z0-9+/]{32})"  # in a key file, in YAML, or in a JSON string
 )
 KEY_FILE_BYTES = range(100, 16_000)
 _KEY_SUFFIXES = frozenset(
     {"", ".json", ".yaml", ".yml", ".asc", ".txt", ".toml", ".ini", ".cfg", ".conf", ".xml", ".properties"}
     | {".priv", ".private", ".rsa", ".pk", ".crt", ".cer", ".bak", ".old"}
 )
-"""Only small files with these suffixes are opened, so that a walk stays fast."""
+"""Only small files with these suffixes are searched for private keys, so that walking a directory stays fast."""
 _SETTINGS_SUFFIXES = _KEY_SUFFIXES | {".in", ".lock", ".pip", ".url", ".config"}
 _CODE_SUFFIXES = frozenset({".py", ".ipynb", ".r", ".rmd", ".qmd", ".sh", ".mk"})
 _CODE_NAMES = frozenset({"makefile", "gnumakefile"})
 SEARCHED_BYTES_MAX = 64 * 1024
-"""Only the beginning of a file in a folder is searched for passwords."""
+"""When a directory is sent, only this many bytes at the start of a file are searched for passwords."""
 _PASSWORD_IN_ADDRESS = rb"""://[^\s/:"'<>{}]{0,200}:(?!\d+[,;?#|])([^\s/@"'<>\\]{1,2000})@[\w\[]"""
 _PLACEHOLDER = (
     rb"(?i)\$.*|[^{]*+\{[^}]*+\}.*|%s|%\(\w+\)s|%\w+%|\[.*\]|[*x.]+|(my|your)?[_-]?(pass(w(or)?d)?|pwd?|token)"
@@ -48,12 +48,12 @@ _SECRET_SETTINGS = {
     "a password": (rb"pass(?:word|wd|phrase)?", rb"pwd"),
     "a token or a key": (rb"token", rb"secret", rb"key(?:(?<=apikey)|(?<=api[_.-]key)|(?<=(?:access|secret)[_.-]key))"),
 }
-"""The last words of the names of settings. Each pattern begins with plain letters, which are searched quickly."""
+"""Patterns for the endings of the names of secret settings. Each begins with a literal, which speeds up the search."""
 _NO_SECRET = (
     rb"(?i)pass|pwd|secret|token|your|example|sample|dummy|fake|test|change.?(me|it)|replace|insert|placeholder|redacted"
     rb"|x{4}|\*{3}|\.\.\.|://|[<>{}]|^[$%@~/.:_!\[(-]|\.(txt|json|ya?ml|pem)$|^(abc)?123"
 )
-"""A value with such a part is a placeholder, a reference to the secret, or the name of a field."""
+"""A value that matches is no secret, but a placeholder, a reference to the secret, or the name of a field."""
 _ISSUED_TOKENS = (
     rb"gh[pousr]_[A-Za-z0-9]{36}",
     rb"github_pat_\w{60}",
@@ -84,7 +84,7 @@ _SECRET = (
 
 
 def is_secret(file: Path, within: Path) -> bool:
-    """Return whether a file holds keys or credentials. The folders between `within` and the file count too."""
+    """Return whether a file holds keys or credentials, or is in a directory below `within` that does, like `.ssh`."""
     real = Path(os.path.realpath(file)) if os.path.islink(file) else file
     folders = file.parts[len(within.parts) : -1] + (real.parts[-2:-1] if real is not file else ())
     if _SECRET_FOLDERS.intersection(folders) or has_secret_name(file.name) or has_secret_name(real.name):
@@ -101,17 +101,14 @@ def is_secret(file: Path, within: Path) -> bool:
 
 
 def has_password_in_address(content: bytes) -> bool:
-    """Return whether a text has an address with `USER:PASSWORD@`.
-
-    A variable or a word such as "password" does not count.
-    """
+    """Return whether the text has a URL with `USER:PASSWORD@`. Variables and placeholders do not count as passwords."""
     if b"\0" in content[:SEARCHED_BYTES_MAX]:
         return False
     return any(not re.fullmatch(_PLACEHOLDER, found[1]) for found in re.finditer(_PASSWORD_IN_ADDRESS, content))
 
 
 def describe_secret(content: bytes) -> str:
-    """Return what kind of secret a text seems to contain, such as "a password", or "". The time is linear."""
+    """Return the kind of secret that the text seems to contain, such as "a password", or "". Runs in linear time."""
     content = as_utf8(content)
     if re.search(PRIVATE_KEY, content):
         return "a private key"
@@ -139,7 +136,7 @@ def _is_literal_secret(setting: re.Match[bytes], *, is_password: bool) -> bool:
     # Without quotation marks, the value may be an expression of a program.
     if setting["bare"] and (not is_mixed or re.fullmatch(rb"[a-z_]\w*+(\.\w++)+|[a-z]++(_[a-z]++)+_?[0-9]*", value)):
         return False
-    if not is_password:  # parsers and language models have tokens too, but those are words
+    if not is_password:  # parsers and language models also assign to `token`, but their values are words
         return is_mixed and len(value) >= 16 and len(re.findall(rb"[0-9]", value)) > 2
     return is_mixed or setting[0].startswith((b"passw", b"passphrase"))
 
@@ -159,7 +156,7 @@ def _is_code(file: Path) -> bool:
 
 
 def is_of_history(path: Path) -> bool:
-    """Return whether a path is below a folder `.git`, and says more than the names of commits."""
+    """Return whether the path is inside `.git` and reveals more than commit hashes and the names of refs."""
     return any(
         folder == ".git" and name not in ("HEAD", "refs", "packed-refs") for folder, name in pairwise(path.parts)
     )
@@ -170,7 +167,7 @@ def has_secret_name(path: str) -> bool:
 
 
 def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
-    """Return whether the folder is a cache, a node's home or, unless `keeps_packages`, a package environment."""
+    """Return whether the directory is a cache, a node's home or, unless `keeps_packages`, a package environment."""
     if folder.name in CACHES or os.path.lexists(folder / "identity.key"):
         return True
     marks = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
@@ -179,20 +176,20 @@ def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
 
 @dataclass
 class Sieve:
-    """Decides which entries of a folder are sent, and records those that are left out.
+    """Decides which entries of a directory are sent, and records those that are left out.
 
-    `keeps_packages` is set for a container, which runs its own interpreter.
+    `keeps_packages` also allows package environments. It is set for a container, which runs its own interpreter.
     """
 
     keeps_packages: bool = False
     left_out: list[str] = field(default_factory=list)
     folders: list[str] = field(default_factory=list)
-    """The paths in the job of the folders that have passed."""
+    """The job paths of the directories that are sent."""
     code_with_passwords: list[str] = field(default_factory=list)
-    """These files pass, because the program would not run without them."""
+    """Source files that seem to contain a password. They are still sent, because the program needs them."""
 
     def passes(self, source: Path, within: Path, *, is_folder: bool) -> bool:
-        """Return whether the file or folder may be sent, and record what `tell` will report about it."""
+        """Return whether the file or directory may be sent, and record the warnings that `tell` reports later."""
         if source.name in NEVER_MISSED:
             return False
         if is_folder and (source.name in _SECRET_FOLDERS or is_of_tool(source, keeps_packages=self.keeps_packages)):

@@ -1,8 +1,8 @@
-"""Adds files that a script needs to its request: after a yes, or because the user has allowed it beforehand.
+"""Adds the files that a script needs to its request, if the user confirms or has allowed it with an option.
 
-Where nobody can be asked, the error says what to type. A file outside the working folder always needs a yes, unless
-git tracks it in the same repository and the job stays on this machine. So does a file of keys that the script does
-not name.
+If the user cannot be prompted, an error names the options to pass. Two kinds of file always need confirmation:
+- a file outside the working directory, unless git tracks it in the same repository and the job runs locally
+- a file with keys or credentials that the script does not name
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ OPTIONS_MAX = 8
 
 
 class Need(NamedTuple):
-    """The files that a script asks for under the name `shown`.
+    """The files that a script needs for one name or pattern, which messages display as `shown`.
 
-    `options` would send them: each is `file` or `dir` with its value. `is_stated` is true if the script's own text has
-    the name of each file.
+    `options` lists the command-line options that would send them, as pairs of `file` or `dir` and a value. `is_stated`
+    is true if the script's source names each file.
     """
 
     shown: str
@@ -40,28 +40,28 @@ class Need(NamedTuple):
     options: list[tuple[str, str]]
     is_stated: bool = False
     is_hearsay: bool = False
-    """Whether only the providers say that the script needs it."""
+    """Whether the only evidence for this need is a report from the providers."""
     typed: Sequence[tuple[str, str]] = ()
     """Options with the same effect that are easier to type."""
     is_outside: bool = False
-    """Whether a file lies outside the project. `with_needs` sets it."""
+    """Whether a file is outside the project. `with_needs` sets this field."""
     is_guarded: bool = False
-    """Whether a file lies outside the working folder, and is hidden or looks secret. `with_needs` sets it too."""
+    """Whether a file is outside the working directory, and is hidden or looks secret. `with_needs` sets this field."""
 
 
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, is_guess: bool = False) -> RunRequest:
     """Return the request with the needed files added, after asking the user where consent is required.
 
-    If the user declines, the request has `needed="skip"`. Raises UnsentFiles with what to type, or TooLarge.
+    If the user declines, the result has `needed="skip"`. Raises TooLarge, or UnsentFiles with the options to pass.
     """
     if request.is_observed and len(_files_of(needs)) > FILES_MAX and is_guess:
-        return request  # the run shows which of them it needs
+        return request  # the observed run will show which of these files the script reads
     if not needs or request.needed == "skip":
         return request
     _require_room(script_name, needs)
     needs = _mark_outside(needs, stays_here=not request.readers)
     is_allowed = request.needed == "send" or not request.readers
-    # In a project, consent comes before publishing, but a stranger's script must not read the user's keys.
+    # An observed run asks for consent only before publishing, but an untrusted script must not read the user's keys.
     doubtful = [need for need in needs if need.is_guarded or not request.is_observed]
     doubtful = [need for need in doubtful if not is_allowed or _doubt(need) or (request.public and _warning(need))]
     if doubtful and request.ask is None:
@@ -98,7 +98,7 @@ def _mark_outside(needs: Sequence[Need], *, stays_here: bool) -> list[Need]:
 
 
 def _doubt(need: Need) -> str:
-    """Return why the user must confirm this need, or "" if an option may allow it."""
+    """Return why the user must confirm this need, or "" if an option is enough to allow it."""
     if need.is_outside:
         return "outside this directory"
     is_kept = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
@@ -106,7 +106,7 @@ def _doubt(need: Need) -> str:
 
 
 def _is_guarded(place: Path) -> bool:
-    """Return whether a file outside the working folder is hidden or looks secret."""
+    """Return whether a file outside the working directory is hidden or looks secret."""
     path = Path(os.path.relpath(place))
     return is_secret(path, Path()) or any(name[0] == "." and name != ".." for name in path.parts)
 
@@ -118,7 +118,7 @@ def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
 def _described(needs: Sequence[Need]) -> str:
     """Describe the needs by their names, number of files and size.
 
-    Names that call for care come first, so that none of them hides behind "and 3 more".
+    Names with a warning come first, so that the list never shortens them to "and 3 more".
     """
     names = {need.shown: _doubt(need) or _warning(need) for need in needs}
     careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
@@ -137,7 +137,7 @@ def _require_room(script_name: str, needs: Sequence[Need]) -> None:
 
 
 def common_name(files: Sequence[FoundFile]) -> str:
-    """Return the option value that names the one file, or the innermost folder that has them all."""
+    """Return the option value that names the only file, or the innermost directory that contains all the files."""
     path = posixpath.commonpath([file.path for file in files])
     source = files[0].source
     for _ in range(len(Path(files[0].path).parts) - len(Path(path).parts)):

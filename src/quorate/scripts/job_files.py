@@ -1,7 +1,7 @@
-"""Finds and reads the files that a job takes along.
+"""Finds and reads the files that are sent with a job.
 
-A file keeps its path if it lies below the current folder, so a script opens it under the same name here and there.
-Any other file or folder arrives under its last name. `NAME=PATH` gives it another one.
+A file below the current directory keeps its relative path, so a script opens it by the same name locally and in the
+job. Any other file or directory is sent under its base name. The form `NAME=PATH` sets the name explicitly.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from quorate.model.units import MIB
 from quorate.scripts.excluded_files import Sieve
 
 Named: TypeAlias = str | os.PathLike[str]
-"""A path, or a text of the form NAME=PATH."""
+"""A path, or a string of the form NAME=PATH."""
 AS_ARCHIVE = "pack them into one archive, send that once with `quorate data add PATH`, then use --data NAME"
 CONTAINER_INPUT_LIMIT = f"{INPUT_BYTES_MAX // MIB} MiB in {FILES_MAX:,} files"
 LARGE_CONTAINER_INPUT = (
@@ -34,7 +34,7 @@ LARGE_CONTAINER_INPUT = (
 
 @contextmanager
 def advise_for_container(is_container: bool) -> Iterator[None]:
-    """Replace the usual advice for too much input, which is a data set, because a container cannot read one."""
+    """Rewrite the advice of a TooLarge error for a container, which cannot read the usually suggested data set."""
     try:
         yield
     except TooLarge as fault:
@@ -44,7 +44,7 @@ def advise_for_container(is_container: bool) -> Iterator[None]:
 
 
 class FoundFile(NamedTuple):
-    """A file of this machine, the path that the program sees, and the option that named it."""
+    """A file to send: its path in the job, its local path, its size, and the option that named it."""
 
     path: str
     source: Path
@@ -53,15 +53,12 @@ class FoundFile(NamedTuple):
 
 
 def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
-    """Find and read the named files and folders, and return the files sorted by path.
-
-    Raises a UserError that names the file.
-    """
+    """Read the named files and directories, sorted by path. Raises a UserError that names the offending file."""
     return read_files(listed(files, folders, sieve))
 
 
 def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
-    """Read the files of a job's input. Raises TooLarge before it reads any, or UnreadableFile."""
+    """Read the input files of a job. Raises UnreadableFile, or TooLarge before any file is read."""
     size = sum(file.size_bytes for file in found)
     if size > INPUT_BYTES_MAX:
         largest = max(found, key=lambda file: file.size_bytes)
@@ -76,10 +73,7 @@ def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
 
 
 def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[FoundFile]:
-    """Return the named files and those in the named folders, sorted by path, without reading them in.
-
-    A file that is named twice counts once.
-    """
+    """List the named files and the files in the named directories, sorted by path and without duplicates."""
     by_name: dict[str, FoundFile] = {}
     for file in _each(files, folders, sieve or Sieve()):
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
@@ -96,10 +90,7 @@ def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve |
 
 
 def placed(named: Named) -> tuple[str, Path]:
-    """Return the path that the program sees, and the path on this machine.
-
-    The first is empty for the current folder.
-    """
+    """Return the path in the job, which is empty for the current directory, and the local path."""
     text = expanded(named)
     if "=" in text and not os.path.lexists(text):
         name, _, source = text.partition("=")
@@ -112,7 +103,7 @@ def placed(named: Named) -> tuple[str, Path]:
 
 
 def is_below(path: str, folder: str) -> bool:
-    """Return whether a normalized absolute path is the folder or lies in it. The root counts as no folder."""
+    """Return whether a normalized absolute path equals `folder` or is inside it. Always false if `folder` is "/"."""
     return folder != "/" and f"{path}/".startswith(f"{folder}/")
 
 
@@ -127,14 +118,15 @@ def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Ite
 
 
 class _Walk(NamedTuple):
-    """A walk through the folder `top`. `named` has the paths in the job that the user has named separately."""
+    """A recursive walk of the directory `top`. `named` holds the job paths that the user has named explicitly."""
 
     top: Path
     named: set[str]
     sieve: Sieve
 
     def below(self, path: str, folder: Path, above: tuple[Path, ...]) -> Iterator[FoundFile]:
-        """Yield the files in `folder`. `above` has the real paths of the folders that lead to it, from `top` on."""
+        """Yield the files below `folder`, whose job path is `path`. `above` holds its ancestors' real paths from
+        `top`."""
         try:
             names = sorted(os.listdir(folder))
         except OSError as fault:
@@ -175,7 +167,7 @@ def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
 
 
 def named_as(path: str, source: Path) -> str:
-    """Return the shortest text that `placed` turns into `path` and `source`."""
+    """Return the shortest option value that `placed` parses into `path` and `source`."""
     text = f"./{source}" if str(source).startswith("-") else str(source)
     return text if placed(text)[0] == path else f"{path or '.'}={source}"
 

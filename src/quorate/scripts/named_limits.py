@@ -1,4 +1,4 @@
-"""Holds the limits that a user has named for a job."""
+"""The resource limits that a user has set explicitly for a job."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ SECONDS_MAX = 10**6
 
 
 class NamedLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """The limits that a user named, for each run. None leaves one open."""
+    """The limits that a user has set for each run. None means that the user did not set that limit."""
 
     memory_bytes: int | None = None
     fuel: int | None = None
@@ -35,14 +35,15 @@ def require_milliseconds(option: str, seconds: float) -> int:
 
 
 def require_amounts(**given: tuple[str, int | None, int]) -> dict[str, int]:
-    """Check and scale the amounts that were given. Each field has its option, value and unit."""
+    """Validate and scale the amounts that are not None. Each keyword maps a field to its option name, count and
+    unit."""
     return {
         field: require_amount(name, count, unit) for field, (name, count, unit) in given.items() if count is not None
     }
 
 
 def require_amount(option: str, count: int, unit: int = 1) -> int:
-    """Return so many units. Raises InvalidField if the count is out of range."""
+    """Return `count * unit`. Raises InvalidField if the count is out of range."""
     most = AMOUNT_MAX // unit
     if not 1 <= count <= most:
         said = f"the value {count} is out of range"

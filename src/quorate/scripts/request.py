@@ -18,11 +18,11 @@ from quorate.scripts.named_limits import NamedLimits
 
 @dataclass(frozen=True, kw_only=True)
 class RunRequest:
-    """What a user wants to run.
+    """The program, inputs and options of a run, as the user has given them.
 
-    `inputs` has the standard input of each run; several make an array. `note` gets warnings and news of slow steps, one
-    line each. `data` has names of the data sets under QUORATE_HOME, sets from `Client.data`, or paths of files and
-    folders that the job can only read.
+    `inputs` holds the standard input of each run; several inputs make a job array. `note` receives warnings and
+    progress messages, one line each. `data` holds names of data sets under QUORATE_HOME, data sets from `Client.data`,
+    or paths of files and directories that are read-only in the job.
     """
 
     program: str | os.PathLike[str]
@@ -36,7 +36,7 @@ class RunRequest:
     cores: int | None = None
     """The cores that a native script or a container uses."""
     same_processor: bool = False
-    """Of a native script: all providers have processors of one maker."""
+    """For a native script: whether all providers must have processors from the same manufacturer."""
     container: bool = False
     """Whether `program` is a saved image. `arguments` are then the whole command if they begin with a program, and
     otherwise go to the image's entry point. Without them, the image's own command runs."""
@@ -45,70 +45,71 @@ class RunRequest:
     entrypoint_files: Sequence[Named] = ()
     """Files that are sent only if `arguments` go to the entry point, because the first of them is then no program."""
     repeatable: bool = False
-    """Says that every run of the container writes the same bytes, so that providers can vote."""
+    """Whether the user declares that every run of the container writes the same bytes, so that providers can vote."""
     one_in: int | None = None
-    """Of a model: the client runs one job in so many again itself."""
+    """For a model: the client reruns one in this many jobs as a spot check."""
     public: bool = False
     anonymous: bool = False
-    """Keeps the names of folders, the time zone and the times of change on this machine."""
+    """Whether to withhold local directory names, the time zone and file modification times from the job."""
     without: Sequence[str] = ()
     limits: NamedLimits = field(default_factory=NamedLimits)
     needed: Literal["ask", "send", "skip"] = "ask"
-    """What happens if a script needs files of this machine that are not named. Without `ask`, asking is an error."""
+    """How to handle local files that a script needs but the user has not named. "ask" fails if `ask` is None."""
     ask: Callable[[str], bool] | None = None
-    """Puts a question to the user, and returns whether the answer is yes."""
+    """Prompts the user with a question, and returns whether the answer is yes."""
     readers: str = "The providers that run it can read them"
-    """Who gets to see the files, for that question. Empty if the job stays on this machine."""
+    """The sentence in that prompt that states who can read the files. It is empty if the job runs locally."""
     command_with: Callable[[Sequence[str]], str] | None = None
-    """The user's command with more options, for an error to quote. Without it, errors speak of Python's options."""
+    """Returns the user's command with extra options, for error messages. If None, errors name Python keywords."""
     is_uploaded: bool = False
-    """Whether its files come from a form. The current folder is then not the user's, and is never looked into."""
+    """Whether the files come from a web form. The current directory is then not the user's, and is never searched."""
     file_times_ns: Mapping[str, int] = field(default_factory=dict)
-    """Of uploaded files: the times of change that are known, by their paths in the job."""
+    """For uploaded files: the known modification times, by path in the job."""
     empty_folders: Sequence[str] = ()
-    """Further folders that a script finds, by their paths in the job."""
+    """The paths of additional directories to create in the job."""
     modules: Sequence[str] = ()
-    """Modules of the user's environment that an earlier run has imported in vain."""
+    """Modules of the user's environment that an earlier run failed to import."""
     programs: Sequence[str] = ()
-    """Programs of conda-forge that an earlier run has tried to start."""
+    """Programs from conda-forge that an earlier run tried to start."""
     r_packages: Sequence[str] = ()
     """R packages that an earlier run has tried to load."""
     opened: Mapping[str, bool] = field(default_factory=dict)
-    """Whether earlier runs have asked for these packages of the activated environment."""
+    """For packages of the activated environment, by name: whether an earlier run tried to use the package."""
     fetch: Literal["", "internet", "anywhere"] = ""
-    """Which addresses of a script's downloads may be fetched without a question. `anywhere` adds private ones."""
+    """Which URLs that a script downloads may be fetched without a prompt. `anywhere` includes private addresses."""
     downloads: Mapping[str, bytes] = field(default_factory=dict, repr=False)
-    """The files with the responses that earlier runs lacked, by their paths in the job."""
+    """Files with the download responses that earlier runs lacked, by path in the job."""
     seed: int | None = None
-    """Of a script: another seed gives other random numbers."""
+    """For a script: the seed of its random numbers."""
     time_zone: str | None = None
-    """Of a project: the zone that stands for this machine's, unless the variable TZ is given."""
+    """For a project: the time zone to use instead of the local one, unless the variable TZ is given."""
     hidden_seed: int | None = field(default=None, repr=False)
-    """The client's addition to the default seed. `with_hidden_seed` chooses it."""
+    """A value that the client mixes into the default seed. `with_hidden_seed` chooses it."""
     local_files: Sequence[LocalFile] = field(default=(), repr=False)
-    """The files that stay out of the input. `builder_of` finds them, for the lanes of a script."""
+    """For a script: the large files that are not packed into the job's input. `builder_of` sets this field."""
     sources: Mapping[str, Path] = field(default_factory=dict, repr=False)
-    """The places of all that `files` and `folders` name, by their paths in the job. `builder_of` finds them too."""
+    """The local path of each file from `files` and `folders`, by path in the job. `builder_of` sets this field."""
     then: Sequence[str] = ()
     """The steps that run after `program` in the same job. Each is a program with its arguments, as in a shell."""
     versions: VersionOptions = field(default_factory=VersionOptions)
     lock_packages: Callable[[Any, Callable[[str], None]], Any] | None = None
-    """Of a copy of a native job: it takes the place of `lock_packages`, whose types this module may not import."""
+    """For a copy of a native job: replaces the function `lock_packages`, whose types this module may not import."""
     note: Callable[[str], None] = lambda line: None
     recorded: Sequence[str] = ()
-    """The files that an observed run of the same command has read. They are needed, whatever the text says."""
+    """The files that an observed run of the same command read. They count as needed even if no script names them."""
     old_results: Collection[str] = ()
-    """The files that earlier project runs have saved. That a text names one is no reason to send it."""
+    """The files that earlier project runs saved. They are not sent merely because a script names them."""
     is_trial: bool = False
-    """Whether it runs on this machine to predict a job, and therefore not with the seed and runtime of a bundle."""
+    """Whether this is a local run that predicts a job's behaviour, and so does not use a bundle's seed and runtime."""
     is_project: bool = False
     """Whether it is a project run, whose program may be any command. Otherwise a plain word names a function."""
     is_observed: bool = False
-    """Whether the run sees the user's project. It then gets most files unasked, and consent comes before publishing."""
+    """Whether the run can read most of the project's files without a prompt. The user then consents before
+    publishing."""
 
 
 def find_large_demand(request: RunRequest) -> str:
-    """Return what the request asks for that the first native edition cannot give, or an empty text."""
+    """Describe the requirement of the request that exceeds the first native edition's limits, or return ""."""
     for demand, is_given in (
         ("large files", request.local_files),
         ("more than 4 GiB of memory", (request.limits.memory_bytes or 0) > LIMITS_MAX.memory_bytes),

@@ -12,15 +12,15 @@ GIT_S = 60
 
 
 def git_variables() -> dict[str, str]:
-    """Return the environment for git in a repository that may be a stranger's. Also pass `-c core.fsmonitor=`."""
-    # A hook of git sets variables that would choose another repository or index.
+    """Return the environment for running git in an untrusted repository. Callers must pass `-c core.fsmonitor=` too."""
+    # Inside a git hook, GIT_* variables are set that would select another repository or index.
     variables = {name: value for name, value in os.environ.items() if name[:4] != "GIT_" or name[4:10] == "CONFIG"}
-    # Without these settings, a stranger's repository could make git start a program, to watch files or to fetch one.
+    # Without these settings, an untrusted repository could make git start a program to watch or fetch files.
     return variables | {"GIT_ALLOW_PROTOCOL": "", "GIT_NO_LAZY_FETCH": "1"}
 
 
 def find_tracked(places: Collection[Path]) -> set[Path]:
-    """Return those of the real paths that git tracks in the repository of the current directory."""
+    """Return the subset of `places`, which are real paths, that git tracks in the current directory's repository."""
     *_, top = folders_above(Path.cwd())
     tracked = list_tracked() if any(place.is_relative_to(top) for place in places) else set()
     return {place for place in places if str(place) in tracked}
@@ -29,7 +29,7 @@ def find_tracked(places: Collection[Path]) -> set[Path]:
 def list_tracked() -> set[str]:
     """Return the absolute paths of the files that git tracks in the repository of the current directory.
 
-    A repository counts only if it also tracks a file below the current directory, and is not the home folder.
+    The set is empty if the repository contains the home directory, or tracks no file below the current directory.
     """
     here = Path.cwd()
     *_, top = folders_above(here)
@@ -42,8 +42,8 @@ def list_tracked() -> set[str]:
 
 
 def ask_git(folder: Path, *arguments: str) -> str:
-    """Return what git prints in a repository that may be a stranger's, or nothing if it fails."""
-    import subprocess  # most scripts read nothing outside, and should not wait for this
+    """Run git in a possibly untrusted repository, and return its output, or "" if it fails."""
+    import subprocess  # imported lazily, because most scripts read no file outside the current directory
 
     command = ("git", "-c", "core.fsmonitor=", *arguments)
     try:

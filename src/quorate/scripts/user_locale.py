@@ -1,4 +1,4 @@
-"""Finds the user's locale, which a job does not get."""
+"""Finds the user's locale, which is not passed on to a job."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Chooses the folder in which a script works in its job."""
+"""Chooses the working directory that a script has inside its job."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ def usual_folders(request: RunRequest) -> JobFolders:
 
 
 def root_names(code: bytes) -> list[str]:
-    """Return each NAME that the code may open as `/NAME`, and that does not exist there on this machine."""
+    """Return each NAME that the code may open as `/NAME`, unless `/NAME` exists locally."""
     names = map(os.fsdecode, set(re.findall(rb"""["']/([\w.-]+)[/"']""", code)))
     return sorted(name for name in names if not os.path.lexists(f"/{name}"))
 
 
 def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_native: bool = False) -> JobFolders:
-    """Return the working folder and the home folder of the script in its job.
+    """Return the working directory and the home directory of the script in its job. Raises BadScript.
 
-    `paths` are those of the job's files. A script that saves its state works in the root, because a save takes the
-    files from there. So does one that opens a sent file as `/NAME`, as earlier releases allowed. Neither holds for a
-    native script. Raises BadScript.
+    `paths` lists the job's files. A script that saves its state runs in `/`, because saving collects the files from
+    there. A script that opens a sent file as `/NAME`, as earlier releases allowed, also runs in `/`. Neither rule
+    applies to a native script.
     """
     tops = {path.partition("/")[0] for path in paths}
     if not is_native and (re.search(_SAVES, code) or tops.intersection(root_names(code))):

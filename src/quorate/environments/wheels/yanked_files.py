@@ -1,4 +1,4 @@
-"""Warns of wheels that their authors have withdrawn. A lock is kept, so the index is asked again each week."""
+"""Warns of locked wheels that their authors have yanked. Locks are cached, so the index is checked again weekly."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def warn_of_yanked(wheels: Mapping[str, FoundWheel], declared: DeclaredPackages,
         return catalog.releases(name, declared.limits(name), declared.index_of(name)) if declared.pin(name) else []
 
     lines = kept or []
-    with suppress(WorldError), ThreadPoolExecutor(PAGES_AT_ONCE) as threads:  # a kept lock needs no network
+    with suppress(WorldError), ThreadPoolExecutor(PAGES_AT_ONCE) as threads:  # a cached lock must also work offline
         lines = [
             f"{name} {release.version} was yanked from the index: {file.yanked}"
             for name, releases in zip(listed, threads.map(list_releases, listed), strict=True)

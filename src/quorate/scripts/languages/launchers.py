@@ -1,4 +1,4 @@
-"""The shell script through which a job starts a command, or a script in a language that the starter does not know."""
+"""Builds launchers: shell scripts that run a command or a script for which the job's startup code has no support."""
 
 from __future__ import annotations
 

@@ -11,10 +11,8 @@ NOTEBOOK_SUFFIX = ".ipynb"
 
 
 class Cell(NamedTuple):
-    """A code cell of a notebook.
-
-    `number` counts all cells from 1. `is_sure` is true if an error in it stops the job.
-    """
+    """A code cell of a notebook. `number` counts all cells from 1. `is_sure` is true if an error in it stops the
+    job."""
 
     number: int
     code: str

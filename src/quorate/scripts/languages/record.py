@@ -21,50 +21,50 @@ class StepType:
 
     kind: str
     title: str
-    """What messages call it, such as "an R script"."""
+    """The name in messages, such as "an R script"."""
     suffixes: tuple[str, ...] = ()
-    """As users write them. Their case does not matter."""
+    """File suffixes in their usual spelling. Matching ignores case."""
     file_names: tuple[str, ...] = ()
     shebang: bytes = b""
     """A pattern for the start of a file without a suffix."""
     has_kernel: Callable[[bytes], bool] | None = None
-    """For a kind of notebook: whether a notebook with this content is one."""
+    """For a notebook type: returns whether the notebook with the given content has this type's kernel."""
     must_be_named: bool = False
     """Whether a file has this kind only if the user names it as a step, because data files have the same suffix."""
     launcher: str = ""
-    """For a kind that the starter does not know: the shell command that runs a script, without the script's name. The
-    job then has a shell step with this command, which every edition and every reader of a bundle understands."""
+    """The shell command that runs a script, without the script's name, if the job's startup code cannot run this kind.
+    The job then gets a shell step with this command, which every edition and every reader of a bundle supports."""
     list_commands: Callable[[str], str] | None = None
-    """For a file that a tool runs: turns its text into shell commands that need the same programs and modules."""
+    """For a file that a tool runs: converts its text into shell commands that need the same programs and modules."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Language:
-    """What Quorate knows about one language before a run."""
+    """The static description of one language, with the functions that analyse its scripts before a run."""
 
     name: str
     step_types: tuple[StepType, ...]
     interpreter: str
-    """A pattern for the program that users may type before a script. The kind of a step still follows from its file.
-    It may be empty."""
+    """A pattern for the interpreter name that users may type before a script, or "". The script's file, and not this
+    name, determines the kind of the step."""
     find_files: Callable[[Path, str, str | None], NamedFiles] = find_quoted_files
-    """Gets a script's path, its text without comments, and its kind. Returns the files that it seems to read."""
+    """Takes a script's path, its text without comments, and its kind. Returns the files that it seems to read."""
     find_needs: Callable[[Mapping[str, bytes], CondaProject, VersionOptions], InterpreterNeeds] | None = None
-    """Gets the job's code in this language by path, and the project. Returns what it needs from conda-forge."""
+    """Takes the job's code in this language by path, and the project. Returns what the code needs from conda-forge."""
     conda_packages: str = ""
-    """A pattern for its packages on conda-forge. An environment file that lists one of them applies to its steps."""
+    """A pattern for the language's conda-forge packages. An environment file that lists one applies to its steps."""
     program: str = ""
-    """The program that its conda package brings."""
+    """The executable that the language's conda package installs."""
     start_in_shell: str = ""
     """A shell script or a Makefile that matches this pattern counts as code in this language too."""
     list_caches: Callable[[Mapping[str, bytes]], Iterable[str]] = lambda files: ()
-    """Gets a draft's files by name. Returns the directories with old results of its tools, which no run may see."""
+    """Takes a job's files by name. Returns the directories where tools cache old results, which no run may see."""
     is_rendered: Callable[[str], bool] = lambda name: False
-    """Whether one of its tools without the shim may replace this file. A mounted file could not be replaced."""
+    """Returns whether a tool without the determinism shim may replace the named file, so it must not be mounted."""
     profile: str = ""
-    """The file of a project that the interpreter runs unasked."""
+    """The project file that the interpreter runs automatically at startup."""
     simplify_profile: Callable[[bytes], bytes] = lambda content: content
-    """Returns what a project's run gets of that file. If that is empty, the file is hidden."""
+    """Returns the part of the `profile` file that a project run gets. If the result is empty, the file is hidden."""
 
     @property
     def kinds(self) -> tuple[str, ...]:

@@ -18,6 +18,6 @@ LANGUAGES = (PYTHON, R, JULIA, SHELL, QUARTO, SNAKEMAKE, OCTAVE, LATEX, PYTHON_2
 
 LANGUAGE_OF_KIND = {kind: language for language in LANGUAGES for kind in language.kinds}
 COMMAND_TYPES = {one.kind: one for language in LANGUAGES if language is not PYTHON for one in language.step_types}
-"""The kinds of step for which the starter runs another program. It runs Python steps itself."""
+"""The step types that run in a separate program. The job's startup code runs Python steps itself."""
 LANGUAGE_OF_PROFILE = {language.profile: language for language in LANGUAGES if language.profile}
 INTERPRETER = re.compile("|".join(language.interpreter for language in LANGUAGES if language.interpreter))

@@ -1,6 +1,6 @@
-"""Searches the text of a script for the names of files and directories, in the way that its language chooses.
+"""Searches the text of a script for the names of files and directories. Each language builds on these functions.
 
-This only saves runs. What the search misses, the job records, and then it runs again with it.
+The search only avoids reruns: a job records the files that the search missed, and then runs again with them.
 """
 
 from __future__ import annotations
@@ -51,10 +51,9 @@ Use: TypeAlias = Literal["read", "write", "list"]
 
 
 class NamedFiles(NamedTuple):
-    """The existing files and folders that a script names, relative to the current folder.
+    """The existing files and directories that a script names, relative to the current directory.
 
-    The text has the whole name of the `stated` files; the `matched` ones fit a pattern, or are in a folder that it
-    lists.
+    The script names the `stated` files in full. The `matched` files fit a pattern, or are in a directory that it lists.
     """
 
     stated: list[Path]
@@ -70,17 +69,17 @@ def text_of(content: bytes) -> str:
 
 
 def find_quoted_files(source: Path, text: str, kind: str | None) -> NamedFiles:
-    """Return the files that a script names in quotes. This is the search for a language that has no other."""
+    """Return the files that a script names in quotes. This is the default for a language without its own search."""
     return find_named_files(list_quoted_names(text), list_start_folders(source))
 
 
 def list_start_folders(source: Path) -> list[Path]:
-    """Return the directories at which a name in this script may start: the current one, and last the script's own."""
+    """Return the directories to which names in the script may be relative: the current one, then the script's own."""
     return list(dict.fromkeys((Path(), Path(os.path.relpath(source.parent)))))
 
 
 def split_lines(text: str) -> Iterator[tuple[str, list[str]]]:
-    """Yield each line without the names that it excludes, together with its quoted strings."""
+    """Yield each line, with `--exclude` and `--ignore` options removed, together with its quoted strings."""
     for line in _EXCLUSION.sub("", text).splitlines():
         yield line, [double or single for double, single in QUOTED.findall(line)]
 
@@ -88,9 +87,9 @@ def split_lines(text: str) -> Iterator[tuple[str, list[str]]]:
 def list_quoted_names(
     text: str, compose: Callable[[str, list[str]], list[str]] = lambda line, quoted: []
 ) -> Iterator[tuple[str, Use]]:
-    """Yield each quoted string that may be a relative path, with what its line seems to do.
+    """Yield each quoted string that may be a relative path, with the way in which its line seems to use it.
 
-    `compose` gets a line and its strings, and returns patterns for the names that the line builds from them.
+    `compose` takes a line and its strings, and returns patterns for the names that the line builds from them.
     """
     for line, quoted in split_lines(text):
         use: Use = "write" if _WRITES.search(line) else "list" if _LISTS.search(line) else "read"
@@ -99,9 +98,9 @@ def list_quoted_names(
 
 
 def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -> NamedFiles:
-    """Return the files and directories that exist under these names.
+    """Return the files and directories that exist under the candidate names.
 
-    A name may start at one of the `bases`, or at a directory that another name leads to.
+    A name may be relative to one of the `bases`, or to a directory that another name refers to.
     """
     names = list(islice(dict.fromkeys(candidates), NAMES_MAX))
     folders = _folders(bases, [name for name, _ in names])
@@ -123,7 +122,7 @@ def keep_relative(names: Iterable[str]) -> Iterator[str]:
 
 
 def _folders(bases: list[Path], names: list[str]) -> list[Path]:
-    """Return the folders that the names lead to or through, also in two parts, as in `file.path("data", "raw")`."""
+    """Return the directories that the names refer to or are in, including pairs such as `file.path("data", "raw")`."""
     candidates = {part: None for name in names for part in (name, os.path.dirname(name)) if part.strip("./")}
     found: dict[Path, None] = {}
     for starts in (bases, found):
@@ -140,10 +139,10 @@ def find_matches(folder: Path, pattern: str) -> list[Path]:
 
 
 def _keep_ordinary(paths: Iterable[Path]) -> list[Path]:
-    """Return the files that are neither keys nor in the folder of a tool, such as `.git`.
+    """Return the files that neither hold secrets nor are in a tool directory such as `.git`.
 
-    A word in a text does not show that a file is read. So those files are sent only if the user names them, or if a run
-    has looked for them.
+    A mention in a script does not prove that a file is read, so the excluded files are sent only if the user names them
+    or a run has tried to open them.
     """
     sieve = Sieve()
     here = Path()

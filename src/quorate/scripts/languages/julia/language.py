@@ -1,4 +1,4 @@
-"""The record of Julia. A job gets the interpreter from conda-forge, and no packages beyond the standard library."""
+"""Defines Julia as a `Language`. A job gets the interpreter from conda-forge, with only the standard library."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ _PROJECT_FILES = ("Project.toml", "JuliaProject.toml", "Manifest.toml", "JuliaMa
 
 
 def _find_needs(code: Mapping[str, bytes], project: CondaProject, options: VersionOptions) -> InterpreterNeeds:
-    """Return the need for the interpreter, with a warning if the project has files for Julia's package manager."""
-    from quorate.environments.conda.interpreter_needs import InterpreterNeeds  # other jobs should not wait for this
+    """Return the interpreter requirement, with a warning if the project has files for Julia's package manager."""
+    from quorate.environments.conda.interpreter_needs import InterpreterNeeds  # lazy: only Julia jobs need it
 
     needs = InterpreterNeeds("Julia", PACKAGE, is_in_environment=project.names_any([PACKAGE]))
     if unread := [name for name in _PROJECT_FILES if project.folder and os.path.isfile(project.folder / name)]:
@@ -38,7 +38,7 @@ def _find_needs(code: Mapping[str, bytes], project: CondaProject, options: Versi
 JULIA = Language(
     name="Julia",
     interpreter="julia",
-    # Files of JSON lines are also called .jl, and a script that reads one does not need Julia.
+    # JSON Lines files also end in .jl, and a script that reads such a file does not need Julia.
     step_types=(
         StepType(kind="julia", title="a Julia script", suffixes=(".jl",), must_be_named=True, launcher=_LAUNCHER),
     ),

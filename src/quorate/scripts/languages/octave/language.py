@@ -1,4 +1,4 @@
-"""The record of Octave. It is not MATLAB, so it runs a .m file only if the user says so."""
+"""Defines Octave as a `Language`. Octave differs from MATLAB, so it runs a .m file only at the user's request."""
 
 from quorate.scripts.languages.record import Language, StepType
 

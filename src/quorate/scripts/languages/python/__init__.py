@@ -1,1 +1,1 @@
-"""Checks a Python script, and packs it with what it imports. Begin at `script`."""
+"""Checks a Python script, and packs it with the modules that it imports. Start reading at `script.py`."""

@@ -1,4 +1,4 @@
-"""Works out what a script's `argparse` parser makes of its arguments. Only plain values of the script are used."""
+"""Predicts how a script's `argparse` parser parses its arguments, without running any of the script's code."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class _Silent(argparse.ArgumentParser):
 
 
 class ScriptParser:
-    """A model of a script's `ArgumentParser`. `types` has what each option gave as its `type`."""
+    """A model of a script's `ArgumentParser`. `types` maps each option's `dest` to its `type` argument."""
 
     def __init__(self) -> None:
         self._parser = _Silent(add_help=False)

@@ -1,8 +1,8 @@
-"""An abstract interpreter: follows a script without running it, and notes what it does with files.
+"""An abstract interpreter that traces a script without running it, and records how the script uses files.
 
-Texts, paths, small numbers and lists of them are followed through variables, functions, objects and the user's own
-modules. Everything else is UNKNOWN. A use of a file is sure unless an unknown condition leads to it. The analysis may
-miss a file, because the run itself records what it lacked; it must not claim one.
+It tracks strings, paths, small numbers and lists of them through variables, functions, objects and the user's own
+modules. Every other value is UNKNOWN. A file use is "sure" unless it depends on an unknown condition. The analysis may
+miss a file, because the real run records missing files, but it must never report an unused file as surely used.
 """
 
 from __future__ import annotations
@@ -58,10 +58,10 @@ _COMPARISONS: Mapping[type, Callable[[Any, Any], Any]] = {
 
 
 class Scene(NamedTuple):
-    """The surroundings in which a script is interpreted.
+    """The environment in which a script is interpreted.
 
-    `sources` has the script and its modules by their paths in the job. `file_of` gives the `__file__` of each. `answer`
-    says whether a name exists, is a file or is a folder, given the uses so far.
+    `sources` holds the script and its modules by job path, and `file_of` maps such a path to its `__file__`. `answer`
+    predicts a check such as `os.path.exists` from the function's name, the path and the uses so far, or returns None.
     """
 
     sources: Mapping[str, bytes]
@@ -86,8 +86,8 @@ class _TooLong(Exception):
 def file_uses(stage: Scene, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[PathUse]:
     """Interpret the script, and return its uses of files.
 
-    With `function`, the script only defines it, and `calls` has its globals, then the arguments and the keywords of
-    each call.
+    If `function` is given, also interpret calls to that function of the script. `calls[0]` then holds its globals, and
+    each further item holds the positional and keyword arguments of one call.
     """
     rehearsal = _Rehearsal(stage)
     with suppress(_TooLong, RecursionError):
@@ -120,7 +120,7 @@ class _Rehearsal:
         while self._uncalled:
             with suppress(_Leave):
                 self._run(self._uncalled.popitem()[1], None, {})
-        # A call may have been overlooked, so what these functions write may be there before anything is read.
+        # The analysis may have missed calls to these functions, so assume that their writes precede every read.
         self.uses[:0] = [use for use in self.uses[count:] if use.kind == "write" and use.name.strip(ANY + "/")]
 
     def _module(self, path: str, names: Bindings) -> Bindings:
@@ -133,10 +133,8 @@ class _Rehearsal:
         return names
 
     def _imported(self, name: str, folder: str | None = None) -> Any:
-        """Return the bindings of the user's module `name`, or a Foreign for any other module.
-
-        A relative import starts from `folder`.
-        """
+        """Return the bindings of the user's module `name`, or else a Foreign. A relative import starts from
+        `folder`."""
         stem = posixpath.normpath(posixpath.join(folder or "", name.replace(".", "/")))
         ends = (f"/{stem}.py", f"/{stem}/__init__.py")
         paths = (path for path in self._stage.sources if f"/{path}".endswith(ends))
@@ -234,9 +232,9 @@ class _Rehearsal:
             self._is_sure, self._is_exact = before
 
     def _perhaps(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
-        """Interpret alternative branches, of which an unknown one runs.
+        """Interpret alternative branches when it is unknown which of them runs.
 
-        A variable stays known if all branches that reach their end agree on it.
+        A variable stays known if all branches that reach their end agree on its value.
         """
         before = names.values
         ends = []
@@ -248,7 +246,7 @@ class _Rehearsal:
                     self._block(body, names)
                 ends.append(names.values)
             except _Leave as left:
-                # A script seldom gives up, but it often passes over an item, or has its answer early.
+                # Error exits are rare, so later code stays sure. Skipping an item or returning early is common.
                 gives_up = left.how is ast.Raise or (left.how is ast.Return and isinstance(left.value, int | None))
                 may_skip |= not gives_up and not (first_is_sure and place)
         names.values = agreed_on(ends or [before])
@@ -372,7 +370,7 @@ class _Rehearsal:
     def _comprehension(
         self, node: ast.ListComp | ast.SetComp | ast.GeneratorExp | ast.DictComp, names: Bindings
     ) -> Any:
-        """Interpret a comprehension as the loops that it stands for."""
+        """Interpret a comprehension as the equivalent nested loops."""
         item = ast.Tuple([node.key, node.value]) if isinstance(node, ast.DictComp) else node.elt
         body: ast.stmt = ast.Expr(ast.Call(ast.Attribute(ast.Name(ANY), "append"), [item], []))
         for each in reversed(node.generators):
@@ -410,7 +408,7 @@ class _Rehearsal:
             made = Bindings({}, called, called.path)
             if "__init__" in called.values:
                 self._call(self._attribute(made, "__init__"), given, named)
-            else:  # a dataclass, whose defaults hold unless others are given
+            else:  # assume a dataclass, whose defaults apply unless arguments override them
                 made.values = dict.fromkeys(called.values if given else (), UNKNOWN) | named
             return made
         if not isinstance(called, Foreign):
@@ -439,10 +437,7 @@ class _Rehearsal:
         return UNKNOWN
 
     def _run(self, function: OwnFunction, given: list[Any] | None, named: dict[str, Any]) -> Any:
-        """Interpret a call of the user's function, and return its value.
-
-        If `given` is None, the arguments are unknown.
-        """
+        """Interpret a call of the user's function, and return its value. `given` is None for unknown arguments."""
         node = function.node
         signature = function.node.args
         outer = function.names
