@@ -91,7 +91,7 @@ def is_secret(file: Path, within: Path) -> bool:
         return True
     if file.parts[-2:] in _SECRET_IN_FOLDER:
         return True
-    if file.suffix.lower() in _SETTINGS_SUFFIXES and not _is_code(file) and _begins_with_password(file):
+    if file.suffix.lower() in _SETTINGS_SUFFIXES and not _is_code(file) and _has_password_near_start(file):
         return True
     try:
         may_be_key = file.suffix.lower() in _KEY_SUFFIXES and file.stat().st_size in KEY_FILE_BYTES
@@ -141,7 +141,7 @@ def _is_literal_secret(setting: re.Match[bytes], *, is_password: bool) -> bool:
     return is_mixed or setting[0].startswith((b"passw", b"passphrase"))
 
 
-def _begins_with_password(file: Path) -> bool:
+def _has_password_near_start(file: Path) -> bool:
     try:
         if not file.is_file():  # opening a pipe would block
             return False
@@ -197,14 +197,14 @@ class Sieve:
         elif not is_folder and is_secret(source, within):
             self.left_out.append(str(source))
         else:
-            if not is_folder and _is_code(source) and _begins_with_password(source):
+            if not is_folder and _is_code(source) and _has_password_near_start(source):
                 self.code_with_passwords.append(str(source))
             return True
         return False
 
-    def tell(self, note: Callable[[str], None], way: str = "pass one with --file or --dir to send it") -> None:
+    def tell(self, note: Callable[[str], None], advice: str = "pass one with --file or --dir to send it") -> None:
         """Warn of the entries that were left out, and of code that is sent although it seems to contain a password."""
         if names := sorted(set(self.left_out), key=lambda name: (name.count("/"), name)):
-            note(ImportantNote(f"left out, as keys, credentials or tool directories: {some(names, 8)}; {way}"))
+            note(ImportantNote(f"left out, as keys, credentials or tool directories: {some(names, 8)}; {advice}"))
         if names := sorted(set(self.code_with_passwords)):
             note(ImportantNote(f"including {some(names, 8)}, although a URL there seems to contain a password"))

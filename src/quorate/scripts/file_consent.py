@@ -58,22 +58,24 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, 
         return request  # the observed run will show which of these files the script reads
     if not needs or request.needed == "skip":
         return request
-    _require_room(script_name, needs)
+    _check_file_count(script_name, needs)
     needs = _mark_outside(needs, stays_here=not request.readers)
     is_allowed = request.needed == "send" or not request.readers
     # An observed run asks for consent only before publishing, but an untrusted script must not read the user's keys.
     doubtful = [need for need in needs if need.is_guarded or not request.is_observed]
-    doubtful = [need for need in doubtful if not is_allowed or _doubt(need) or (request.public and _warning(need))]
+    doubtful = [
+        need for need in doubtful if not is_allowed or _why_confirm(need) or (request.public and _warning(need))
+    ]
     if doubtful and request.ask is None:
-        raise _unsent(request, script_name, needs, doubtful)
+        raise _unsent_error(request, script_name, needs, doubtful)
     if doubtful and request.ask is not None:
         end = f"{request.readers}. Send?" if request.readers else "The job stays on this machine. Let it read them?"
         end = "Let it read them?" if request.is_observed else end
-        if not request.ask(f"{script_name} reads {_described(doubtful)}. {end}"):
+        if not request.ask(f"{script_name} reads {_describe_needs(doubtful)}. {end}"):
             request = replace(request, needed="skip")
             needs = [need for need in needs if need not in doubtful]
     if not (request.readers or request.is_observed) and (taken := [need for need in needs if need not in doubtful]):
-        request.note(f"{script_name} reads {_described(taken)}: included; the job stays on this machine")
+        request.note(f"{script_name} reads {_describe_needs(taken)}: included; the job stays on this machine")
     options = [option for need in needs for option in need.options]
     files, folders = ([named for option, named in options if option == kind] for kind in ("file", "dir"))
     return replace(request, files=[*request.files, *files], folders=[*request.folders, *folders])
@@ -97,12 +99,12 @@ def _mark_outside(needs: Sequence[Need], *, stays_here: bool) -> list[Need]:
     return marked
 
 
-def _doubt(need: Need) -> str:
+def _why_confirm(need: Need) -> str:
     """Return why the user must confirm this need, or "" if an option is enough to allow it."""
     if need.is_outside:
         return "outside this directory"
-    is_kept = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
-    return "keys or credentials" if is_kept else "named only by the providers" if need.is_hearsay else ""
+    is_sensitive = not need.is_stated and any(is_secret(file.source, Path()) for file in need.files)
+    return "keys or credentials" if is_sensitive else "named only by the providers" if need.is_hearsay else ""
 
 
 def _is_guarded(place: Path) -> bool:
@@ -115,12 +117,12 @@ def _files_of(needs: Iterable[Need]) -> list[FoundFile]:
     return list({file.path: file for need in needs for file in need.files}.values())
 
 
-def _described(needs: Sequence[Need]) -> str:
+def _describe_needs(needs: Sequence[Need]) -> str:
     """Describe the needs by their names, number of files and size.
 
     Names with a warning come first, so that the list never shortens them to "and 3 more".
     """
-    names = {need.shown: _doubt(need) or _warning(need) for need in needs}
+    names = {need.shown: _why_confirm(need) or _warning(need) for need in needs}
     careful = [f"{name} [{doubt}]" for name, doubt in names.items() if doubt]
     shown = some([*careful, *(name for name, doubt in names.items() if not doubt)], max(5, len(careful)))
     files = _files_of(needs)
@@ -131,7 +133,7 @@ def _warning(need: Need) -> str:
     return "keys or credentials" if any(is_secret(file.source, Path()) for file in need.files) else ""
 
 
-def _require_room(script_name: str, needs: Sequence[Need]) -> None:
+def _check_file_count(script_name: str, needs: Sequence[Need]) -> None:
     if len(_files_of(needs)) > FILES_MAX:
         raise too_many(script_name, max(needs, key=lambda need: len(need.files)).shown)
 
@@ -152,21 +154,23 @@ def too_many(script_name: str, shown: str) -> TooLarge:
 
 
 def missed_modules_fault(script: str, modules: Sequence[str], *, is_function: bool = False) -> UnsentFiles:
-    said = f"{script} tried to import {some(modules)}, which your environment has but the job did not"
+    message = f"{script} tried to import {some(modules)}, which your environment has but the job did not"
     place = "function" if is_function else "script"
     fix = f"write `import {modules[0]}` in the {place}, or list its package in requirements.txt"
     option = "skip_missing=True" if is_function else "--skip-missing"
-    return UnsentFiles(said, fix=f"{fix}; or accept the result with {option}")
+    return UnsentFiles(message, fix=f"{fix}; or accept the result with {option}")
 
 
-def _unsent(request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]) -> UnsentFiles:
+def _unsent_error(
+    request: RunRequest, script_name: str, needs: Sequence[Need], doubtful: Sequence[Need]
+) -> UnsentFiles:
     options = list(dict.fromkeys(option for need in doubtful for option in need.typed or need.options))
     words = [word for option, named in options for word in (f"--{option}", named)]
     if len(options) > OPTIONS_MAX and request.needed == "ask" and request.readers:
-        named = (option for need in needs if _doubt(need) for option in need.typed or need.options)
+        named = (option for need in needs if _why_confirm(need) for option in need.typed or need.options)
         words = ["--send-needed", *(word for option, value in named for word in (f"--{option}", value))]
     readers = f". {request.readers} if you send them" if request.readers else ""
-    what = f"{script_name} reads {_described(doubtful)}, which the job does not have{readers}"
+    what = f"{script_name} reads {_describe_needs(doubtful)}, which the job does not have{readers}"
     if request.command_with:
         way = "pass --skip-missing in place of --send-needed" if request.needed == "send" else "add --skip-missing"
         return UnsentFiles(what, fix=f"to run without them, {way}; to send them, type: {request.command_with(words)}")

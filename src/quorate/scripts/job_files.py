@@ -37,9 +37,9 @@ def advise_for_container(is_container: bool) -> Iterator[None]:
     """Rewrite the advice of a TooLarge error for a container, which cannot read the usually suggested data set."""
     try:
         yield
-    except TooLarge as fault:
-        if is_container and fault.field in ("file", "dir", "input"):
-            fault.fix = f"a container takes at most {CONTAINER_INPUT_LIMIT}, and no data set: {LARGE_CONTAINER_INPUT}"
+    except TooLarge as error:
+        if is_container and error.field in ("file", "dir", "input"):
+            error.fix = f"a container takes at most {CONTAINER_INPUT_LIMIT}, and no data set: {LARGE_CONTAINER_INPUT}"
         raise
 
 
@@ -69,13 +69,13 @@ def read_files(found: Sequence[FoundFile]) -> tuple[RunFile, ...]:
             limit=f"{INPUT_BYTES_MAX:,} bytes",
             fix="send large files once with `quorate data add PATH`, then use --data NAME",
         )
-    return tuple(RunFile(file.path, _content(file)) for file in found)
+    return tuple(RunFile(file.path, _read_file(file)) for file in found)
 
 
 def listed(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> list[FoundFile]:
     """List the named files and the files in the named directories, sorted by path and without duplicates."""
     by_name: dict[str, FoundFile] = {}
-    for file in _each(files, folders, sieve or Sieve()):
+    for file in _find_files(files, folders, sieve or Sieve()):
         first = by_name.setdefault(unicodedata.normalize("NFC", file.path).casefold(), file)
         if first.path != file.path:
             what = f"{first.path} and {file.path} differ only by case or by the form of an accent"
@@ -107,11 +107,11 @@ def is_below(path: str, folder: str) -> bool:
     return folder != "/" and f"{path}/".startswith(f"{folder}/")
 
 
-def _each(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
+def _find_files(files: Iterable[Named], folders: Iterable[Named], sieve: Sieve) -> Iterator[FoundFile]:
     single = [placed(named) for named in files]
     whole = [placed(named) for named in folders]
     for path, source in single:
-        yield _file(path, source, "file")
+        yield _stat_file(path, source, "file")
     named = {path for path, _ in (*single, *whole)}
     for path, source in whole:
         yield from _Walk(source, named, sieve).below("" if path == "." else path, source, ())
@@ -129,9 +129,9 @@ class _Walk(NamedTuple):
         `top`."""
         try:
             names = sorted(os.listdir(folder))
-        except OSError as fault:
+        except OSError as error:
             fix = "pass a directory that you can read"
-            raise UnreadableFile(f"{folder}: {fault.strerror}", field="dir", fix=fix) from None
+            raise UnreadableFile(f"{folder}: {error.strerror}", field="dir", fix=fix) from None
         above = (*above, Path(os.path.realpath(folder)))
         self.sieve.folders.append(path)
         for name in names:
@@ -149,7 +149,7 @@ class _Walk(NamedTuple):
                 _require_name(inner, "dir")
                 yield from self.below(inner, source, above)
             else:
-                yield _file(inner, source, "dir")
+                yield _stat_file(inner, source, "dir")
 
 
 def _require_inside(path: str, link: Path, above: tuple[Path, ...]) -> None:
@@ -172,39 +172,39 @@ def named_as(path: str, source: Path) -> str:
     return text if placed(text)[0] == path else f"{path or '.'}={source}"
 
 
-def _file(path: str, source: Path, option: str) -> FoundFile:
+def _stat_file(path: str, source: Path, option: str) -> FoundFile:
     try:
-        facts = source.stat()
-    except OSError as fault:
-        raise _unreadable(source, option, fault) from None
-    if stat.S_ISDIR(facts.st_mode):
+        status = source.stat()
+    except OSError as error:
+        raise _unreadable(source, option, error) from None
+    if stat.S_ISDIR(status.st_mode):
         raise InvalidField(f"{source} is a directory", field=option, fix=f"use --dir {quote_word(source)}")
-    if not stat.S_ISREG(facts.st_mode):
+    if not stat.S_ISREG(status.st_mode):
         raise InvalidField(f"{source} is a pipe, a socket or a device", field=option, fix="send a regular file")
     _require_name(path, option)
-    return FoundFile(path, source, facts.st_size, option)
+    return FoundFile(path, source, status.st_size, option)
 
 
 def _require_name(path: str, option: str) -> None:
-    if fault := path_fault(path):
+    if error := path_fault(path):
         raise InvalidField(
-            f"the name {path[:80]!r} {fault}", field=option, fix=f"rename the file, or use --{option} NAME=PATH"
+            f"the name {path[:80]!r} {error}", field=option, fix=f"rename the file, or use --{option} NAME=PATH"
         )
 
 
-def _content(file: FoundFile) -> bytes:
+def _read_file(file: FoundFile) -> bytes:
     try:
         with file.source.open("rb") as stream:
             written_ns = os.fstat(stream.fileno()).st_mtime_ns
             content = stream.read(file.size_bytes + 1)
             changed = os.fstat(stream.fileno()).st_mtime_ns != written_ns
-    except OSError as fault:
-        raise _unreadable(file.source, file.option, fault) from None
+    except OSError as error:
+        raise _unreadable(file.source, file.option, error) from None
     if changed or len(content) != file.size_bytes:
         fix = "wait until nothing writes to it, or send a copy"
         raise UnreadableFile(f"{file.source} changed while it was read", field=file.option, fix=fix)
     return content
 
 
-def _unreadable(source: Path, option: str, fault: OSError) -> UnreadableFile:
-    return UnreadableFile(f"{source}: {fault.strerror}", field=option, fix="pass a file that you can read")
+def _unreadable(source: Path, option: str, error: OSError) -> UnreadableFile:
+    return UnreadableFile(f"{source}: {error.strerror}", field=option, fix="pass a file that you can read")

@@ -28,9 +28,9 @@ class NamedLimits(msgspec.Struct, frozen=True, kw_only=True):
 def require_milliseconds(option: str, seconds: float) -> int:
     """Return the duration in milliseconds. Raises InvalidField if it is out of range."""
     if not math.isfinite(seconds) or not 0.001 <= seconds <= SECONDS_MAX:
-        said = f"a duration of {seconds:g} seconds is out of range"
+        message = f"a duration of {seconds:g} seconds is out of range"
         limit = f"0.001 to {SECONDS_MAX} seconds"
-        raise InvalidField(said, field=option, limit=limit, fix="pass a number of seconds in this range")
+        raise InvalidField(message, field=option, limit=limit, fix="pass a number of seconds in this range")
     return round(seconds * 1000)
 
 
@@ -44,8 +44,8 @@ def require_amounts(**given: tuple[str, int | None, int]) -> dict[str, int]:
 
 def require_amount(option: str, count: int, unit: int = 1) -> int:
     """Return `count * unit`. Raises InvalidField if the count is out of range."""
-    most = AMOUNT_MAX // unit
-    if not 1 <= count <= most:
-        said = f"the value {count} is out of range"
-        raise InvalidField(said, field=option, limit=f"1 to {most}", fix="pass a number in this range")
+    count_max = AMOUNT_MAX // unit
+    if not 1 <= count <= count_max:
+        message = f"the value {count} is out of range"
+        raise InvalidField(message, field=option, limit=f"1 to {count_max}", fix="pass a number in this range")
     return count * unit

@@ -12,7 +12,7 @@ from quorate.files.job_paths import NAMELESS_HOME, OUTSIDE, JobFolders, job_fold
 from quorate.scripts.request import RunRequest
 
 _SAVES = rb"""quorate\.saved?\b|from quorate import .*\bsave|import quorate as|["']/resume["']"""
-_OF_THE_JAIL = r"/(bin|lib|lib64|proc|sys)(/|$)|/etc$"
+_JAIL_SYSTEM_PATH = r"/(bin|lib|lib64|proc|sys)(/|$)|/etc$"
 _ASKS_NAME = rb"(cwd\(\)|\.parent|\.parents\[\d\])\.(name|stem|parts)|basename\(.*(getcwd|dirname)"
 _ASKS_OWN_FOLDER = rb"__file__.*\.parent|dirname\(.*__file__"
 
@@ -44,7 +44,7 @@ def folders_for(request: RunRequest, code: bytes, paths: Collection[str], *, is_
         return JobFolders()
     folders = usual_folders(request)
     program = Path(request.program)
-    if is_native and re.match(_OF_THE_JAIL, folders.folder):
+    if is_native and re.match(_JAIL_SYSTEM_PATH, folders.folder):
         folders = folders._replace(folder="/_" * folders.folder.count("/"))
     is_apart = not request.is_uploaded and program.is_file() and not program.resolve().is_relative_to(Path.cwd())
     if is_apart and re.search(_ASKS_OWN_FOLDER, code):

@@ -30,18 +30,18 @@ def warn_of_yanked(wheels: Mapping[str, FoundWheel], declared: DeclaredPackages,
         return []
     key = hashlib.sha256(b"".join(wheel.sha256 for wheel in listed.values())).hexdigest()
     path = cache_folder() / "locks" / f"yanked-{key}.json"
-    kept: list[str] | None = None
+    cached: list[str] | None = None
     with suppress(OSError, msgspec.MsgspecError):
-        kept = msgspec.json.decode(path.read_bytes(), type=list[str])
+        cached = msgspec.json.decode(path.read_bytes(), type=list[str])
         if time.time() - path.stat().st_mtime < RECHECK_S:
-            return kept
+            return cached
 
     def list_releases(name: str) -> list[Release]:
-        if kept is not None:
+        if cached is not None:
             return catalog.list_again(name, f"=={listed[name].version}", declared.index_of(name))
         return catalog.releases(name, declared.limits(name), declared.index_of(name)) if declared.pin(name) else []
 
-    lines = kept or []
+    lines = cached or []
     with suppress(WorldError), ThreadPoolExecutor(PAGES_AT_ONCE) as threads:  # a cached lock must also work offline
         lines = [
             f"{name} {release.version} was yanked from the index: {file.yanked}"

@@ -103,7 +103,7 @@ def find_named_files(candidates: Iterable[tuple[str, Use]], bases: list[Path]) -
     A name may be relative to one of the `bases`, or to a directory that another name refers to.
     """
     names = list(islice(dict.fromkeys(candidates), NAMES_MAX))
-    folders = _folders(bases, [name for name, _ in names])
+    folders = _find_folders(bases, [name for name, _ in names])
     found = NamedFiles([], [], [folder for folder in folders if folder.parts[:1] != ("..",)])
     for name, use in names:
         for base in (*bases, *folders) if use != "write" else ():
@@ -121,7 +121,7 @@ def keep_relative(names: Iterable[str]) -> Iterator[str]:
     return (name for name in names if 0 < len(name) <= NAME_CHARACTERS_MAX and name[0] not in "/~" and "\0" not in name)
 
 
-def _folders(bases: list[Path], names: list[str]) -> list[Path]:
+def _find_folders(bases: list[Path], names: list[str]) -> list[Path]:
     """Return the directories that the names refer to or are in, including pairs such as `file.path("data", "raw")`."""
     candidates = {part: None for name in names for part in (name, os.path.dirname(name)) if part.strip("./")}
     found: dict[Path, None] = {}

@@ -12,7 +12,7 @@ from quorate.scripts.languages.python.file_calls import UNKNOWN, PathText
 _ACTIONS = ("store", "store_true", "store_false", "store_const", "append", "count", "extend")
 
 
-class _Silent(argparse.ArgumentParser):
+class _RaisingParser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         raise ValueError(message)
 
@@ -21,7 +21,7 @@ class ScriptParser:
     """A model of a script's `ArgumentParser`. `types` maps each option's `dest` to its `type` argument."""
 
     def __init__(self) -> None:
-        self._parser = _Silent(add_help=False)
+        self._parser = _RaisingParser(add_help=False)
         self._is_understood = True
         self.types: dict[str, Any] = {}
 

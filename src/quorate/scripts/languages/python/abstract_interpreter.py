@@ -83,22 +83,22 @@ class _TooLong(Exception):
     pass
 
 
-def file_uses(stage: Scene, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[PathUse]:
+def file_uses(scene: Scene, script: str, function: str = "", calls: Sequence[Any] = ()) -> list[PathUse]:
     """Interpret the script, and return its uses of files.
 
     If `function` is given, also interpret calls to that function of the script. `calls[0]` then holds its globals, and
     each further item holds the positional and keyword arguments of one call.
     """
-    rehearsal = _Rehearsal(stage)
+    interpreter = _Interpreter(scene)
     with suppress(_TooLong, RecursionError):
-        rehearsal.whole(script, function, calls)
-    return rehearsal.uses
+        interpreter.whole(script, function, calls)
+    return interpreter.uses
 
 
-class _Rehearsal:
-    def __init__(self, stage: Scene) -> None:
+class _Interpreter:
+    def __init__(self, scene: Scene) -> None:
         self.uses: list[PathUse] = []
-        self._stage = stage
+        self._scene = scene
         self._modules: dict[str, Bindings] = {}
         self._uncalled: dict[ast.AST, OwnFunction] = {}
         self._calling: list[ast.AST] = []
@@ -106,7 +106,7 @@ class _Rehearsal:
         self._is_sure = True
         self._is_exact = True
         self._is_guarded = False
-        self._argv = list(stage.argv)
+        self._argv = list(scene.argv)
 
     def whole(self, script: str, function: str, calls: Sequence[Any]) -> None:
         main = Bindings({"__name__": "__main__", **held(calls[0] if calls else {})})
@@ -126,10 +126,10 @@ class _Rehearsal:
     def _module(self, path: str, names: Bindings) -> Bindings:
         self._modules[path] = names
         names.path = path
-        names.values["__file__"] = self._stage.file_of(path)
+        names.values["__file__"] = self._scene.file_of(path)
         names.values["__package__"] = posixpath.dirname(path).replace("/", ".")
         with suppress(BadScript, ValueError):
-            self._block(file_calls.tree_of(self._stage.sources[path]).body, names)
+            self._block(file_calls.tree_of(self._scene.sources[path]).body, names)
         return names
 
     def _imported(self, name: str, folder: str | None = None) -> Any:
@@ -137,7 +137,7 @@ class _Rehearsal:
         `folder`."""
         stem = posixpath.normpath(posixpath.join(folder or "", name.replace(".", "/")))
         ends = (f"/{stem}.py", f"/{stem}/__init__.py")
-        paths = (path for path in self._stage.sources if f"/{path}".endswith(ends))
+        paths = (path for path in self._scene.sources if f"/{path}".endswith(ends))
         if not (path := min(paths, key=len, default="")):
             return Foreign(name)
         return self._modules.get(path) or self._module(path, Bindings({"__name__": name}))
@@ -196,7 +196,7 @@ class _Rehearsal:
                 if (holds := truth_of(self._value(test, names))) is not None:
                     self._block(body if holds else orelse, names)
                 else:
-                    self._perhaps([body, orelse], names)
+                    self._run_branches([body, orelse], names)
             case ast.For(target, items, body) | ast.AsyncFor(target, items, body):
                 self._loop(target, self._value(items, names), lambda: self._block(body, names), names)
             case ast.While(test, body) if truth_of(self._value(test, names)) is not False:
@@ -207,10 +207,10 @@ class _Rehearsal:
                 self._guarded(body, names, "suppress" in ast.dump(items[0].context_expr))
             case ast.Try(body, handlers, orelse, finalbody) | ast.TryStar(body, handlers, orelse, finalbody):
                 self._guarded(body, names, bool(handlers))
-                self._perhaps([orelse, *(handler.body for handler in handlers)], names, first_is_sure=True)
+                self._run_branches([orelse, *(handler.body for handler in handlers)], names, first_is_sure=True)
                 self._block(finalbody, names)
             case ast.Match(_, cases):
-                self._perhaps([[], *(case.body for case in cases)], names)
+                self._run_branches([[], *(case.body for case in cases)], names)
 
     def _guarded(self, body: Sequence[ast.stmt], names: Bindings, catches: bool) -> None:
         before = self._is_guarded
@@ -231,7 +231,7 @@ class _Rehearsal:
         finally:
             self._is_sure, self._is_exact = before
 
-    def _perhaps(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
+    def _run_branches(self, bodies: list[list[ast.stmt]], names: Bindings, *, first_is_sure: bool = False) -> None:
         """Interpret alternative branches when it is unknown which of them runs.
 
         A variable stays known if all branches that reach their end agree on its value.
@@ -239,16 +239,16 @@ class _Rehearsal:
         before = names.values
         ends = []
         may_skip = False
-        for place, body in enumerate(bodies):
+        for index, body in enumerate(bodies):
             names.values = dict(before)
             try:
-                with self._inexact(is_sure=first_is_sure and not place):
+                with self._inexact(is_sure=first_is_sure and not index):
                     self._block(body, names)
                 ends.append(names.values)
             except _Leave as left:
                 # Error exits are rare, so later code stays sure. Skipping an item or returning early is common.
                 gives_up = left.how is ast.Raise or (left.how is ast.Return and isinstance(left.value, int | None))
-                may_skip |= not gives_up and not (first_is_sure and place)
+                may_skip |= not gives_up and not (first_is_sure and index)
         names.values = agreed_on(ends or [before])
         if may_skip or not ends:
             self._is_sure = self._is_exact = False
@@ -282,8 +282,8 @@ class _Rehearsal:
                     self._assign(part, each, names)
             case ast.Starred(inner):
                 self._assign(inner, UNKNOWN, names)
-            case ast.Attribute(owner, name) if isinstance(whose := self._value(owner, names), Bindings):
-                whose.values[name] = value if self._is_exact else UNKNOWN
+            case ast.Attribute(owner, name) if isinstance(instance := self._value(owner, names), Bindings):
+                instance.values[name] = value if self._is_exact else UNKNOWN
             case ast.Subscript(owner):
                 forget(self._value(owner, names))
 
@@ -394,7 +394,7 @@ class _Rehearsal:
                 return UNKNOWN if "property" in marks else value._replace(bound=(owner,) if is_bound else ())
             return Foreign(f".{name}", UNKNOWN) if value is UNKNOWN else value
         if isinstance(owner, Foreign) and owner.owner is None:
-            known = {"sys.argv": self._argv, "os.environ": dict(self._stage.environment), "os.sep": "/"}
+            known = {"sys.argv": self._argv, "os.environ": dict(self._scene.environment), "os.sep": "/"}
             known |= {"os.pardir": "..", "os.curdir": ".", "os.path.sep": "/"}
             return known.get(f"{owner.name}.{name}", Foreign(f"{owner.name}.{name}"))
         if isinstance(owner, PathText) and (value := file_calls.path_attribute(owner, name)) is not UNKNOWN:
@@ -422,9 +422,9 @@ class _Rehearsal:
         if called.name.endswith(("map", ".submit", ".run", ".Fire")) and given and isinstance(given[0], OwnFunction):
             return self._call_back(called.name, given[0], given[1:])
         if called.name in ("os.getenv", "os.environ.get"):
-            return self._container_method(dict(self._stage.environment), "get", given)
+            return self._container_method(dict(self._scene.environment), "get", given)
         if RESOURCE_CALL.fullmatch(called.name):
-            path = resource_of(given, self._stage.sources, self._stage.file_of) or UNKNOWN
+            path = resource_of(given, self._scene.sources, self._scene.file_of) or UNKNOWN
             return path if called.name.endswith(".files") else self._use(Foreign("open"), [path], {})
         return self._use(called, given, named)
 
@@ -521,7 +521,7 @@ class _Rehearsal:
             name = f"Path{name}"
             given = [UNKNOWN]
         uses = file_calls.uses_of(name, given, named)
-        answer = self._stage.answer(name, uses[0].name, self.uses) if uses and uses[0].kind == "check" else None
+        answer = self._scene.answer(name, uses[0].name, self.uses) if uses and uses[0].kind == "check" else None
         for use in uses:
             is_sure = use.is_sure and self._is_sure
             is_optional = use.is_optional or self._is_guarded
