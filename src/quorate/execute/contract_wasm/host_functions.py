@@ -1,5 +1,5 @@
-"""The ten host functions of one run. Each has the checks, in the same order, the price and the limits of its opcode
-(docs/spec/bytecode.md, sections 5 and 6). The journal is the one of the bytecode machine."""
+"""The ten host functions of a WebAssembly contract. Each has the price, limits and order of checks of its bytecode
+opcode (docs/spec/bytecode.md, sections 5 and 6), and records its effects in the bytecode machine's `RunJournal`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from quorate.language.state import KEY_BYTES_MAX
 
 
 class ContractSession:
-    """The host's state of one run. A call raises Trapped or Unresolved to end the run, which then changes nothing."""
+    """The host's state for one run. A host call raises Trapped or Unresolved to end the run and discard its changes."""
 
     def __init__(self, journal: RunJournal, state_bytes_max: int, memory: GuestMemory, tank: FuelTank) -> None:
         self.journal = journal
@@ -37,7 +37,7 @@ class ContractSession:
         self._memory, self._tank = memory, tank
 
     def call(self, name: str, operands: tuple[int, ...]) -> int:
-        """Executes an import and returns its result, or 0 if it has none. Pointers and sizes must not be negative."""
+        """Execute an import and return its result, or 0 if it has none. Pointers and sizes must not be negative."""
         self.pay(TABLE[abi.IMPORTS[name].op].cycles)
         return _CALLS[name](self, *operands) or 0
 
@@ -52,8 +52,7 @@ class ContractSession:
             self.pay(surcharge.of(length))
 
     def emit(self, pointer: int, size: int) -> None:
-        """Reads the bytes that the contract emits, at the price of EMIT. The run has returned by now, but it can still
-        trap here."""
+        """Record the contract's emitted bytes at the price of EMIT. This can trap, although the run has returned."""
         self.pay(TABLE[Op.EMIT].cycles)
         self.require(pointer, size)
         self.pay_length(TABLE[Op.EMIT].surcharge, size)
@@ -62,7 +61,7 @@ class ContractSession:
         self.journal.emit(self.read(pointer, size))
 
     def require(self, pointer: int, size: int) -> None:
-        """Traps if any part of the range is outside of the memory."""
+        """Trap if any part of the range is outside the memory."""
         if self._memory.read(pointer + size, 0) is None:
             raise Trapped(Trap.MEMORY_RANGE)
 
@@ -94,7 +93,7 @@ def _epoch(session: ContractSession) -> int:
 
 
 def _transfer(session: ContractSession, to: int, amount: int) -> int:
-    """Moves the amount and returns 1, or returns 0 if the contract does not have enough."""
+    """Transfer the amount and return 1, or return 0 if the contract's balance is too low."""
     if amount < 0:
         raise Trapped(Trap.AMOUNT_RANGE)
     return int(session.journal.transfer(session.read(to, ID_BYTES), amount))
@@ -103,7 +102,7 @@ def _transfer(session: ContractSession, to: int, amount: int) -> int:
 def _log(session: ContractSession, pointer: int, size: int) -> None:
     session.require(pointer, size)
     session.pay_length(TABLE[Op.LOG].surcharge, size)
-    if size > LOG_BYTES_MAX:  # not even read: it may be most of the memory
+    if size > LOG_BYTES_MAX:  # check before copying: the range may be most of the memory
         raise Trapped(Trap.OUTPUT_LIMIT)
     session.journal.log(session.read(pointer, size))
 
@@ -115,8 +114,7 @@ def _key(session: ContractSession, pointer: int, size: int) -> bytes:
 
 
 def _store_load(session: ContractSession, key_at: int, key_size: int, out: int, room: int) -> int:
-    """Copies at most `room` bytes of the value, and charges for `room`. Returns the whole size of the value, or
-    NOTHING."""
+    """Copy at most `room` bytes of a state value, and charge for `room`. Return its full size, or NOTHING."""
     key = _key(session, key_at, key_size)
     session.require(out, room)
     session.pay_length(STATE_LOADED, room)
@@ -128,21 +126,21 @@ def _store_load(session: ContractSession, key_at: int, key_size: int, out: int, 
 
 
 def _store_save(session: ContractSession, key_at: int, key_size: int, value_at: int, size: int) -> None:
-    """Sets an entry. If `size` is NOTHING, removes the entry and ignores `value_at`."""
+    """Set a state entry. If `size` is NOTHING, remove the entry and ignore `value_at`."""
     key = _key(session, key_at, key_size)
     if size == abi.NOTHING:
         session.journal.write(key, None)
         return
     session.require(value_at, size)
     session.pay_length(STATE_STORED, size)
-    if size > session.state_bytes_max:  # not even read: it may be most of the memory
+    if size > session.state_bytes_max:  # check before copying: the range may be most of the memory
         session.journal.read(key)
         raise Trapped(Trap.STATE_SIZE)
     session.journal.write(key, session.read(value_at, size))
 
 
 def _hash(session: ContractSession, pointer: int, size: int, out: int) -> None:
-    """BLAKE3-256. The digest may overwrite the hashed bytes."""
+    """Write the BLAKE3-256 digest of the range to `out`, which may overlap the range."""
     session.require(pointer, size)
     session.require(out, DIGEST_BYTES)
     session.pay_length(TABLE[Op.HASH].surcharge, size)
@@ -150,7 +148,7 @@ def _hash(session: ContractSession, pointer: int, size: int, out: int) -> None:
 
 
 def _verify_sig(session: ContractSession, key: int, message: int, size: int, signature: int) -> int:
-    """Ed25519 by the rules of ZIP-215; 1 or 0."""
+    """Return 1 if the Ed25519 signature is valid by the rules of ZIP-215, else 0."""
     public, signed = session.read(key, PUBLIC_KEY_BYTES), session.read(signature, SIGNATURE_BYTES)
     session.require(message, size)
     session.pay_length(TABLE[Op.VERIFY_SIG].surcharge, size)

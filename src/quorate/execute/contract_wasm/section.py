@@ -17,11 +17,11 @@ _GLOBAL: Final = 6
 _I32, _END = 0x7F, 0x0B
 _I32_CONST, _I64_CONST, _GLOBAL_GET, _REF_NULL, _REF_FUNC, _VECTOR = 0x41, 0x42, 0x23, 0xD0, 0xD2, 0xFD
 _FIXED: Final = {0x43: 4, 0x44: 8, 0x6A: 0, 0x6B: 0, 0x6C: 0, 0x7C: 0, 0x7D: 0, 0x7E: 0, _REF_NULL: 1}
-"""Operators of constant expressions with operands of a fixed size, in bytes."""
+"""The operand size in bytes, for the operators of constant expressions whose operands have a fixed size."""
 
 
 class Custom(NamedTuple):
-    """A custom section: its place in the module, and its contents."""
+    """A custom section: its start and end offsets in the module, and its contents."""
 
     start: int
     end: int
@@ -29,7 +29,7 @@ class Custom(NamedTuple):
 
 
 def is_wasm_contract(module: bytes) -> bool:
-    """Whether the module declares a contract. Raises a UserError for an invalid module."""
+    """Return whether the module declares a contract. May raise a UserError for an invalid module."""
     if is_component(module) or abi.SECTION.encode() not in module:
         return False
     inspect(module)
@@ -37,7 +37,7 @@ def is_wasm_contract(module: bytes) -> bool:
 
 
 def custom_sections(module: bytes, name: str) -> list[Custom]:
-    """The custom sections called `name`, in order. Call it only for a module that has passed the guard."""
+    """Return the custom sections called `name`, in order. The module must already have passed `inspect`."""
     reader = Reader(module, len(MAGIC), len(module))
     found = []
     while reader.at < reader.end:
@@ -51,7 +51,7 @@ def custom_sections(module: bytes, name: str) -> list[Custom]:
 
 
 def with_section(module: bytes, name: str, contents: bytes) -> bytes:
-    """`module` with one custom section of that name, at its end."""
+    """Return `module` with all custom sections called `name` replaced by one new section at the end."""
     kept, at = b"", 0
     for section in custom_sections(module, name):
         kept, at = kept + module[at : section.start], section.end
@@ -60,8 +60,8 @@ def with_section(module: bytes, name: str, contents: bytes) -> bytes:
 
 
 def constant(module: bytes, outline: Outline, name: str) -> int | None:
-    """The unsigned value of the exported constant `name`, which is an immutable 32-bit global. None if there is no such
-    export. Raises MalformedModule if the export is anything else. The module must not import globals."""
+    """Return the unsigned value of the exported immutable i32 global `name`, or None if there is no such export. Raise
+    MalformedModule if the export is anything else. The module must not import globals."""
     if name not in outline.exports:
         return None
     kind, index = outline.exports[name]
@@ -78,7 +78,7 @@ def constant(module: bytes, outline: Outline, name: str) -> int | None:
 
 
 def _constants(module: bytes) -> list[int | None]:
-    """The values of all globals. None for a global that is mutable, has another type, or is not given as a number."""
+    """Return the value of each global, or None for a global that is mutable, not an i32, or not a literal."""
     start, end = sections_of(module).get(_GLOBAL, (0, 0))
     reader = Reader(module, start, end)
     values = []
@@ -90,7 +90,7 @@ def _constants(module: bytes) -> list[int | None]:
 
 
 def _expression(reader: Reader) -> int | None:
-    """Reads a constant expression. Returns its value if it is a single 32-bit number."""
+    """Read a constant expression. Return its value if it is a single i32 literal, else None."""
     values: list[int | None] = []
     while (operator := reader.byte()) != _END:
         if operator == _I32_CONST:
@@ -116,7 +116,7 @@ def _step_over(reader: Reader, operator: int) -> None:
 
 
 def _signed(reader: Reader) -> int:
-    """A signed LEB128 integer of 32 bits."""
+    """Read a signed 32-bit LEB128 integer."""
     value = shift = 0
     while shift < 35:
         byte = reader.byte()

@@ -1,5 +1,5 @@
-"""Writes the code of a WebAssembly contract where it differs from `language/translate`. The engine's fuel counts the
-cycles, so the code does not. The contract's answer says how a run ended."""
+"""Specializes the emitter of `language/translate` for WebAssembly contracts. The generated code counts no cycles,
+because the engine's fuel does that, and it reports how a run ended in the `abi.ContractAnswer` record."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ from quorate.language.translate.writer import I32, I64, TypeCodes, W, WasmCode
 
 
 class Places(NamedTuple):
-    """The address of the answer, the index of each imported function by its name, and the index of the function that
-    emits bytes."""
+    """The address of the `abi.ContractAnswer`, and the function indexes of the imports and of the EMIT helper."""
 
     answer: int
     imports: dict[str, int]
@@ -25,7 +24,7 @@ class Places(NamedTuple):
 
 
 def write_end(code: WasmCode, answer: int, end: int) -> None:
-    """Writes code that stores `end` in the answer and ends the run."""
+    """Write code that stores `end` in the `abi.ContractAnswer` at address `answer` and ends the run."""
     code.i32(0)
     code.i32(end)
     code.access(W.I32_STORE, answer + abi.END_AT)
@@ -56,7 +55,7 @@ class ContractEmitter(Emitter):
         pass
 
     def cell_at(self, index: int) -> int:
-        """The address for the code of ABORT, the only cell that is written like this."""
+        """Return the address for ABORT's error code, which is the only cell that a contract passes to the host here."""
         assert index == 0
         return self.places.answer + abi.CODE_AT
 
@@ -64,8 +63,8 @@ class ContractEmitter(Emitter):
         write_end(self.code, self.places.answer, abi.DONE if stop is StopReason.HALT else int(trap))
 
     def check_span(self, address: ValueCell, size: ValueCell, or_removes: bool = False) -> None:
-        """Traps unless `size` bytes from `address` are inside the contract's memory. With `or_removes`, a size of -1 is
-        allowed too: it removes an entry of the state."""
+        """Write code that traps unless `size` bytes from `address` are inside the contract's memory. With `or_removes`,
+        a size of -1 is allowed too: it removes a state entry."""
         most, number = self.binary.max_memory, number_of(size)
         if number is not None and 0 <= number <= most:
             check_range(self, address, number)
@@ -83,7 +82,7 @@ class ContractEmitter(Emitter):
         self.check_span(address, size)
 
     def ask(self, name: str, *operands: ValueCell) -> None:
-        """Calls the import `name`. All operands are addresses or sizes."""
+        """Write a call of the import `name`. All operands are addresses or sizes."""
         for operand in operands:
             self.write(operand, W.I32_WRAP_I64)
         self.code.call(self.places.imports[name])

@@ -109,12 +109,12 @@ HOSTED: Final[dict[Op, tuple[str, Callable[[ContractEmitter], None]]]] = {
     Op.LOAD: ("mehr_store_load", _load_state),
     Op.STORE: ("mehr_store_save", _store_state),
 }
-"""The import for each opcode that needs the host, and the function that writes its call. LOAD and STORE stand for the
-contract's state only."""
+"""For each opcode that needs the host: its import, and the function that writes the call. The entries for LOAD and
+STORE apply only when they access the contract's state."""
 
 
 class ContractFunction(FunctionTranslation):
-    """Writes the function of a `ContractEmitter`."""
+    """Translates one function, and writes the result through a `ContractEmitter`."""
 
     def __init__(self, contract: VerifiedContract, emitter: ContractEmitter) -> None:
         super().__init__(contract, emitter)

@@ -1,5 +1,4 @@
-"""Translates a verified bytecode contract to a WebAssembly contract. It does the same, but a run has
-other cycles and another `pc`."""
+"""Translates a verified bytecode contract to a WebAssembly contract that differs only in cycle counts and `pc`."""
 
 from __future__ import annotations
 
@@ -33,9 +32,9 @@ _KINDS: Final = {"i32": I32, "i64": I64}
 
 
 def contract_module(contract: VerifiedContract) -> bytes:
-    """The module with its declaration. Raises BadContract, with the place in the code, for an instruction that has no
-    import. Raises TooLarge if the module or its machine code would be too large, and InvalidField for limits that no
-    tier has."""
+    """Return the WebAssembly module with its declaration. Raise BadContract, with the code position, for an instruction
+    that no import implements, TooLarge if the module or its machine code would be too large, and InvalidField for
+    limits that fit no tier."""
     used = _operations(contract)
     names = [name for op, (name, _) in HOSTED.items() if op in used]
     binary, answer = contract.binary, layout.exchange_of(contract.binary)
@@ -57,7 +56,7 @@ def contract_module(contract: VerifiedContract) -> bytes:
 
 
 def _operations(contract: VerifiedContract) -> set[Op]:
-    """The opcodes of the contract that need the host. LOAD and STORE are among them only if they access the state."""
+    """Return the contract's opcodes that need the host. LOAD and STORE count only if they access the state."""
     used: set[Op] = set()
     for instruction in contract.code.values():
         if instruction.op is Op.VERIFY_VRF:
@@ -96,7 +95,7 @@ def _add_functions(contract: VerifiedContract, module: ModuleWriter, places: Pla
 
 
 def _add_entry(module: ModuleWriter, export: Export, counts: Counted, target: int, results: tuple[int, ...]) -> int:
-    """Adds the function that callers see. It converts addresses and sizes to cells, then calls `target`."""
+    """Add the exported wrapper function, which converts addresses and sizes to 64-bit cells and calls `target`."""
     code = WasmCode()
     kinds: list[int] = []
     for _, kind in export.parameters:
@@ -112,7 +111,7 @@ def _add_entry(module: ModuleWriter, export: Export, counts: Counted, target: in
 
 
 def _emit(answer: int, emitted: int) -> WasmCode:
-    """The body of the function (address, size) that appends bytes to those at `emitted`. Callers check the range."""
+    """Return the body of the EMIT helper (address, size), which appends at `emitted`. Callers check the range."""
     code = WasmCode()
     code.i32(0)
     code.access(W.I64_LOAD32_U, answer + abi.EMITTED_SIZE_AT)
@@ -140,7 +139,7 @@ def _emit(answer: int, emitted: int) -> WasmCode:
 
 
 def _declaration(binary: Binary, memory_bytes: int) -> Declaration:
-    """The declaration, in tier light if the contract fits into it, else in tier full."""
+    """Return the declaration, with the tier "light" if the contract fits its limits, and "full" otherwise."""
     memory_light, cycles_light, _ = TIER_LIMITS["light"]
     light = memory_bytes <= memory_light and binary.max_cycles <= cycles_light
     return Declaration(
@@ -156,8 +155,8 @@ def _declaration(binary: Binary, memory_bytes: int) -> Declaration:
 
 
 def build(source: str, name: str) -> bytes:
-    """Compiles `source`, the text of the file `name`, from the Python subset. Raises CompileError with file and line,
-    TooLarge, and InvalidField for limits that no tier has."""
+    """Compile `source`, the contract language (a Python subset) in the file `name`, to a WebAssembly contract. Raise
+    CompileError with file and line, TooLarge, or InvalidField for limits that fit no tier."""
     compiled = compile_contract(source, name)
     try:
         return contract_module(load(compiled.binary))

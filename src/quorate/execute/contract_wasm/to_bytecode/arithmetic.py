@@ -1,4 +1,4 @@
-"""The instructions that compute with i32. Each takes its operands from the stack and leaves one with true bounds."""
+"""Translates i32 arithmetic to operations on 64-bit stack cells, and tracks a lower and upper bound for each result."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 
 def _wrapping(op: str, combine: Callable[[int, int], int], code: GrowingCode) -> None:
-    """Narrows the operands until the result fits a cell. An unsigned i32 times a signed one always does."""
+    """Emit `op`, first narrowing the operands until the result fits a cell. Unsigned times signed i32 always fits."""
     left, right = code.take(2)
 
     def corners() -> list[int]:
@@ -43,7 +43,7 @@ def bitwise(op: str, code: GrowingCode) -> None:
 def _shift_left(code: GrowingCode) -> None:
     value, count = code.stack[-2:]
     count.keep_bits(31)
-    if count.constant:  # a product is one row of a proof, a shift about ten
+    if count.constant:  # a multiplication costs one row in a proof, a shift about ten
         count.replace(1 << count.low)
         _wrapping("MUL", operator.mul, code)
         return
@@ -54,7 +54,7 @@ def _shift_left(code: GrowingCode) -> None:
 
 
 def _shift_right(form: Callable[[BoundedCell], None], code: GrowingCode) -> None:
-    """SHR brings in zeros at bit 63. A negative cell has 32 ones above its i32, so they are what reaches the i32."""
+    """Emit a right shift. SHR is logical, but a negative i32's 32 sign-extension bits make it act as arithmetic."""
     value, count = code.take(2)
     form(value)
     count.keep_bits(31)

@@ -1,4 +1,4 @@
-"""Decodes the body of a function. An instruction without a translation is kept, with its name."""
+"""Decodes the body of a function. Untranslatable instructions are kept too, so that errors can name them."""
 
 from __future__ import annotations
 
@@ -69,18 +69,18 @@ _RUNS: Final = (
     (0xFC0E, "table.", "copy grow size fill"),
 )
 NAMES: Final = {code: family + name for first, family, names in _RUNS for code, name in enumerate(names.split(), first)}
-"""By opcode. An instruction behind `PREFIX` has the key 0xFC00 plus its number. All vector instructions are `v128`."""
+"""Names by opcode. An instruction after `PREFIX` has the key 0xFC00 plus its number. All vector ones are `v128`."""
 
 
 class WasmInstruction(NamedTuple):
-    """`operands` are the immediates. That of a block is its position in `DecodedBody.block_types`."""
+    """An instruction with its immediate `operands`. A block's operand is an index into `DecodedBody.block_types`."""
 
     name: str
     operands: tuple[int, ...] = ()
 
 
 class DecodedBody(NamedTuple):
-    """A function. `local_types` begins with the types of the parameters."""
+    """A decoded function. `local_types` begins with the types of the parameters."""
 
     signature: FunctionType
     local_types: list[str]
@@ -139,7 +139,7 @@ class _Decoder:
 
     def run(self) -> DecodedBody:
         reader = self.reader
-        for _ in range(reader.count()):  # validation has bounded the sum
+        for _ in range(reader.count()):  # validation has already limited the total number of locals
             count = reader.number()
             self.body.local_types.extend([self._value_type(reader.byte())] * count)
         while reader.at < reader.end:
@@ -158,12 +158,12 @@ def body_span(module: ValidModule, function: int) -> tuple[int, int]:
 
 
 def decode_body(module: ValidModule, function: int) -> DecodedBody:
-    """Decode a function that is not imported. Raises NotProvable."""
+    """Decode a function that is not imported. Raise NotProvable for an unknown type or instruction."""
     return _Decoder(module, function, Reader(module.data, *body_span(module, function))).run()
 
 
 def dispatcher_body(module: ValidModule, table: dict[int, int], signature: FunctionType) -> DecodedBody:
-    """Return a function that does what `call_indirect` does with this table and type. Raises NotProvable."""
+    """Return a function that implements `call_indirect` for this table and type. May raise NotProvable."""
     fitting = {at: one for at, one in table.items() if one != NULL and module.outline.functions[one] == signature}
     positions = max(fitting, default=-1) + 1
     if positions > _TABLE_POSITIONS_MAX:

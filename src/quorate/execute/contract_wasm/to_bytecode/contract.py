@@ -1,8 +1,8 @@
-"""Makes a contract of one function of a module, and chooses what to leave out if the module is too large for one.
+"""Builds a bytecode contract from one function of a module, and chooses what to omit if the module is too large.
 
-A proof names the contract by its address, and whoever checks the proof translates the module again. So the same module,
-function and public arguments must give the same bytes, in every version: a change of the output invalidates all proofs
-of modules. The bytes never depend on a hidden argument.
+Omitted code becomes a *stop*: an endless loop, which cannot be proved. A proof names the contract by its address, and
+the verifier translates the module again. So the same module, function and public arguments must give the same bytes in
+every version, or all existing proofs of modules become invalid. The bytes never depend on a hidden argument.
 """
 
 from __future__ import annotations
@@ -35,14 +35,14 @@ _AS_COMMAND: Final = "build a WASI command and run that"
 _WAY_OUT: Final = JobAdvice("avoid that for these arguments", _AS_COMMAND)
 _NO_ROOM: Final = "for which a proof with hidden arguments has no room"
 _LIKELY, _DIRECT, _INDIRECT, _FAILING = range(4)
-"""The ranks in which functions get room. A function that never returns, such as a panic's, is the least likely to run.
-Unless it is known to be likely, a function has at best the rank of its caller."""
+"""Priorities for including functions, highest first. A function that never returns, such as a panic handler, is the
+least likely to run. Unless a function is known to be likely, its priority is at most that of its caller."""
 _TRIAL_VALUE: Final = 1
-"""Stands for each hidden argument in the run that shows which functions are likely."""
+"""The placeholder for each hidden argument in the trial run that finds out which functions are likely to run."""
 
 
 class _Selection(NamedTuple):
-    """A contract for any arguments, and its assembly by label. It `is_whole` if nothing was left out for its size."""
+    """A contract for any arguments, and its assembly by label. `is_whole` means that no code was omitted to fit."""
 
     binary: bytes
     library: FunctionLibrary
@@ -57,7 +57,7 @@ def _callees(lines: list[str]) -> list[str]:
 def _choose_functions(
     library: FunctionLibrary, free_bytes: int, likely: Collection[str]
 ) -> tuple[dict[str, list[str]], bool]:
-    """Return the functions that get room, by label, and whether they are all that the entry can reach."""
+    """Return the functions that fit in `free_bytes`, by label, and whether they include every reachable one."""
     chosen: dict[str, list[str]] = {}
     order = count()
     waiting = [(_LIKELY, next(order), ENTRY)]
@@ -96,12 +96,13 @@ def _stop_other_calls(library: FunctionLibrary, chosen: dict[str, list[str]], li
 
 
 class ModuleTranslation:
-    """The contract for one exported function. A call of it ends like that call of a fresh instance of the module, or
-    never. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or MalformedModule.
+    """Translates one exported function to a contract. A call of the contract either ends exactly like that call on a
+    fresh instance of the module, or never ends. Raises NotProvable, UnknownFunction, TooLarge, NotWasm or
+    MalformedModule.
 
     Attributes:
-        binary: The contract for any arguments. Unless it `is_whole`, a proof is about that of `for_statement` instead.
-        is_whole: Whether `binary` has all that the function can reach.
+        binary: The contract for any arguments. Unless `is_whole`, proofs use the result of `for_statement` instead.
+        is_whole: Whether `binary` contains all code that the function can reach.
     """
 
     def __init__(self, module: bytes, function: str) -> None:
@@ -116,10 +117,7 @@ class ModuleTranslation:
         self.is_whole = self._selection is None or self._selection.is_whole
 
     def for_statement(self, shown: Sequence[int | None]) -> bytes:
-        """Return the contract for a statement with these arguments, where None stands for a hidden one.
-
-        Raises NotProvable or ProofTooLong.
-        """
+        """Return the contract for these arguments, where None is a hidden one. Raise NotProvable or ProofTooLong."""
         if self.is_whole:
             return self.binary
         if None in shown:
@@ -127,9 +125,9 @@ class ModuleTranslation:
         return self.narrow([value for value in shown if value is not None])
 
     def for_run(self, arguments: Sequence[int], shown: Sequence[int | None]) -> bytes:
-        """Return what `for_statement` does, after a run with all `arguments`.
+        """Return the same contract as `for_statement`, after checking it with a run on all `arguments`.
 
-        Raises NotProvable if that run meets a stop, or a limit that WebAssembly does not have. Raises ProofTooLong.
+        Raise NotProvable if that run reaches a stop or a limit that WebAssembly lacks. May raise ProofTooLong.
         """
         if self._selection is None:
             name = self._export.name
@@ -161,7 +159,7 @@ class ModuleTranslation:
         stores = list(memory.first_stores(library.image, words))
         free_bytes = CODE_BYTES_MAX - sum(map(code_bytes, (*_MARK, *stores)))
         chosen, is_whole = _choose_functions(library, free_bytes, likely)
-        if library.needs_growth:  # the checks for it cost rows, so they are left out if possible
+        if library.needs_growth:  # growth checks make proofs longer, so they are added only when needed
             return self._select(likely, grows=True)
         if not chosen:
             stores = []
@@ -173,7 +171,7 @@ class ModuleTranslation:
         return _Selection(self._link(library, stores, functions.values()), library, functions, is_whole)
 
     def _link(self, library: FunctionLibrary, setup: Iterable[str], functions: Iterable[Iterable[str]]) -> bytes:
-        """Link the functions, of which the entry is the first, and let it begin with the lines `setup`."""
+        """Link the functions. The first one is the entry point, and the lines `setup` are inserted at its start."""
         lines = chain.from_iterable(functions)
         return link(chain([next(lines)], _MARK, setup, lines), self._export.name, library.layout.total_bytes)
 
@@ -187,7 +185,7 @@ class ModuleTranslation:
         if run.is_endless:
             fix = JobAdvice("prove a shorter run", _AS_COMMAND)
             raise ProofTooLong("the run is too long to prove", field="rows", limit=f"{CYCLES_MAX:,} cycles", fix=fix)
-        # With other arguments, a run could read data that is left out, and would find zeros.
+        # Reject other arguments, with which a run could read omitted data and would wrongly find zeros.
         setup = []
         for place, value in enumerate(arguments):
             setup += [f"LOAD local {place}", f"PUSH {value}", "EQ", f"JNZ same{place}"]

@@ -1,4 +1,4 @@
-"""Translates one function: its blocks and branches, its locals, globals and calls."""
+"""Translates one WebAssembly function to bytecode assembly: its blocks, branches, locals, globals and calls."""
 
 from __future__ import annotations
 
@@ -18,12 +18,14 @@ from quorate.language.binary import RESULTS_MAX
 from quorate.language.opcodes import LOCALS_MAX
 
 UNREACHABLE: Final = 0
-"""The code of the ABORT that stands for `unreachable`."""
+"""The ABORT code that represents `unreachable`."""
 ROOM_CELLS: Final = 768
-"""How many cells the frames of calling functions may take together. Each function gets the rest as a further argument.
+"""The stack cells that the frames of all callers may use together. Each function gets the remainder as an extra
+argument.
 
-The machine's own limits end a run with a trap, which could be proved although WebAssembly has no such trap. So the run
-must stop earlier. The other 256 cells and 5 frames are for the entry, the innermost function and two routines.
+Exceeding the bytecode machine's own limits traps, and that trap could be proved although WebAssembly has no such trap.
+So the run must stop earlier. The other 256 cells and 5 frames are for the entry, the innermost function and two
+helpers.
 """
 _FRAME_CELLS_MIN: Final = 13
 _FRAME_CELLS_MAX: Final = 192
@@ -35,7 +37,7 @@ _ENTRY = -1
 
 @dataclass
 class _Block:
-    """`height` is that of the stack below the block. `otherwise` is the label of an `else` that is still to come."""
+    """An open block. `height` is the stack height below it, and `otherwise` the label of its pending `else`."""
 
     label: str
     height: int
@@ -51,7 +53,7 @@ class _Block:
 
 
 class _Translation:
-    """The loader refuses code that nothing leads to, so none is written while `alive` is False."""
+    """Translates one body. The loader refuses unreachable code, so nothing is emitted while `alive` is False."""
 
     def __init__(self, module: ValidModule, layout: memory.MemoryPlaces, body: DecodedBody, counts_room: bool) -> None:
         self.module, self.layout, self.body = module, layout, body
@@ -217,7 +219,7 @@ class _Translation:
             code.arrive(block.results)
 
     def _target(self, depth: int) -> tuple[_Block, int]:
-        """The block that a branch goes to, and how many cells lie between it and the values that the branch carries."""
+        """Return a branch's target block, and the number of cells to discard below the values that it carries."""
         block = self.blocks[-1 - depth]
         self.code.settle(len(block.carried))
         block.targeted = True
@@ -246,12 +248,12 @@ class _Translation:
             self.alive = True
         else:
             code.jump_if(condition, block.label, holds=True)
-        # The branch has seen these values as they are, so a later conversion must come behind it.
+        # The branch uses these values in their current form, so later conversions must be inserted after it.
         code.take(len(block.carried))
         code.arrive(block.carried)
 
     def _br_table(self, *depths: int) -> None:
-        """A binary search among the runs of equal targets. The default is the last run."""
+        """Emit a binary search over the ranges of consecutive equal targets. The default is in the last range."""
         code = self.code
         code.take(1)[0].unsigned()
         (load,) = code.spill(1)
@@ -281,9 +283,9 @@ def function_label(function: int) -> str:
 def function_lines(
     module: ValidModule, layout: memory.MemoryPlaces, label: str, body: DecodedBody, *, counts_room: bool
 ) -> list[str]:
-    """Return the assembly of a function. Raises NotProvable if it does not fit a frame.
+    """Return the assembly of a function. Raise NotProvable if it does not fit a stack frame.
 
-    With `counts_room`, it takes and passes on the argument that `ROOM_CELLS` describes.
+    With `counts_room`, the function takes and passes on the extra argument that `ROOM_CELLS` describes.
     """
     results = len(body.signature.results)
     if results > RESULTS_MAX:
@@ -303,21 +305,21 @@ def function_lines(
     return lines + code.lines()
 
 
-# Gives each local a slot. Locals whose lives do not overlap share one. Code built without optimisation has hundreds
-# of locals. A frame has 128 slots, and each costs a row at every call.
+# Slot allocation: locals whose live ranges do not overlap share a slot. Unoptimised code has hundreds of locals, but a
+# frame has only 128 slots, and each slot adds a row to the proof at every call.
 
 
 @dataclass
 class _Span:
-    """Positions of instructions: of a block, a loop, or one arm of an `if`."""
+    """The range of instruction positions of a block, a loop, or one arm of an `if`."""
 
     start: int
     end: int = 0
 
 
 def _uses(body: DecodedBody) -> dict[int, list[tuple[int, _Span, _Span | None]]]:
-    """For each use of each local: its position, its innermost block, and the outermost loop that it is in and that
-    began after the local's first use."""
+    """Return each local's uses as (position, innermost block, outermost enclosing loop). After a local's first use,
+    only loops that began later than that use count."""
     uses: dict[int, list[tuple[int, _Span, _Span | None]]] = {}
     blocks, loops = [_Span(_ENTRY)], list[_Span]()
     for at, (name, operands) in enumerate(body.instructions):
@@ -337,12 +339,12 @@ def _uses(body: DecodedBody) -> dict[int, list[tuple[int, _Span, _Span | None]]]
 
 
 def _lives(body: DecodedBody) -> list[tuple[int, int, int]]:
-    """For each local: the first position at which it needs its slot, the local, and the last such position."""
+    """Return the live range of each local as (first position, local, last position), sorted by first position."""
     parameters = len(body.signature.params)
     lives = dict.fromkeys(range(parameters), (_ENTRY, _ENTRY))
     for local, uses in _uses(body).items():
         (first, block, _), last = uses[0], uses[-1][0]
-        # A write comes before every later instruction of its block, on every path.
+        # If the first use is a write and its block contains all other uses, that write precedes them on every path.
         written_first = local >= parameters and body.instructions[first].name != "local.get" and last < block.end
         loops = [loop for _, _, loop in (uses[1:] if written_first else uses) if loop]
         lives[local] = (first if written_first else _ENTRY, max([last, *(loop.end for loop in loops)]))
@@ -350,8 +352,7 @@ def _lives(body: DecodedBody) -> list[tuple[int, int, int]]:
 
 
 def slots_of(body: DecodedBody) -> dict[int, int]:
-    """The slot of each parameter and used local. One that may be read before it is written gets a slot that is still
-    zero."""
+    """Return the slot of each parameter and used local. A local that may be read unwritten gets a zeroed slot."""
     slots: dict[int, int] = {}
     taken: list[tuple[int, int]] = []
     free: list[int] = []

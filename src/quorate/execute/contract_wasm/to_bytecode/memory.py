@@ -1,8 +1,8 @@
-"""Globals and the linear memory.
+"""Maps a module's globals and linear memory into the contract's memory, and translates memory instructions.
 
-The globals that change lie at the bottom of the contract's memory, and the linear memory follows them up to the very
-end. An address is unsigned, so no access reaches the globals, and the machine's own check traps where WebAssembly does.
-Only a memory that can grow, or that does not fit a contract, needs further checks.
+Mutable globals are at the bottom, and the linear memory fills the rest. Addresses are unsigned, so no access reaches
+the globals, and the bytecode machine's own bounds check traps exactly where WebAssembly does. Only a memory that can
+grow, or that is too large for a contract, needs further checks.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ _BITS: Final = {
 ACCESSES: Final = frozenset(_BITS)
 USES_MEMORY: Final = ACCESSES | {"memory.size", "memory.copy", "memory.fill", "memory.grow", "memory.init"}
 _SIZES_BYTES: Final = 40
-"""The room for the current size of a memory that can grow, in the forms that `WIDTHS` describes."""
+"""The bytes reserved for the current size of a growable memory, in the forms that `WIDTHS` describes."""
 _UPPER_PART_BYTES: Final = 12 * MIB
-"""How much is kept of a memory that does not fit. Such a memory usually begins with a stack that is mostly unused."""
+"""Of a memory that is too large, only this upper part is kept. The lower part is usually a mostly unused stack."""
 _TRAP: Final = ("PUSH -1", "LOAD u8", "POP")
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
 
 
 class MemoryPlaces(NamedTuple):
-    """Where the state of a module lies in the memory of its contract.
+    """The layout of a module's state in the memory of its contract.
 
     Attributes:
-        globals: The address of each global that can change.
+        globals: The address of each mutable global.
         base: The address at which the linear memory begins.
-        linear_bytes: The first size of the linear memory.
-        origin: The linear address that lies at `base`. Anything below it is left out.
+        linear_bytes: The initial size of the linear memory.
+        origin: The linear address that is mapped to `base`. Anything below it is omitted.
         pages_max: The module's limit for `memory.grow`, or None if that instruction is not translated.
         segments: The address of each passive data segment. Its length comes first, in one word.
     """
@@ -54,7 +54,7 @@ class MemoryPlaces(NamedTuple):
 
     @property
     def shift(self) -> int:
-        """What to add to a linear address."""
+        """Return the offset that converts a linear address to an address in the contract's memory."""
         return self.base - self.origin
 
     @property
@@ -63,14 +63,14 @@ class MemoryPlaces(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """The size of the contract's memory."""
+        """Return the size of the contract's memory."""
         if self.pages_max is None:
             return self.shift + self.linear_bytes
         return self.shift + PAGE_BYTES * min(self.pages_max, (MEMORY_MAX - self.shift) // PAGE_BYTES)
 
 
 def place_state(module: ValidModule, *, grows: bool) -> MemoryPlaces:
-    """Find places for all mutable globals, passive data and linear memory of a module. Raises NotProvable."""
+    """Lay out a module's mutable globals, passive data and linear memory. Raise NotProvable if they do not fit."""
     mutable = [index for index, one in enumerate(module.globals) if one.is_mutable and one.value is not None]
     places = {index: _SIZES_BYTES + WORD_BYTES * place for place, index in enumerate(mutable)}
     base = _SIZES_BYTES + WORD_BYTES * len(places)
@@ -86,7 +86,7 @@ def place_state(module: ValidModule, *, grows: bool) -> MemoryPlaces:
 
 
 def _require_kept(code: GrowingCode, layout: MemoryPlaces, name: str, push_address: str) -> None:
-    """Stop the run if an address is in the part of the linear memory that is left out."""
+    """Emit a check that stops the run if an address is in the omitted part of the linear memory."""
     if layout.origin:
         code.unless((push_address, f"PUSH {layout.base}", "GTE"), f"{STOP}{name} below the last 12 MiB of the memory")
 
@@ -97,7 +97,7 @@ def access(code: GrowingCode, layout: MemoryPlaces, name: str, offset: int) -> N
     address = code.take(2 if stores else 1)[0]
     address.unsigned()
     address.add(layout.shift + offset)
-    # The checks come here and not where the address was computed, because the stored value may grow the memory.
+    # Check here and not where the address was computed, because computing the stored value may grow the memory.
     push_address = "OVER" if stores else "DUP"
     if address.low < layout.base:
         _require_kept(code, layout, name, push_address)
@@ -146,7 +146,8 @@ def bulk(code: GrowingCode, layout: MemoryPlaces, name: str, segment: int) -> No
         code.emit(push_target, push_source)
         if name == "memory.init":
             place = layout.segments.get(segment)
-            available = ("PUSH 0",) if place is None else (f"PUSH {place}", "LOAD u32")  # an active segment is dropped
+            # an active segment has length 0
+            available = ("PUSH 0",) if place is None else (f"PUSH {place}", "LOAD u32")
             code.unless(("DUP", push_length, "ADD", *available, "LTE"), *_TRAP)
             code.emit(f"PUSH {(place or 0) + WORD_BYTES}", "ADD")
         code.emit(push_length)
@@ -188,8 +189,8 @@ def used_words(image: bytearray) -> Iterator[int]:
 
 
 def first_stores(image: bytearray, words: Iterable[int]) -> Iterator[str]:
-    """Yield code that writes the `words` of `image`. A contract's own data lies at address 0, and compilers put theirs
-    far above."""
+    """Yield code that stores the `words` of `image`. Static data would not do: it starts at address 0, and compilers
+    put their data far higher."""
     for at in words:
         yield from (f"PUSH {at}", f"PUSH {int.from_bytes(image[at : at + WORD_BYTES], 'little', signed=True)}")
         yield "STORE i64"
