@@ -84,17 +84,17 @@ def _constants(module: bytes) -> list[int | None]:
     values = []
     for _ in range(reader.count() if start else 0):
         fixed = (reader.byte(), reader.byte()) == (_I32, 0)
-        value = _expression(reader)
+        value = _read_expression(reader)
         values.append(value if fixed else None)
     return values
 
 
-def _expression(reader: Reader) -> int | None:
+def _read_expression(reader: Reader) -> int | None:
     """Read a constant expression. Return its value if it is a single i32 literal, else None."""
     values: list[int | None] = []
     while (operator := reader.byte()) != _END:
         if operator == _I32_CONST:
-            values.append(_signed(reader) & 0xFFFF_FFFF)
+            values.append(_read_signed(reader) & 0xFFFF_FFFF)
         else:
             values.append(None)
             _step_over(reader, operator)
@@ -115,7 +115,7 @@ def _step_over(reader: Reader, operator: int) -> None:
         )
 
 
-def _signed(reader: Reader) -> int:
+def _read_signed(reader: Reader) -> int:
     """Read a signed 32-bit LEB128 integer."""
     value = shift = 0
     while shift < 35:

@@ -65,11 +65,11 @@ class ContractEmitter(Emitter):
     def check_span(self, address: ValueCell, size: ValueCell, or_removes: bool = False) -> None:
         """Write code that traps unless `size` bytes from `address` are inside the contract's memory. With `or_removes`,
         a size of -1 is allowed too: it removes a state entry."""
-        most, number = self.binary.max_memory, number_of(size)
-        if number is not None and 0 <= number <= most:
+        memory_max, number = self.binary.max_memory, number_of(size)
+        if number is not None and 0 <= number <= memory_max:
             check_range(self, address, number)
         elif number != -1 or not or_removes:
-            self.write(size, most, W.I64_GT_U, address, most, size, W.I64_SUB, W.I64_GT_U, W.I32_OR)
+            self.write(size, memory_max, W.I64_GT_U, address, memory_max, size, W.I64_SUB, W.I64_GT_U, W.I32_OR)
             if or_removes:
                 self.write(size, -1, W.I64_NE, W.I32_AND)
             self.trap_if(Trap.MEMORY_RANGE)

@@ -79,14 +79,14 @@ def _emit(e: ContractEmitter) -> None:
 
 
 def _sender(e: ContractEmitter) -> None:
-    _own_place(e, "mehr_sender")
+    _write_id(e, "mehr_sender")
 
 
 def _own_id(e: ContractEmitter) -> None:
-    _own_place(e, "mehr_self")
+    _write_id(e, "mehr_self")
 
 
-def _own_place(e: ContractEmitter, name: str) -> None:
+def _write_id(e: ContractEmitter, name: str) -> None:
     out = e.pop()
     check_range(e, out, ID_BYTES)
     e.ask(name, out)

@@ -164,7 +164,9 @@ def decode_body(module: ValidModule, function: int) -> DecodedBody:
 
 def dispatcher_body(module: ValidModule, table: dict[int, int], signature: FunctionType) -> DecodedBody:
     """Return a function that implements `call_indirect` for this table and type. May raise NotProvable."""
-    fitting = {at: one for at, one in table.items() if one != NULL and module.outline.functions[one] == signature}
+    fitting = {
+        at: callee for at, callee in table.items() if callee != NULL and module.outline.functions[callee] == signature
+    }
     positions = max(fitting, default=-1) + 1
     if positions > _TABLE_POSITIONS_MAX:
         raise too_large("elements of a table", _TABLE_POSITIONS_MAX)

@@ -32,7 +32,7 @@ from quorate.language.verify import load
 
 _MARK: Final = (f"PUSH {TRANSLATION_MARK}", "POP")
 _AS_COMMAND: Final = "build a WASI command and run that"
-_WAY_OUT: Final = JobAdvice("avoid that for these arguments", _AS_COMMAND)
+_FIX: Final = JobAdvice("avoid that for these arguments", _AS_COMMAND)
 _NO_ROOM: Final = "for which a proof with hidden arguments has no room"
 _LIKELY, _DIRECT, _INDIRECT, _FAILING = range(4)
 """Priorities for including functions, highest first. A function that never returns, such as a panic handler, is the
@@ -197,4 +197,4 @@ class ModuleTranslation:
 
 def _require_no_stop(stop: str | None) -> None:
     if stop is not None:
-        raise NotProvable(f"the run is not provable, because it reaches {stop}", field="module", fix=_WAY_OUT)
+        raise NotProvable(f"the run is not provable, because it reaches {stop}", field="module", fix=_FIX)

@@ -98,8 +98,8 @@ class _Translation:
         elif name != "nop":
             self._stop(name)
 
-    def _stop(self, what: str) -> None:
-        self.code.emit(STOP + what)
+    def _stop(self, reason: str) -> None:
+        self.code.emit(STOP + reason)
         self.alive = False
 
     def _memory(self, name: str, operands: tuple[int, ...]) -> None:
@@ -338,7 +338,7 @@ def _uses(body: DecodedBody) -> dict[int, list[tuple[int, _Span, _Span | None]]]
     return uses
 
 
-def _lives(body: DecodedBody) -> list[tuple[int, int, int]]:
+def _live_ranges(body: DecodedBody) -> list[tuple[int, int, int]]:
     """Return the live range of each local as (first position, local, last position), sorted by first position."""
     parameters = len(body.signature.params)
     lives = dict.fromkeys(range(parameters), (_ENTRY, _ENTRY))
@@ -356,7 +356,7 @@ def slots_of(body: DecodedBody) -> dict[int, int]:
     slots: dict[int, int] = {}
     taken: list[tuple[int, int]] = []
     free: list[int] = []
-    for first, local, last in _lives(body):
+    for first, local, last in _live_ranges(body):
         while taken and taken[0][0] < first:
             heapq.heappush(free, heapq.heappop(taken)[1])
         slots[local] = heapq.heappop(free) if free else len(taken)

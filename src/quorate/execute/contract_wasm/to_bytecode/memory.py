@@ -71,7 +71,7 @@ class MemoryPlaces(NamedTuple):
 
 def place_state(module: ValidModule, *, grows: bool) -> MemoryPlaces:
     """Lay out a module's mutable globals, passive data and linear memory. Raise NotProvable if they do not fit."""
-    mutable = [index for index, one in enumerate(module.globals) if one.is_mutable and one.value is not None]
+    mutable = [index for index, item in enumerate(module.globals) if item.is_mutable and item.value is not None]
     places = {index: _SIZES_BYTES + WORD_BYTES * place for place, index in enumerate(mutable)}
     base = _SIZES_BYTES + WORD_BYTES * len(places)
     segments = {}
