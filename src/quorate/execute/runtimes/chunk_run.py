@@ -1,10 +1,9 @@
-"""Runs a chunk of calls, each from the memory and the files that the guest had after its imports.
+"""Runs a chunk (a batch of calls). Each call starts from the memory and files that the guest had after its imports.
 
-The guest speaks to the host by sizes that no file can have; see `chunk_starter.py.txt`. At its first REWIND
-the host takes a snapshot, and at each later one it restores that and hands out the next input. After a call that traps
-or exits, a new guest imports again. The guest never sees the chunk, so a call does not depend on its neighbours.
-
-A chunk pays for each import and each call. All of this decides votes: a change needs a new edition of the runtimes.
+The guest signals the host by using impossible file sizes; see `chunk_starter.py.txt`. On the first REWIND signal the
+host takes a snapshot. On each later one it restores the snapshot and supplies the next input. After a call traps or
+exits, a new guest repeats the imports. The guest never sees the whole chunk, so calls are independent. A chunk is
+billed for each import and each call. All of this affects votes, so a change needs a new edition of the runtimes.
 """
 
 from __future__ import annotations
@@ -31,14 +30,14 @@ if TYPE_CHECKING:
     import wasmtime
 
 REWIND, UNTOUCHED, ENDED = (0x51C4 << 48 | signal << 8 for signal in range(3))
-"""UNTOUCHED succeeds if the call has made no name, and opened no file to write. ENDED comes with the exit code."""
+"""Signals. UNTOUCHED succeeds if the call created no file and opened none for writing. ENDED carries the exit code."""
 REWIND_FUEL = 2_000_000
 Start: TypeAlias = Callable[[Task, Attach], RunEnd]
-"""Runs a new guest to its end."""
+"""A function that runs a new guest to completion."""
 
 
 class _CrashedCall(NamedTuple):
-    """A call that has trapped, the fuel that it is billed at least, and its budget."""
+    """A call that trapped: its input, the minimum fuel to bill, and its budget."""
 
     given: bytes
     least_fuel: int
@@ -46,7 +45,7 @@ class _CrashedCall(NamedTuple):
 
 
 class ChunkRun:
-    """One element. `judged` names the cause of an end, as for a run of its own."""
+    """One run of a chunk. `judged` refines the status of each call in the same way as for a standalone run."""
 
     def __init__(self, task: Task, chunk: CallChunk, pages: MemorySnapshot, judged: Callable[[RunEnd], RunEnd]) -> None:
         self._task = task
@@ -61,24 +60,24 @@ class ChunkRun:
         self._session: WasiSession | None = None
         self._snapshot: SessionSnapshot | None = None
         self._import_fuel = 0
-        """What the present guest had used at its first REWIND, and 0 before."""
+        """The fuel that the current guest had used at its first REWIND, or 0 before that."""
         self._call_fuel: int | None = None
-        """The budget of the call that runs now."""
+        """The fuel budget of the current call, or None between calls."""
         self._crashed: list[_CrashedCall] = []
         self._has_run_out = False
 
     def run_and_bill(self, start: Start, program: CompiledProgram, on_repeat: Callable[[], None]) -> RunEnd:
-        """Runs the chunk, and then takes from its bill what its crashed calls have not used.
+        """Run the chunk, and then refund the fuel that its crashed calls did not use.
 
-        During the run a crash still takes the call's whole budget. So the same calls are dropped under either rule of
-        billing, and a jury or a spot check gets the same result.
+        During the run, a crash still consumes the call's whole budget. The same calls are therefore dropped whether or
+        not crashes are billed by use, and a jury or a spot check gets the same result.
         """
         ended = self._run(start)
         limits = self._task.limits
         if not limits.bills_crashes_by_use or ended.status in FAILURES:
             return ended
         if not self._ends and ended.fuel_used == limits.fuel and ended.status is not RunStatus.OUT_OF_FUEL:
-            # The imports have crashed. No call has begun, so the engine can repeat them like any other run.
+            # The imports crashed before any call began, so the engine can repeat them like any other run.
             on_repeat()
             return start(replace(self._task, stdin=COPIES), self._attach)
         unused = 0
@@ -89,7 +88,7 @@ class ChunkRun:
         return replace(ended, fuel_used=ended.fuel_used - unused)
 
     def _runs_out(self, start: Start, given: bytes, fuel: int) -> bool:
-        """Repeats one call, and returns whether it needs more than `fuel`."""
+        """Repeat one call, and return whether it needs more than `fuel`."""
         repeat = ChunkRun(self._task, self._chunk._replace(calls=[given], fuel=fuel), self._pages, self._judged)
         repeat._run(start)
         return repeat._has_run_out
@@ -124,7 +123,7 @@ class ChunkRun:
             self._is_over = True
         elif self._call_fuel is not None:
             if not (is_exact or self._has_run_out):
-                # Each repeat imports again, so much smaller budgets would take more time than they could save.
+                # Each repeat reruns the imports, so trying much smaller budgets would cost more than it saves.
                 least_fuel = max(counted_fuel - self._import_fuel, self._import_fuel // 4)
                 self._crashed.append(_CrashedCall(self._chunk.calls[len(self._ends)], least_fuel, self._call_fuel))
             self._keep(ended, ended.fuel_used - self._import_fuel if is_exact else self._call_fuel)
@@ -143,7 +142,7 @@ class ChunkRun:
             self._keep(self._judged(ended), session.meter.fuel_used - self._import_fuel + REWIND_FUEL)
             if self._is_over or self._snapshot is None:
                 raise GuestStopped(RunStatus.SUCCESS)
-            session.meter.allow(REWIND_FUEL)  # the way to REWIND has been paid, and nothing more
+            session.meter.allow(REWIND_FUEL)  # only the fuel already billed for reaching REWIND
             return True
         if number != REWIND or self._call_fuel is not None:
             return False
@@ -168,7 +167,7 @@ class ChunkRun:
         session.seed = blake3.blake3(session.seed + given, derive_key_context="quorate call random v1").digest()
 
     def _keep(self, ended: RunEnd, fuel: int) -> None:
-        """A call for which the ones before it have left too little fuel or room is dropped, and ends the chunk."""
+        """Record a call's result. If earlier calls left it too little fuel or space, drop it and end the chunk."""
         is_starved = ended.status is RunStatus.OUT_OF_FUEL and not 0 < self._chunk.fuel == self._call_fuel
         self._fuel_left -= fuel
         self._call_fuel = None

@@ -1,4 +1,4 @@
-"""Where the installed runtimes and their packages are kept."""
+"""Locates the directory that holds the installed runtimes and their packages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.files.user_cache import cache_folder
 
 VARIABLE = "QUORATE_RUNTIMES"
 PACKAGES_NAME = "native"
-"""The one cache of downloaded packages, inside that directory. The native runtime keeps its trees there too."""
+"""The subdirectory that caches all downloaded packages. The native runtime also keeps its unpacked trees there."""
 
 
 def find_runtimes_folder() -> Path:

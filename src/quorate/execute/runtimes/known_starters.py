@@ -1,8 +1,7 @@
-"""The starters that jobs in WebAssembly have carried, as the files of `starters/` store them.
+"""Loads from `starters/` each version of the starter, the code that a WebAssembly job runs before the user's script.
 
-A bundle names one of them, and a preloaded edition of a runtime keeps one compiled.
-
-`scripts/vectors.py` writes `unreleased.json`. A release gives that file its own number, and it never changes again.
+A bundle names one of these versions, and a preloaded edition of a runtime keeps one compiled. `scripts/vectors.py`
+writes `unreleased.json`. A release renames that file to its version number, after which it never changes.
 """
 
 from __future__ import annotations
@@ -22,8 +21,8 @@ UNRELEASED = FOLDER / "unreleased.json"
 
 
 class KnownStarter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`head` is the text of the starter up to its settings. `sources` is the Python literal of the setting with that
-    name, and `adapted` is the value of another one."""
+    """One version of the starter. `head` is its text up to the dictionary of settings. `sources` is the Python literal
+    of the setting "sources" (its modules), and `adapted` lists the libraries that it patches on import."""
 
     head: str
     sources: str
@@ -49,7 +48,8 @@ def is_unreleased(starter_id: str) -> bool:
 def prefer_stored(sources: Mapping[str, str]) -> Mapping[str, str]:
     """Return the sources of a known starter if they differ from `sources` only in how they are compressed.
 
-    Another zlib writes other bytes, and no reader of a bundle would know a starter that contains those."""
+    Another zlib version produces different bytes, and a bundle's verifier would not recognise that starter.
+    """
     literal = ascii(sources)
     if any(starter.sources == literal for starter in load_starters().values()):
         return sources

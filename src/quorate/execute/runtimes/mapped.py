@@ -1,8 +1,8 @@
-"""A runtime in a worker: its files are mapped before the jail stands, and each script gets a new store.
+"""Runs a runtime in a worker. Its files are memory-mapped before the jail is set up; each script gets a new store.
 
-A runtime with a prelude exports `turn`, which runs source code and returns. Between two turns all of its state is in
-its memory. So a copy of the memory, the image, can be mapped into a new store. A runtime without a prelude is a plain
-command, and starts from nothing each time. `preloaded.py` shortens the start of both kinds.
+A runtime with a prelude (start-up imports) exports `turn`, which runs source code and returns. Between two such calls
+all of its state is in its memory, so a snapshot of the memory, the image, can be mapped into a new wasmtime store. A
+runtime without a prelude is a plain command that starts afresh each time. `preloaded.py` speeds up both kinds.
 """
 
 from __future__ import annotations
@@ -38,11 +38,11 @@ if TYPE_CHECKING:
 FONTS_FOLDER = "/usr/share/matplotlib"
 CRASHED = b"quorate: Python crashed, probably in a deep recursion; use a loop, or --runtime python\n"
 _ZIP_HEADER = struct.Struct("<26xHH")
-"""The header of a file in a zip archive. It ends with the lengths of the two fields that follow it."""
+"""A zip member's local header. It ends with the lengths of the two fields that follow it."""
 
 
 class MappedRuntime:
-    """Runs tasks as the engine does. `files` are the verified descriptors of the runtime."""
+    """Runs scripts through the same methods as the engine. `files` are the runtime's verified descriptors."""
 
     def __init__(self, engine: WasmtimeEngine, known: PublishedRuntime, files: Mapping[str, int]) -> None:
         self._engine = engine
@@ -55,13 +55,13 @@ class MappedRuntime:
         self._preloaded = PreloadedPython(engine, runtime, known.preloading) if known.preloading else None
 
     def preload(self, program: CompiledProgram) -> None:
-        """Call it once, when the jail stands. Raises HostFault."""
+        """Compute the preloaded memory, if any. Call this once, inside the jail. Raises HostFault."""
         if self._preloaded:
             self._preloaded.preload(program, GuestWorld((lambda meter: self._contents,)), self._from_image)
 
     def run(self, program: CompiledProgram, task: Task, dependencies: Libraries, world: GuestWorld) -> RunEnd:
-        """Runs the script that the workspace names. While the runtime is being installed it has no image yet: it then
-        runs only its prelude, and the output is the compressed image."""
+        """Run the script that the workspace names. During installation the runtime has no image yet, so this runs only
+        the prelude, and the output is the compressed image."""
         if task.entry != self._entry or task.profile != COMMAND or dependencies:
             raise InvalidField(
                 "a runtime runs only scripts, but the job specifies another entry function, another profile or "
@@ -81,7 +81,7 @@ class MappedRuntime:
         world = world._replace(mounts=(lambda meter: self._contents, *world.mounts))
         source = _describe_start(self._runtime, task)
         if self._preloaded:
-            # A seed must give the same numbers whichever of the two editions the providers offer.
+            # A seed must give the same random numbers in the plain and in the preloaded edition.
             plain = self._preloaded.plain
             seed_task = replace(task, digest=plain.program.digest)
             if not self._runtime.prelude:
@@ -89,7 +89,7 @@ class MappedRuntime:
             source = self._preloaded.describe_resumption(task)
             world = world._replace(attach=partial(self._preloaded.cover, seed_task), has_image=True)
         if task.entry == PRELUDE_ENTRY:
-            # Random numbers follow from the digest, and the runtime's own digest follows from the image.
+            # Seed random numbers with the module's digest, because the runtime's digest depends on the image.
             workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
             task = replace(task, workspace=workspace, digest=self._runtime.module)
             world = world._replace(enter=self._make_image)
@@ -145,7 +145,7 @@ class MappedRuntime:
         return 0
 
     def _offer_fonts(self, session: WasiSession) -> None:
-        """matplotlib opens its data as plain files beside its code, which lies in an archive."""
+        """Expose matplotlib's data files, which it opens as plain files beside its code inside the archive."""
         session.preopen(FONTS_FOLDER, fonts_path(self._runtime))
 
     def _turn(self, store: wasmtime.Store, exports: Any, source: str) -> int:
@@ -157,14 +157,14 @@ class MappedRuntime:
 
 
 def library_of(runtime: Runtime, files: Mapping[str, int]) -> list[tuple[str, HeldContent]]:
-    """The files that a guest of the runtime finds under `/usr`."""
+    """Return the files that a guest of the runtime sees under `/usr`."""
     if LIBRARY not in files:
         return []
     return [(_library_path(runtime), HeldContent(_mapped(files[LIBRARY]))), *_fonts(files[FONTS])]
 
 
 def fonts_path(runtime: Runtime) -> str:
-    """Where the guest looks for the files of `FONTS_FOLDER`."""
+    """Return the path at which the guest looks for the files of `FONTS_FOLDER`."""
     return f"{_library_path(runtime)}/matplotlib/mpl-data"
 
 
@@ -183,8 +183,8 @@ def _mapped(descriptor: int) -> memoryview:
 
 
 def _fonts(descriptor: int) -> Iterator[tuple[str, HeldContent]]:
-    """The files of an archive without compression, where they lie. All workers share the descriptor and its position,
-    so the archive is opened anew."""
+    """Yield the files of an uncompressed zip archive, without copying them. The archive is reopened, because all
+    workers share the descriptor and its file position."""
     data = _mapped(descriptor)
     with zipfile.ZipFile(f"/proc/self/fd/{descriptor}") as archive:
         for member in archive.infolist():

@@ -1,11 +1,11 @@
-"""Lets each script of a preloaded edition begin in a Python that has already started and has compiled the starter.
+"""Starts each script of a preloaded edition in a Python that is already initialised and has compiled the starter.
 
-A worker runs the function `preload` of `preloaded_starter.py.txt` once, and keeps the memory. It maps that memory into
-a new instance for each script. A runtime with an image then goes on with its next `turn`. A plain command exports only
-`_start`, so that is called again: CPython finds itself initialised, takes the new arguments, and goes on.
+The starter is the code that runs before a user's script. A worker runs `preload` from `preloaded_starter.py.txt` once,
+and maps the resulting memory into a new instance for each script. A runtime with a memory image then continues by
+calling its export `turn`. A plain command exports only `_start`, so that is called again: CPython is already
+initialised, reads the new arguments, and continues.
 
-No job has a part in that memory, so every worker computes the same one. All of this decides votes: a change needs a
-new edition.
+No job influences that memory, so it is the same in every worker. It affects votes, so a change needs a new edition.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ from quorate.model.runs.workspace import RunFile, Workspace
 from quorate.model.units import MIB
 
 MODULES = ("types", "operator", "keyword", "reprlib", "collections", "functools", "enum", "copyreg", "re")
-"""A runtime without an image also imports `re` and what that needs. Most scripts do, if only for `csv` or `json`."""
+"""A runtime without an image also preloads `re` and its imports. Most scripts need it, if only for `csv` or `json`."""
 _LIMITS = Limits(memory_bytes=256 * MIB, fuel=10**10)
 _HEAD, _PRELOAD, _SOURCES = "head", "preload.py", "sources"
 
 RunInImage = Callable[[str, wasmtime.Store, wasmtime.Instance, WasiSession], int]
-"""Runs source code in the image of the runtime, and returns the exit code."""
+"""A function that runs source code in the runtime's memory image, and returns the exit code."""
 
 
 class PreloadedPython:
-    """Make it before the jail stands, and call `preload` after that."""
+    """The memory from which scripts start. Create it before entering the jail, and call `preload` inside."""
 
     def __init__(self, engine: WasmtimeEngine, runtime: Runtime, preloading: Preloading) -> None:
         self._engine = engine
@@ -82,8 +82,7 @@ class PreloadedPython:
         return f"vars(__import__('sys')).pop('_resume'){arguments!a}"
 
     def cover(self, seed_task: Task, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
-        """Give a new instance the preloaded memory, and the random numbers of `seed_task`. Raises GuestStopped and
-        HostFault."""
+        """Give a new instance the preloaded memory and the seed of `seed_task`. Raises GuestStopped or HostFault."""
         session.seed_task = seed_task
         memory = instance.exports(store)["memory"]
         assert isinstance(memory, wasmtime.Memory)
@@ -91,20 +90,20 @@ class PreloadedPython:
             raise GuestStopped(RunStatus.MEMORY_LIMIT, "the runtime alone takes more memory")
 
     def _find_settings(self, workspace: Workspace) -> tuple[int, int] | None:
-        """Return where the settings before the sources lie in the job's starter. None for any other first file."""
+        """Return the slice of the job's starter that holds its per-job settings, or None for an unknown starter."""
         starter = self._preloading.starter
         head, end = starter.head.encode(), f"'sources': {starter.sources}, 'patterns': []}})".encode()
         first = next((file.content for file in workspace.files if file.path == workspace.name), b"")
         return (len(head), -len(end)) if first.startswith(head) and first.endswith(end) else None
 
     def _run_command(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
-        with contextlib.suppress(wasmtime.Trap):  # this is how the engine leaves a guest that exits
+        with contextlib.suppress(wasmtime.Trap):  # the engine ends an exiting guest with a trap
             call_export(store, instance, "_start", (), 0)
         self._engine.memory.write(self._preloading.started_flag_address, bytes(4))
         return int(session.ending is None)
 
 
 def _may_replace_module(workspace: Workspace) -> bool:
-    """A job's own `enum.py` hides the standard one. Such a job must import all of `MODULES` itself."""
+    """Return whether a job's file, such as `enum.py`, may shadow one of `MODULES`, which must then be unloaded."""
     paths = [*(file.path for file in workspace.files), *(file.path for data in workspace.data for file in data.files)]
     return any(name.removesuffix(".py").removesuffix(".pyc") in MODULES for path in paths for name in path.split("/"))

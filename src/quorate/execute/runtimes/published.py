@@ -1,4 +1,4 @@
-"""The runtimes that this version of Quorate knows, from `published.toml`. A requester needs nothing else of them."""
+"""The WebAssembly runtimes of this version of Quorate, from `published.toml`. A requester needs only this metadata."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.model.units import MIB, Digest
 TABLE = Path(__file__).with_name("published.toml")
 SCRIPT_ENTRY, PRELUDE_ENTRY = "__main__", "prelude"
 LIBRARY, FONTS, IMAGE = "library", "fonts", "image"
-"""The files of an installed runtime beside its machine code."""
+"""The files of an installed runtime, in addition to its machine code."""
 
 
 class PinnedWheel(NamedTuple):
@@ -41,8 +41,8 @@ class PinnedWheel(NamedTuple):
 
 
 class Preloading(NamedTuple):
-    """What `preloaded.py` needs to know of a preloaded edition. Only a runtime without an image has the flag.
-    `plain` is the edition without preloading, whose random numbers this one draws."""
+    """The parameters of a preloaded edition, for `preloaded.py`. Only a runtime without an image has the started flag.
+    `plain` is the same edition without preloading, whose random numbers the preloaded edition reproduces."""
 
     starter: KnownStarter
     started_flag_address: int
@@ -50,11 +50,14 @@ class Preloading(NamedTuple):
 
 
 class PublishedRuntime(NamedTuple):
-    """A job names `program`, whose bytes are `description`. A script can import the top-level `modules`. `packages` has
-    the version of each package by its normalised name. `earlier` has what earlier releases called by this name, the
-    newest first. `for_chunks` is the same runtime as another program, which also `runs_chunks` of calls.
-    `preloaded` has one more program for each known starter, which keeps that starter compiled; these have `preloading`.
-    `original` is the makers' own module, if the wheel only mirrors it."""
+    """One edition of a runtime. A job names `program`, whose bytes are `description`.
+
+    - `modules` are the importable top-level modules, and `packages` maps normalised package names to versions.
+    - `earlier` holds the editions of earlier releases, the newest first.
+    - `for_chunks` is the variant that also runs chunks (batches of calls). It has `runs_chunks` set.
+    - `preloaded` holds a variant for each known starter, which keeps it compiled. These have `preloading` set.
+    - `original` is the upstream module, if the wheel only mirrors it.
+    """
 
     runtime: Runtime
     description: bytes
@@ -80,7 +83,7 @@ class PublishedRuntime(NamedTuple):
 
     @property
     def editions(self) -> tuple[PublishedRuntime, ...]:
-        """This one and the earlier ones. Providers offer each, so that they have one in common with older nodes."""
+        """This edition and the earlier ones. Providers offer all, so that they share one with older nodes."""
         return (self, *self.earlier)
 
     @property
@@ -100,18 +103,18 @@ class PublishedRuntime(NamedTuple):
 
     @property
     def title(self) -> str:
-        """Name and version. The job signs them, so a receipt can name a runtime that its reader does not know."""
+        """The name and version. The job signs them, so a receipt can name a runtime that the verifier lacks."""
         return self.program.entry
 
     @property
     def capability(self) -> str:
-        """The word for it in an offer."""
+        """The name under which a provider lists this runtime in its offer."""
         return self.program.capabilities[0]
 
 
 @cache
 def published() -> tuple[PublishedRuntime, ...]:
-    """The newest edition of each, the smallest first."""
+    """Return the newest edition of each runtime, the smallest runtime first."""
     return tuple(
         _read_edition(name, row)._replace(
             earlier=tuple(_read_edition(name, row | other) for other in row.get("earlier", ()))
@@ -121,7 +124,7 @@ def published() -> tuple[PublishedRuntime, ...]:
 
 
 def runtime_named(name: str) -> PublishedRuntime:
-    """Raises InvalidField, with the names that exist."""
+    """Return the runtime with this name. Raises InvalidField, which lists the valid names."""
     for known in published():
         if known.name == name:
             return known
@@ -132,7 +135,7 @@ def runtime_named(name: str) -> PublishedRuntime:
 
 
 def runtime_of(digest: bytes) -> PublishedRuntime | None:
-    """The runtime that is the program with this digest, in any edition."""
+    """Return the runtime edition or variant whose program has this digest, or None."""
     return next((one for known in published() for one in known.variants if one.program.digest == digest), None)
 
 
@@ -142,10 +145,8 @@ def is_preloaded(program: Program) -> bool:
 
 
 def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the capabilities without those that an offer has no room for.
-
-    Only preloaded editions are left out, those of the oldest starters first. They merely save time, and every client
-    that knows one also accepts the plain edition."""
+    """Drop capabilities until they fit into an offer. Only preloaded editions are dropped, those of the oldest starters
+    first. They merely save time, and every client that supports one also accepts the plain edition."""
     excess = len(capabilities) - CAPABILITIES_MAX
     if excess <= 0:
         return capabilities
@@ -156,13 +157,13 @@ def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def for_chunks(digest: bytes) -> PublishedRuntime | None:
-    """The program that runs chunks in the runtime with this digest. Providers of earlier releases do not offer it."""
+    """Return the variant of this runtime that runs chunks. Providers of earlier releases do not offer it."""
     known = runtime_of(digest)
     return known if known is None or known.runs_chunks else known.for_chunks
 
 
 def _read_edition(name: str, row: dict[str, Any]) -> PublishedRuntime:
-    """Return the runtime of a row with the programs that share its files."""
+    """Build the runtime from a row of the table, with its chunk and preloaded variants."""
     starter = _read_text(row["starter"])
     for_chunks = _describe(name, row, starter + _read_text(row["chunk_starter"]))._replace(runs_chunks=True)
     plain = _describe(name, row, starter)._replace(for_chunks=for_chunks)

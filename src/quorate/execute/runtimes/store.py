@@ -1,7 +1,7 @@
-"""The folder of installed runtimes. All providers of a user share it, so each runtime is compiled once.
+"""The directory of installed runtimes. All providers of a user share it, so each runtime is compiled once.
 
-Each runtime has a store of sealed artefacts: machine code, library, fonts, image, and last a mark that its self-test
-passed. An artefact is named after all that it depends on, so two versions of Quorate can share the folder.
+Each runtime has a store of MAC-protected artefacts: machine code, library, fonts, memory image, and finally a marker
+that its self-test passed. An artefact's name covers all of its inputs, so two versions of Quorate can share the store.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from quorate.model.units import Digest
 
 KEY_FILE = "artefact.key"
 PASSED = b"passed"
-"""The content of a mark."""
+"""The content of the self-test marker."""
 
 
 class ArtefactName(NamedTuple):
@@ -31,7 +31,7 @@ class ArtefactName(NamedTuple):
 
 
 def parts_of(runtime: Runtime) -> dict[str, ArtefactName]:
-    """The artefacts that a worker needs."""
+    """Return the names of the artefacts that a worker needs."""
     parts = {CODE: ArtefactName(runtime.module, f"{artefact_kind()} mapped")}
     for name, digest in ((LIBRARY, runtime.library), (FONTS, runtime.library), (IMAGE, runtime.image)):
         if digest is not None:
@@ -44,25 +44,25 @@ def mark_of(runtime: Runtime) -> ArtefactName:
 
 
 def opened(store: ArtefactStore, parts: dict[str, ArtefactName]) -> PreparedFiles | None:
-    """Checks and opens all `parts`. A damaged one is removed, so that its runtime no longer counts as installed."""
+    """Verify and open all `parts`, or return None. A damaged part is removed, which uninstalls its runtime."""
     found = {name: store.open(*part) for name, part in parts.items()}
     files = PreparedFiles({name: descriptor for name, descriptor in found.items() if descriptor is not None})
     return None if None in found.values() else files
 
 
 class RuntimeStore:
-    """Without `folder`, it is the one that QUORATE_RUNTIMES names, or else one in the user's cache."""
+    """The installed runtimes in `folder`, which defaults to QUORATE_RUNTIMES or else to the user's cache."""
 
     def __init__(self, folder: Path | None = None) -> None:
         self.folder = folder or find_runtimes_folder()
         self.packages_folder = self.folder / PACKAGES_NAME
         self._complete_at: dict[Digest, int] = {}
-        """For each runtime that was found complete, when its folder had last changed."""
+        """For each runtime that was found complete, the ctime of its directory at that moment."""
         self.recompilation_ended: set[str] = set()
-        """The runtimes that the provider of this process is no longer going to recompile by itself."""
+        """The runtimes that this process's provider has stopped trying to recompile automatically."""
 
     def store(self, name: str) -> ArtefactStore | None:
-        """The artefacts of a runtime. None if nobody has begun to install it, or if others could change them."""
+        """Return a runtime's artefact store, or None if it does not exist or other users could write to it."""
         try:
             key = (self.folder / name / KEY_FILE).read_bytes()
             return ArtefactStore(self.folder / name / "artefacts", key) if len(key) == KEY_BYTES else None
@@ -70,12 +70,12 @@ class RuntimeStore:
             return None
 
     def has(self, known: PublishedRuntime) -> bool:
-        """Whether the runtime is complete and has passed its self-test. It looks only at the names of files."""
+        """Return whether the runtime is complete and has passed its self-test. Only file names are checked."""
         try:
             changed_ns = os.lstat(os.path.join(self.folder, known.name, "artefacts")).st_ctime_ns
         except OSError:
             return False
-        if self._complete_at.get(known.program.digest) != changed_ns:  # a node asks this twice for each job
+        if self._complete_at.get(known.program.digest) != changed_ns:  # cached: called twice for each job
             store, parts = self.store(known.name), (mark_of(known.runtime), *parts_of(known.runtime).values())
             if store is None or not all(store.has(*part) for part in parts):
                 return False
@@ -83,17 +83,17 @@ class RuntimeStore:
         return True
 
     def is_for_another_build(self, known: PublishedRuntime) -> bool:
-        """Whether the operator has added the runtime, but only for another wasmtime or another release."""
+        """Return whether the runtime was installed, but only for another wasmtime or another release."""
         store = self.store(known.name)
         if store is None or store.has(*mark_of(known.runtime)):
             return False
-        with contextlib.suppress(OSError):  # The name of another build's mark is unknown, but no part is so small.
+        with contextlib.suppress(OSError):  # Another build's marker has an unknown name, so find it by its size.
             return any(path.stat().st_size == len(PASSED) + MAC_BYTES for path in store.folder.glob("*.artefact"))
         return False
 
     def diagnose(self, known: PublishedRuntime) -> str:
-        """Return why the runtime `known` cannot be used although it was added. Return an empty text if it can be used,
-        if its installation has never finished, or if the provider has yet to finish recompiling it."""
+        """Return why an installed runtime cannot be used. Return "" if it is usable, if its installation never
+        finished, or if the provider is still going to recompile it."""
         if self.has(known) or not os.path.exists(self.folder / known.name / KEY_FILE):
             return ""
         store = self.store(known.name)
@@ -107,13 +107,13 @@ class RuntimeStore:
         return ""
 
     def capabilities(self, memory_bytes: int) -> tuple[str, ...]:
-        """The words for an offer of a provider whose guests may have this much memory."""
+        """Return the runtimes to list in the offer of a provider whose guests may use this much memory."""
         editions = (one for known in published() for one in known.variants)
         fitting = (known for known in editions if known.runtime.memory_bytes_min <= memory_bytes)
         return tuple(known.capability for known in fitting if self.has(known))
 
     def files(self, digest: Digest) -> PreparedFiles | None:
-        """What a pool asks for: the verified files of the runtime with this digest."""
+        """Return the verified files of the runtime with this digest. This is a pool's `installed` callback."""
         known = runtime_of(digest)
         store = self.store(known.name) if known is not None and self.has(known) else None
         return opened(store, parts_of(known.runtime)) if known and store else None

@@ -1,6 +1,6 @@
-"""Chooses the back end, which is the means by which this machine builds a jail.
+"""Chooses the back end, which is the mechanism with which this machine builds a jail.
 
-`store` is always the folder of the native runtime, where `install.py` puts a back end if the system has none.
+`store` is always the native runtime's directory, where `install.py` puts a back end if the system has none.
 """
 
 from __future__ import annotations
@@ -27,18 +27,18 @@ from quorate.execute.worker_jail import NOBODY
 VARIABLE = "QUORATE_SANDBOX"
 NAMES = NAMESPACES, TRACER, MACHINE = "namespaces", "tracer", "virtual-machine"
 LANDLOCK_MIN = 2
-"""Version 1 forbids moving a file to another folder."""
+"""The minimum Landlock ABI version. Version 1 forbids moving a file to another directory."""
 
 
 class OwnBackend(NamedTuple):
-    """The back end for the runs of the machine's own user, and why it is not the usual one."""
+    """The back end for the local user's own runs, and the reason if it is not the default one."""
 
     name: str
     reason: str = ""
 
     @property
     def is_unconfined(self) -> bool:
-        """Whether code that tries to could reach the user's files."""
+        """Whether malicious code could reach the user's files."""
         return self.name == TRACER and landlock.abi() < LANDLOCK_MIN
 
     def describe(self) -> str:
@@ -62,7 +62,7 @@ def choose_own_backend() -> OwnBackend:
 
 @cache
 def _choose_by_machine(runtimes: str | None) -> OwnBackend:
-    """The argument is only the key of the cache."""
+    """Choose the back end from what the machine supports. `runtimes` is only the cache key."""
     if fault := diagnose_platform():
         return OwnBackend(MACHINE, fault)
     if not (fault := diagnose_user_namespaces() or diagnose_overlay(find_runtimes_folder())):
@@ -72,7 +72,7 @@ def _choose_by_machine(runtimes: str | None) -> OwnBackend:
 
 
 def find_jail_user() -> int:
-    """Return the id of the user who must own the files of the user's own jails. With the tracer, root stays root."""
+    """Return the uid that must own the files of the user's jails. Root uses NOBODY, except with the tracer."""
     return os.geteuid() or (0 if choose_own_backend().name == TRACER else NOBODY)
 
 
@@ -84,10 +84,8 @@ class JailBackend(msgspec.Struct, frozen=True):
 
 
 def find_backend(store: Path | None) -> JailBackend:
-    """Return the back end for jails whose base directory is `store`. Raises UnsupportedMachine if there is none.
-
-    Pass None for any other base directory. Only the system's programs are considered then.
-    """
+    """Return the back end for jails whose base directory is `store`. Raises UnsupportedMachine if there is none. For
+    any other base directory, pass None; only the system's programs are considered then."""
     return JailBackend(find_bubblewrap(store))
 
 
@@ -98,7 +96,7 @@ def diagnose_backend(store: Path) -> str:
 
 
 def list_backend_files(store: Path) -> list[Path]:
-    """Return the files whose change makes an earlier self-test worthless. Raises UnsupportedMachine."""
+    """Return the files whose change invalidates an earlier self-test. Raises UnsupportedMachine."""
     if choose_own_backend().name == TRACER:
         return [Path(__file__).with_name("tracer.bin")]
     return [store / find_bubblewrap(store)]  # the system's path is absolute, and stays as it is

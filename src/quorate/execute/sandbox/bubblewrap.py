@@ -18,7 +18,7 @@ from quorate.model.units import MIB
 
 STACK_BYTES = 8 * MIB
 RESERVED_BYTES = 8192 * MIB
-"""Stacks and the allocators of libraries map gigabytes that they never touch."""
+"""Headroom above the memory limit, because stacks and allocators map gigabytes that they never touch."""
 _ADDR_NO_RANDOMIZE = 0x0040000
 OPTIONS = (
     ("--unshare-all", "--unshare-user", "--disable-userns", "--cap-drop", "ALL", "--new-session"),
@@ -26,20 +26,20 @@ OPTIONS = (
     ("--proc", "/proc", "--remount-ro", "/proc"),
     ("--tmpfs", "/dev"),
     *(("--dev-bind", f"/dev/{name}", f"/dev/{name}") for name in ("null", "full", "random", "urandom")),
-    ("--dev-bind", "/dev/full", "/dev/zero"),  # gives zeros too, but no shared pages that nobody could count
+    ("--dev-bind", "/dev/full", "/dev/zero"),  # also reads zeros, but cannot map shared pages that evade accounting
     ("--symlink", "/proc/self/fd", "/dev/fd"),
     *(("--symlink", f"fd/{number}", f"/dev/{name}") for number, name in enumerate(("stdin", "stdout", "stderr"))),
     ("--bind", scratch.SHARED, "/dev/shm"),
     ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
 LAUNCHER = {"/dev/job/launcher": Path(__file__).with_name("launcher.bin").read_bytes()}
-"""Read before a supervisor gives up its user and its /tmp."""
+"""The launcher is read at import, before a supervisor switches to another user and replaces its /tmp."""
 COVERED = {"/proc/locks": b""}
-"""The kernel lists the locks of open file descriptions there for all jails, whichever namespace holds them."""
+"""Files to mask. /proc/locks would list the open file description locks of all jails, whatever their namespace."""
 NOT_STARTED = b"bwrap: execvp "
-"""How the log begins if the jail was set up, but the command could not be started."""
+"""The start of the log if the jail was set up, but the command could not be started."""
 HAS_RUN = b'"exit-code"'
-"""The status that bubblewrap writes has these bytes if the command ran."""
+"""Bubblewrap's status output contains these bytes if the command ran."""
 
 
 def start(program: str, command: JailCommand, status: int, stdin: int | None = None) -> subprocess.Popen[bytes]:
@@ -65,7 +65,7 @@ def start(program: str, command: JailCommand, status: int, stdin: int | None = N
             env={},
             cwd="/",
             pass_fds=(calls, options, status, *files.values()),
-            preexec_fn=partial(set_limits, command),  # a supervisor has one thread
+            preexec_fn=partial(set_limits, command),  # safe, because a supervisor has only one thread
         )
     finally:
         for descriptor in (calls, options, given, *files.values()):
@@ -101,16 +101,16 @@ def _list_options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple
 
 def set_limits(command: JailCommand, without: int | None = None) -> None:
     """Set the niceness and the resource limits that the jail inherits. This runs between fork and exec."""
-    if command.is_pinned:  # the self-test notices if this is refused
+    if command.is_pinned:  # the self-test detects if this call fails
         ctypes.CDLL(None).personality(_ADDR_NO_RANDOMIZE)
     os.nice(worker_jail.JailPolicy().niceness)
     limits = {
-        # Only a second line of defence: it counts each process alone.
+        # This is only a second line of defence, because it applies to each process separately.
         resource.RLIMIT_DATA: command.limits.memory_bytes + RESERVED_BYTES,
         resource.RLIMIT_STACK: STACK_BYTES,
         resource.RLIMIT_NPROC: command.processes_max,
         resource.RLIMIT_NOFILE: PINNED_OPEN_FILES_MAX if command.is_pinned else OPEN_FILES_MAX,
-        resource.RLIMIT_CORE: 1,  # with 0, the kernel would still hand the memory to a crash reporter
+        resource.RLIMIT_CORE: 1,  # with 0, the kernel would still pipe a dump to a crash reporter
         resource.RLIMIT_SIGPENDING: 1024,
         resource.RLIMIT_MEMLOCK: 0,
         resource.RLIMIT_NICE: 0,

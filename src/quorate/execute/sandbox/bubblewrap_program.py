@@ -1,6 +1,6 @@
 """Chooses the bubblewrap program that builds the jails: the system's, or else a pinned build from conda-forge.
 
-`install.py` puts the pinned build into the folder of the native runtime.
+`install.py` puts the pinned (fixed by hash) build into the native runtime's directory.
 """
 
 from __future__ import annotations
@@ -41,12 +41,10 @@ PINNED_PROGRAM = f"{PINNED_ENTRY}/{PINNED_TREE}/bin/bwrap"
 
 
 def find_bubblewrap(store: Path | None) -> str:
-    """Return the path of a usable bubblewrap: the system's, or else the build that Quorate downloaded.
+    """Return the path of the system's bubblewrap, or else of the pinned build. Raises UnsupportedMachine.
 
-    Raises UnsupportedMachine if there is neither.
-
-    `store` is the folder of the native runtime, if that is the base folder of the jail. The path of the pinned build is
-    relative to it, because a supervisor may be another user who reaches that folder only through its own mount.
+    `store` is the native runtime's directory, if that is the jail's base directory. The pinned build's path is relative
+    to it, because a supervisor may run as another user who reaches that directory only through its own mount.
     """
     fault = diagnose_system_bubblewrap()
     if not fault:
@@ -69,7 +67,7 @@ def diagnose_system_bubblewrap() -> str:
     if status.st_mode & stat.S_ISUID:
         return f"{program} is setuid, and such a bubblewrap cannot forbid user namespaces inside a jail"
     version = _read_version(program, status.st_ctime_ns)
-    if version is not None and version < VERSION_MIN:  # the self-test judges a program that names no version
+    if version is not None and version < VERSION_MIN:  # an unknown version is left to the self-test
         return (
             f"{program} is bubblewrap {_format_version(version)}, but {_format_version(VERSION_MIN)} or newer is needed"
         )
@@ -90,5 +88,4 @@ def _read_version(program: str, changed_ns: int) -> tuple[int, ...] | None:
 
 
 def _format_version(version: tuple[int, ...]) -> str:
-    """Return a version with dots, as in `0.8`."""
     return ".".join(map(str, version))

@@ -1,7 +1,7 @@
 """Gives each run a control group, if the operator has delegated one (`admin-guide/cgroup-v2.rst` of Linux).
 
-The supervisor's polls still decide, so that members with and without a group agree. The group's limits are a little
-higher. It stops what grows between two polls, and it counts the kernel's own memory.
+The supervisor still enforces the limits by polling, so that providers with and without a group get the same result. The
+group's limits are slightly higher. They stop growth between two polls, and also count kernel memory.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def delegated_group() -> Path | None:
     """
     if os.environ.get(VARIABLE) != DELEGATED:
         return None
-    if IDLE_GROUP.path is not None:  # a run in a group elsewhere would no longer be idle
+    if IDLE_GROUP.path is not None:  # the node's children must stay in the low-priority idle group
         return prepare_group(IDLE_GROUP.path)
     own = TREE / Path("/proc/self/cgroup").read_text().rpartition("::/")[2].strip()
     return prepare_group(own.parent if own.name == LEAF else own)
@@ -81,7 +81,7 @@ def run_group(parent: Path, command: JailCommand, files_room_bytes: int = 0) -> 
             (group / "memory.swap.max").write_text("0")
         yield group
     finally:
-        # A group is busy until its last process is gone. The mode marks it, so that a later run removes it.
+        # A group cannot be removed until its last process is gone. This mode marks it for removal by a later run.
         group.chmod(0o500)
         for other in parent.glob("run-*"):
             with contextlib.suppress(OSError):
@@ -95,11 +95,9 @@ def ran_out_of_memory(group: Path) -> bool:
 
 
 def cpu_ms(group: Path) -> int:
-    """Return the CPU time that the group has used, in milliseconds."""
     return _read_counter(group / "cpu.stat", "usage_usec") // 1000
 
 
 def _read_counter(file: Path, name: str) -> int:
-    """Return the counter `name` from a control group's statistics file."""
     words = file.read_text().split()
     return int(words[words.index(name) + 1])
