@@ -126,20 +126,20 @@ class ChunkRun:
                 # Each repeat reruns the imports, so trying much smaller budgets would cost more than it saves.
                 least_fuel = max(counted_fuel - self._import_fuel, self._import_fuel // 4)
                 self._crashed.append(_CrashedCall(self._chunk.calls[len(self._ends)], least_fuel, self._call_fuel))
-            self._keep(ended, ended.fuel_used - self._import_fuel if is_exact else self._call_fuel)
+            self._record_result(ended, ended.fuel_used - self._import_fuel if is_exact else self._call_fuel)
         return ended
 
     def _attach(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> None:
         self._session = session
-        session.on_signal = partial(self._signalled, store, instance.exports(store)["memory"])
+        session.on_signal = partial(self._on_signal, store, instance.exports(store)["memory"])
 
-    def _signalled(self, store: wasmtime.Store, exported: Any, session: WasiSession, number: int) -> bool:
+    def _on_signal(self, store: wasmtime.Store, exported: Any, session: WasiSession, number: int) -> bool:
         if number == UNTOUCHED:
             return not session.tree.changed
         if self._call_fuel is not None and ENDED <= number <= ENDED + 255:
             code = number - ENDED
             ended = session.finish(RunEnd(RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS, 0, exit_code=code))
-            self._keep(self._judged(ended), session.meter.fuel_used - self._import_fuel + REWIND_FUEL)
+            self._record_result(self._judged(ended), session.meter.fuel_used - self._import_fuel + REWIND_FUEL)
             if self._is_over or self._snapshot is None:
                 raise GuestStopped(RunStatus.SUCCESS)
             session.meter.allow(REWIND_FUEL)  # only the fuel already billed for reaching REWIND
@@ -166,7 +166,7 @@ class ChunkRun:
         session.streams.feed(given)
         session.seed = blake3.blake3(session.seed + given, derive_key_context="quorate call random v1").digest()
 
-    def _keep(self, ended: RunEnd, fuel: int) -> None:
+    def _record_result(self, ended: RunEnd, fuel: int) -> None:
         """Record a call's result. If earlier calls left it too little fuel or space, drop it and end the chunk."""
         is_starved = ended.status is RunStatus.OUT_OF_FUEL and not 0 < self._chunk.fuel == self._call_fuel
         self._fuel_left -= fuel

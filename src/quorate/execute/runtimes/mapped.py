@@ -71,7 +71,7 @@ class MappedRuntime:
             )
         if self._pages is None or (chunk := chunk_in(task.stdin)) is None:
             return self._run(program, task, world)
-        return ChunkRun(task, chunk, self._pages, partial(self._judged, task)).run_and_bill(
+        return ChunkRun(task, chunk, self._pages, partial(self._refine_status, task)).run_and_bill(
             lambda one, attach: self._run(program, one, GuestWorld(world.mounts, attach=attach)),
             program,
             world.on_repeat,
@@ -98,14 +98,14 @@ class MappedRuntime:
             world = world._replace(enter=partial(enter, source), has_image=True)
         else:
             task = self._as_command(task, source)
-        return self._judged(task, self._engine.run_admitted(program, task, world))
+        return self._refine_status(task, self._engine.run_admitted(program, task, world))
 
     def _as_command(self, task: Task, source: str) -> Task:
         """Return the task with which a runtime without an image runs this source code."""
         workspace = replace(task.workspace, name="python", environment=self._runtime.environment)
         return replace(task, workspace=workspace, entry="_start", args=("-c", source))
 
-    def _judged(self, task: Task, ended: RunEnd) -> RunEnd:
+    def _refine_status(self, task: Task, ended: RunEnd) -> RunEnd:
         if self._engine.memory.refused and ended.exit_code == 1 and b"MemoryError" in ended.log[-1024:]:
             return replace(ended, status=RunStatus.MEMORY_LIMIT, exit_code=0, files=())
         if ended.status is RunStatus.OUT_OF_BOUNDS:
@@ -130,12 +130,12 @@ class MappedRuntime:
         return self._next_turn(source, store, instance, session)
 
     def _next_turn(self, source: str, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
-        self._offer_fonts(session)
+        self._mount_fonts(session)
         return self._turn(store, instance.exports(store), source)
 
     def _make_image(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
         exports: Any = instance.exports(store)
-        self._offer_fonts(session)
+        self._mount_fonts(session)
         open_before = len(session.descriptors)
         if exit_code := self._turn(store, exports, f"exec({self._runtime.prelude!a}, {{}})"):
             return exit_code
@@ -144,7 +144,7 @@ class MappedRuntime:
         session.streams.output += zlib.compress(session.read(0, exports["memory"].data_len(store)), 1)
         return 0
 
-    def _offer_fonts(self, session: WasiSession) -> None:
+    def _mount_fonts(self, session: WasiSession) -> None:
         """Expose matplotlib's data files, which it opens as plain files beside its code inside the archive."""
         session.preopen(FONTS_FOLDER, fonts_path(self._runtime))
 

@@ -153,7 +153,7 @@ def fit_capabilities(capabilities: tuple[str, ...]) -> tuple[str, ...]:
     editions = [edition for known in published() for edition in known.editions]
     by_starter = zip(*(edition.preloaded for edition in editions), strict=True)
     spare = [one.capability for preloaded in by_starter for one in preloaded if one.capability in capabilities]
-    return tuple(word for word in capabilities if word not in spare[:excess])
+    return tuple(name for name in capabilities if name not in spare[:excess])
 
 
 def for_chunks(digest: bytes) -> PublishedRuntime | None:

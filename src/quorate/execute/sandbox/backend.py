@@ -63,11 +63,11 @@ def choose_own_backend() -> OwnBackend:
 @cache
 def _choose_by_machine(runtimes: str | None) -> OwnBackend:
     """Choose the back end from what the machine supports. `runtimes` is only the cache key."""
-    if fault := diagnose_platform():
-        return OwnBackend(MACHINE, fault)
-    if not (fault := diagnose_user_namespaces() or diagnose_overlay(find_runtimes_folder())):
+    if problem := diagnose_platform():
+        return OwnBackend(MACHINE, problem)
+    if not (problem := diagnose_user_namespaces() or diagnose_overlay(find_runtimes_folder())):
         return OwnBackend(NAMESPACES)
-    reason, _ = cause_and_fix(fault)
+    reason, _ = cause_and_fix(problem)
     return OwnBackend(TRACER, reason) if can_trace() else OwnBackend(MACHINE, f"{reason}, and so is ptrace")
 
 
@@ -91,8 +91,8 @@ def find_backend(store: Path | None) -> JailBackend:
 
 def diagnose_backend(store: Path) -> str:
     """Return why neither the system nor the store has a usable back end, or an empty string if one has."""
-    fault = "" if os.path.exists(store / PINNED_PROGRAM) else diagnose_system_bubblewrap()
-    return fault if fault and choose_own_backend().name == NAMESPACES else ""
+    problem = "" if os.path.exists(store / PINNED_PROGRAM) else diagnose_system_bubblewrap()
+    return problem if problem and choose_own_backend().name == NAMESPACES else ""
 
 
 def list_backend_files(store: Path) -> list[Path]:

@@ -46,16 +46,16 @@ def find_bubblewrap(store: Path | None) -> str:
     `store` is the native runtime's directory, if that is the jail's base directory. The pinned build's path is relative
     to it, because a supervisor may run as another user who reaches that directory only through its own mount.
     """
-    fault = diagnose_system_bubblewrap()
-    if not fault:
+    problem = diagnose_system_bubblewrap()
+    if not problem:
         return os.path.abspath(shutil.which("bwrap") or "bwrap")
     if store is None:
         raise UnsupportedMachine(
-            fault, fix="install version 0.8 or newer without setuid, as with apt install bubblewrap"
+            problem, fix="install version 0.8 or newer without setuid, as with apt install bubblewrap"
         )
     if os.path.exists(store / PINNED_PROGRAM):
         return PINNED_PROGRAM
-    raise UnsupportedMachine(fault, field="runtime", fix="quorate runtime add native, which downloads bubblewrap")
+    raise UnsupportedMachine(problem, field="runtime", fix="quorate runtime add native, which downloads bubblewrap")
 
 
 def diagnose_system_bubblewrap() -> str:
