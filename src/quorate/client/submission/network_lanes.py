@@ -1,6 +1,6 @@
-"""Chooses between WebAssembly and the native sandbox (the two "lanes") for a job on the network.
+"""Chooses between WebAssembly and the native sandbox (the two "lanes") for a job, with `drafting/lane_choice.py`.
 
-It queries the user's node for `client/drafting/lane_choice.py`, without sending it any job's code or input.
+It counts offers with quotes for placeholder programs, so the node never sees the job as packed for the other runtime.
 """
 
 from __future__ import annotations

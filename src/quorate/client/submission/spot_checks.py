@@ -1,11 +1,10 @@
-"""Proof `spot`: the client learns the answer to one job in N in another way, and compares.
+"""The proof method `spot`: the client computes one job in N a second time, and compares the results.
 
-The checked jobs are real ones, and the draw needs a secret of the client. So nothing that a provider gets shows whether
-its job will be checked. The check happens when the result is first opened. The known answer comes from the user's node,
-else from this process, else from other operators. A model is run again in `models/results.py`, after the same draw.
-
-Only this machine gets the answer that is to be checked. Another operator gets the input alone, so it can confirm an
-answer only by computing it.
+The checked jobs are real jobs, selected with a secret of the client, so a provider cannot tell whether its job will be
+checked. The check happens when the result is first opened. The reference result comes from the user's node if possible,
+else from this process, else from other operators. Model jobs are selected in the same way, but rerun in
+`models/results.py`. The result under test never leaves this machine: another operator gets only the input, so it can
+confirm the result only by computing it.
 """
 
 from __future__ import annotations
@@ -50,13 +49,13 @@ from quorate.verify.methods import OWN, method_named
 
 DOUBTED = "DOUBTED: {operator} has returned a wrong result since its last correct one; run this job again"
 FAILED_CHECKS_MAX = 3
-"""Each try can cost attempt fees, and only the node says that one has failed."""
+"""The most attempts at a reference run. Each can cost fees, and the client cannot verify a reported failure."""
 SETTLED_WITHIN_S = 60
 SAME = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
     *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels"),
 )
-"""What the second run takes from the job."""
+"""The fields that the reference run copies from the original job."""
 
 
 class Buyer(Protocol):
@@ -76,7 +75,7 @@ class Buyer(Protocol):
 
 
 class _Finding(NamedTuple):
-    """The outcome of a spot check. `by` names who knew the answer. `difference` is empty if the result is right."""
+    """The outcome of a spot check. `by` made the reference result. `difference` is empty if the results match."""
 
     by: str
     difference: str
@@ -96,19 +95,19 @@ class SpotChecks:
         self._keys = keys
 
     async def checked(self, view: JobView, result: Result) -> Result:
-        """Spot-check the result if it is drawn, and return it with the verdict.
+        """Spot-check the result if its job is selected for a check, and return it marked with the outcome.
 
-        A wrong one raises WrongResult when it is read.
+        A wrong result raises WrongResult when it is read.
         """
         if not method_named(view.proof).is_checked_by_owner:
             return result
         if view.check == "wrong":
-            is_harmless = not result.opens or (result.checks_itself and not result.ok)  # it shows no numbers
+            is_harmless = not result.opens or (result.checks_itself and not result.ok)  # no output to misuse
             return result if is_harmless else _refused(view, result, "a spot check found a different result")
         if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
             result = await self._if_drawn(view, result)
         if view.check != "right" and (result.is_checked or result.is_wrong):
-            with contextlib.suppress(QuorateError):  # the check is then made and reported again
+            with contextlib.suppress(QuorateError):  # after a failure, the check is repeated and reported later
                 await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
         elif view.check == "right" and not result.checks_itself:
             result.is_checked = True
@@ -157,7 +156,7 @@ class SpotChecks:
         if not hindrance(core, machine):
             _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
             difference = difference_of(program, given, known)
-            if not (difference and program.may_split):  # else the program itself may be the cause
+            if not (difference and program.may_split):  # a nondeterministic program may differ honestly
                 return _Finding("your node", difference)
         if kind_of(program).runs_in_client and not beyond_class(core, machine.device_class) and not draft.data:
             from quorate.client.local.local_run import arun_here
@@ -169,9 +168,9 @@ class SpotChecks:
     async def _function_compared(
         self, draft: Draft, view: JobView, given: Sequence[Element], sold: FunctionOffer
     ) -> _Finding:
-        """Compare a function's result with a run of the build that was `sold`, which alone knows the answer.
+        """Compare a function's result with a run of the build in the offer `sold`. Other builds may differ.
 
-        This machine is tried first, because it may need only one pass.
+        This machine is tried first, because the function may be able to confirm a result in one pass.
         """
         from quorate.client.local.local_run import check_here
 
@@ -194,7 +193,7 @@ class SpotChecks:
         return await self._by_others(draft, view, given, engine)
 
     async def _sold(self, program: Program, result: Result) -> FunctionOffer:
-        """Return the offer under which the result was made. Today's offer of that provider may have another build."""
+        """Return the offer under which the result was made. The provider's current offer may have another build."""
         await self._buyer.wait_settled(result.job, SETTLED_WITHIN_S)
         makers = {copy.member for copy in result.outcome.delivered}
         for signed in (await self._buyer.receipt(result.job)).offers:
@@ -209,7 +208,7 @@ class SpotChecks:
     async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element], engine: str = "") -> _Finding:
         """Compare a result with runs by other operators.
 
-        One more operator can confirm a result. To refute it, two must agree. `engine` names a function's build.
+        One matching run confirms the result; refuting it takes two runs that agree. `engine` names a function's build.
         """
         second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2", engine)
         if not (difference := difference_of(draft.program, given, known)):
@@ -227,7 +226,7 @@ class SpotChecks:
     async def _answer(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
         """Buy a reference run, and return its operator and elements.
 
-        `key` makes sure that an interrupted check is not paid for twice.
+        The idempotency `key` ensures that an interrupted check is not paid for twice.
         """
         if (quote := await self._buyer.quote(draft)).error:
             raise error_named(quote.error, quote.detail)
@@ -239,7 +238,7 @@ class SpotChecks:
         for _ in range(FAILED_CHECKS_MAX):
             if not await self._buyer.knows(key, draft):
                 return await self._bought(draft, key, engine)
-            with contextlib.suppress(JobError):  # a check that has failed must not keep the job unchecked for ever
+            with contextlib.suppress(JobError):  # if the earlier attempt failed, retry under a new key
                 return await self._bought(draft, key, engine)
             key = digest("spot again", key.encode()).hex()
         raise JobFailed(

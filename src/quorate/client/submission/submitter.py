@@ -1,7 +1,8 @@
-"""Submits drafts: seals them, signs them in batches, sends missing blobs, verifies each draw, wraps keys.
+"""Submits drafts: seals them, signs them in batches, uploads missing blobs, verifies each draw and wraps the keys.
 
-The next batch is sealed and sent while the draws of earlier ones are still awaited. If a draw does not verify, no key
-is wrapped, the job is cancelled, and the error says which check failed.
+To *wrap* a job's key is to encrypt it for each provider that was drawn. The next batch is sealed and sent while the
+draws of earlier batches are still pending. If a draw is invalid, no key is wrapped, the job is cancelled, and the error
+names the check that failed.
 """
 
 from __future__ import annotations
@@ -76,12 +77,12 @@ if TYPE_CHECKING:
 BATCH_JOBS = 64
 BATCH_BYTES = 8 * MIB
 INLINE_BYTES_MAX = 256 * KIB
-"""A larger blob is sent alone, before the submission that names it."""
+"""A larger blob is uploaded separately, before the submission that refers to it."""
 DRAW_WAIT_MS = 500
 FINISHED_MAX = 4_096
 KEY_CHARACTERS_MAX = 128
 THERE_NS = 24 * 3_600 * 10**9
-"""How long the client relies on it that the node still has a program. The node removes programs that nobody uses."""
+"""How long the client assumes that the node still has an uploaded program. The node deletes unused programs."""
 CLAIM_S = 60.0
 CLAIM_AGAIN_S = 0.02
 MATCH_POLL_S = 0.1
@@ -108,14 +109,14 @@ class Submitter:
         self.draw = secrets.token_bytes
         self._hook_for = hook_for
         self.home = home or owner_folder(keyring.folder).parent
-        """Where the rules for enclaves and the policies are."""
+        """The directory that holds the user's enclave rules and policies."""
         self.keys = KeyFinder(draw_verifier.identity, keyring, api)
         self.placer = Placer(parties, api, draw_verifier.genesis.caps.limits)
         self._programs = ProgramSealer(parties, api, draw_verifier.genesis.version)
         self.splits = OwnSplits(keyring.folder)
         self.upload_progress: DataProgress | None = None
         self.on_replacement: Callable[[str], None] = print_warning
-        """Gets a sentence for the user when a job for four providers is replaced by one for three."""
+        """Called with a message for the user when a job for four providers is replaced by a job for three."""
         self._there: set[Digest] = set()
         self._there_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
@@ -128,9 +129,9 @@ class Submitter:
         return OwnPolicies(self.home, self._api)
 
     async def submit(self, draft: Draft, key: str = "") -> JobId:
-        """Submit one job, under the user's own `key` if there is one (R14).
+        """Submit one job, under the idempotency `key` if there is one (docs/spec/protocol.md, R14).
 
-        If the job ended before the draw, raises its error.
+        If the job ended before the draw, raise its error.
         """
         if len(key) > KEY_CHARACTERS_MAX:
             limit = f"{KEY_CHARACTERS_MAX} characters"
@@ -159,10 +160,10 @@ class Submitter:
     async def _replace_if_provider_lost(self, draft: Draft, job: JobId, key: str) -> tuple[JobId, Draws | None] | None:
         """Replace `job`, which was just submitted from `draft`, if it needs four providers and only three are left.
 
-        This applies only if the user left the proof open, so that `Client.fit` would now choose three. The first job is
-        cancelled before any provider has it, so only one is paid for. The user's `key` then names the second job.
+        This applies only if the user chose no proof method, so that `Client.fit` would now choose three. The first job
+        is cancelled before any provider has it, so only one is paid for. The user's `key` then names the second job.
 
-        Return the second job and its draw, if that is known already. Return None if the first job stays.
+        Return the second job and its draw, if that is known already. Return None if the first job is kept.
         """
         if not _may_shrink_quorum(draft):
             return None
@@ -188,12 +189,12 @@ class Submitter:
         with contextlib.suppress(QuorateError):
             if not await self._lacks_providers(job) or (await self.quote(smaller, 0)).error:
                 return False
-            if not await self._lacks_providers(job):  # the provider has returned during the quote
+            if not await self._lacks_providers(job):  # a provider came back during the quote
                 return False
-            if key:  # after a crash, a retry must tell this cancellation from one by the user
+            if key:  # after a crash, a retry must distinguish this cancellation from one by the user
                 self._keyring.mark_withdrawal(key, job)
             cancelled = await self._api.ask(endpoints.cancel, JobName(job.hex()))
-            # A job that was assigned at the last moment may cost something, so it gets no successor.
+            # A job that was assigned at the last moment may cost something, so it is not replaced.
             return cancelled.ended and not cancelled.round
         return False
 
@@ -201,7 +202,7 @@ class Submitter:
         """Wait for the node's first attempt to match `job`, and return whether it found too few providers."""
         while True:
             view = await status_of(self._api, job.hex())
-            if view.rounds_max or view.round:  # it is matched
+            if view.rounds_max or view.round:  # the job was matched
                 return False
             if view.error or view.detail or view.ended:
                 return view.error == CohortTooLarge.__name__
@@ -211,7 +212,7 @@ class Submitter:
         try:
             accepted = await self._send_batch([draft], key, _draw_wait_ms(draft))
         except IdempotencyConflict:
-            # The job of a process that was killed may have reached the node only now.
+            # An earlier process may have been killed while it sent this job, which reached the node only now.
             if (job := await self._known(draft, key)) is None:
                 raise
             return job, None
@@ -224,7 +225,7 @@ class Submitter:
         return job
 
     async def own_wraps(self, job: JobId, answer: Draws) -> JobWraps:
-        """Check the draw and wrap this client's key, but send nothing."""
+        """Verify the draw and return this client's wrapped keys, without sending them."""
         value, keys = await self._loaded(job)
         drawn = self._draw_verifier.check(answer.draws[0], self._draw_verifier.evidence(answer), value, job)
         (await self._policy_check(answer))(value, drawn)
@@ -232,7 +233,7 @@ class Submitter:
 
     @contextlib.asynccontextmanager
     async def _claimed(self, key: str) -> AsyncIterator[None]:
-        """Hold the lock of a client key, so that a concurrent submission waits and then finds the first one's job."""
+        """Lock an idempotency key, so that a concurrent submission waits and then finds the job of the first."""
         if not key:
             yield
             return
@@ -272,7 +273,7 @@ class Submitter:
         return jobs
 
     async def _send_without_keys(self, batch: Sequence[Draft]) -> list[JobId]:
-        """Send jobs that have no idempotency keys, and return their ids. A replaced job has that of its successor."""
+        """Send jobs without idempotency keys and return their ids. For a replaced job, return the new job's id."""
         jobs = [JobId(job) for job in (await self._send_batch(batch, "")).jobs]
         for position, draft in enumerate(batch):
             if replaced := await self._replace_if_provider_lost(draft, jobs[position], ""):
@@ -286,7 +287,7 @@ class Submitter:
     async def _known(self, draft: Draft, key: str) -> JobId | None:
         """Return the job that was submitted under this key, if the node has it.
 
-        The vault opens its secrets, so its submission can go on.
+        Its submission can be continued, because its keys can be recovered with the vault.
         """
         fingerprint = draft.fingerprint
         if job := self._keyring.submitted(key, fingerprint):
@@ -310,8 +311,8 @@ class Submitter:
     def _derive_node_key(self, key: str) -> str:
         """Return the idempotency key that the node gets for the user's `key`.
 
-        The node keeps a key for its first job, so a replacement needs another. It is the same in every retry, so that
-        the node accepts only one replacement.
+        The node binds a key to its first job, so a replacement job needs a new key. Every retry derives the same new
+        key, so that the node accepts only one replacement.
         """
         withdrawn = self._keyring.list_withdrawals(key) if key else []
         return f"replacement-{len(withdrawn)}-{withdrawn[0]}" if withdrawn else key
@@ -340,7 +341,7 @@ class Submitter:
         billed_bytes = sent_bytes if draft.program.function else 0
         shown = draft.module if draft.tier.is_joint else b""
         quote = await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
-        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules))  # whatever the node says
+        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules))  # overrides the node's value
 
     async def within_quota(self, draft: Draft) -> Draft:
         """Lower the default budget to at most a quarter of what the user's tenant may spend in a day."""
@@ -356,7 +357,7 @@ class Submitter:
         return self._fit_slot_wait(hook.prepare(draft) if hook else add_sealing_time(draft))
 
     def _fit_slot_wait(self, draft: Draft) -> Draft:
-        """Shorten the default wait for a free slot to what this network allows at no further cost."""
+        """Shorten the default wait for a free provider to what this network allows at no extra cost."""
         if not draft.waits_by_default:
             return draft
         least = draft.without_slot_wait().timeouts
@@ -365,7 +366,7 @@ class Submitter:
         return draft.without_slot_wait(transfer_ms)
 
     async def _upload_local_files(self, drafts: Sequence[Draft]) -> list[Draft]:
-        """Return the drafts with data sets in the place of their local files."""
+        """Upload the drafts' local files as data sets, and return drafts that refer to those data sets."""
         sets: dict[tuple[LocalFile, ...], DataSet | None] = {}
         for draft in drafts:
             if draft.local_files and draft.local_files not in sets:
@@ -378,19 +379,19 @@ class Submitter:
 
         if not any(file.size_bytes for file in draft.local_files):
             return None
-        assume_data_set(draft)  # refuses a job that cannot have a data set, before anything is read
+        assume_data_set(draft)  # fails before any file is read if the job cannot have a data set
         sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
-        content = draft.program.digest if is_revised(draft.program) else b""  # such a program names its image
+        content = draft.program.digest if is_revised(draft.program) else b""  # the digest identifies the image
         return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress, content)
 
     async def _require_members(self, draft: Draft) -> None:
-        """Refuse a job that cannot get the operators that it needs, before anything of its input is sent."""
+        """Raise the quote's error if the job cannot get the operators that it needs, before any input is sent."""
         quoted = await self.quote(draft, 0)
         if quoted.error:
             raise error_named(quoted.error, quoted.detail)
 
     async def _require_protocol(self, drafts: Sequence[Draft]) -> None:
-        """Raise OtherVersion for a module that needs the second engine, on a network whose nodes may not know it."""
+        """Raise OtherVersion if a module needs newer WebAssembly features than the network's protocol supports."""
         needed = protocol_of(tuple(draft.program for draft in drafts))
         if needed <= self._draw_verifier.genesis.version:
             return
@@ -418,7 +419,7 @@ class Submitter:
         await self._programs.check_protocol(drafts)
         complete = await self._upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
-            await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # the jobs of all clients go together
+            await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # hides when the job was made
         if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
             self._there = set()
             self._there_since_ns = time.time_ns()
@@ -456,7 +457,7 @@ class Submitter:
         return accepted
 
     def _seal_all(self, drafts: Sequence[Draft]) -> tuple[list[SealedJob], dict[Digest, bytes]]:
-        """Return the sealed jobs, and those blobs of their programs that the node may lack."""
+        """Return the sealed jobs, and the program blobs that the node may not have yet."""
         vault = self._keyring.vault(self.draw) if any(draft.tier.wraps_keys for draft in drafts) else None
         now = Millis(wall_clock.now_ms())
         programs: dict[Digest, bytes] = {}
@@ -484,16 +485,16 @@ class Submitter:
         return sealed, programs
 
     def _kept_model(self, job: JobId, draft: Draft, terms: ModelTerms) -> KeptModel:
-        """Return the record of a model job, with its input if it is drawn to be run again.
+        """Return the local record of a model job. It includes the input if the job is selected for a spot check.
 
-        Nothing that is sent depends on the draw.
+        Nothing that is sent depends on that selection.
         """
         terms = msgspec.structs.replace(terms, one_in=0) if draft.is_here else terms
         is_kept = is_drawn(self._draw_verifier.identity, job, terms.one_in)
         return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
 
     def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
-        """Delete the files of jobs that the node has refused. They are kept if the node may have taken the jobs."""
+        """Delete the local records of jobs that the node refused. Keep them if it may have accepted the jobs."""
         if not isinstance(fault, (UserError, PeerError)):
             return
         for job in sealed:
@@ -503,9 +504,9 @@ class Submitter:
             self._keyring.forget(key)
 
     async def _send_blobs(self, programs: dict[Digest, bytes], sealed: Sequence[SealedJob]) -> tuple[bytes, ...]:
-        """Send the large blobs that the node lacks, and return the small ones for the submission itself.
+        """Upload the large blobs that the node lacks, and return the small ones to include in the submission.
 
-        Dependencies are always sent alone, because together they might not fit into one submission.
+        Dependencies are always uploaded separately, because together they might not fit into one submission.
         """
         libraries = {digest for each in sealed for digest in each.job.core.module_blobs[1:]}
         inputs = {digest: blob for each in sealed for digest, blob in zip(each.job.inputs, each.blobs, strict=True)}
@@ -542,7 +543,7 @@ class Submitter:
                     pending.pop(job)
 
     async def wrap_when_drawn(self, jobs: Iterable[JobId]) -> list[JobView]:
-        """Wrap each job's keys once it is drawn, and return the views of the jobs that no longer needed them."""
+        """Wrap each job's keys after its draw. Return the views of jobs that started or ended without needing that."""
         pending = dict.fromkeys(jobs)
         undrawn: list[JobView] = []
         while pending:
@@ -602,12 +603,12 @@ class Submitter:
     async def _policy_check(self, answer: Draws) -> Callable[[Job, Drawn], None]:
         """Return a function that checks a draw against the user's policies.
 
-        Most homes have no policy, and their jobs do not wait for the rules to load.
+        Most users have no policy, so the slow import of the policy code is skipped if there is no policy file.
         """
         try:
             (self.home / POLICIES_FILE).stat()
         except OSError as fault:
-            if isinstance(fault, FileNotFoundError):  # `policies` reports any other fault
+            if isinstance(fault, FileNotFoundError):  # `policies` reports any other error
                 return lambda job, drawn: None
         return await self.policies.for_draws(answer)
 
@@ -616,8 +617,8 @@ class Submitter:
     ) -> tuple[list[JobWraps], dict[JobId, QuorateError], dict[JobId, Drawn]]:
         """Verify the draws and wrap their keys.
 
-        Returns the wraps of the valid draws, the error of each invalid one, and the valid draws whose members must show
-        evidence first.
+        Return the wrapped keys for the valid draws, the error of each invalid draw, and the valid draws whose members
+        must first present an enclave attestation.
         """
         unattested: dict[JobId, Drawn] = {}
         wraps: list[JobWraps] = []
@@ -653,17 +654,18 @@ class Submitter:
         self._finished.update(dict.fromkeys(jobs))
 
     def has_finished(self, job: JobId) -> bool:
-        """Return whether this client remembers giving the node everything for `job`. It forgets old jobs."""
+        """Return whether this client has sent the node all that `job` needs. Only recent jobs are remembered."""
         return job in self._finished
 
     async def _give_up(self, job: JobId) -> None:
-        """Cancel a job whose draw was refused. A dishonest node may ignore this, but it never gets the key."""
+        """Cancel a job whose draw was rejected. A dishonest node may ignore this, but it never gets the key."""
         with contextlib.suppress(QuorateError):
             await self._api.ask(endpoints.cancel, JobName(job.hex()))
 
 
 class ClientParts(NamedTuple):
-    """The parts of a client, for code that signs or submits by itself: a proposer, an agent or a witness."""
+    """The parts of a client, for code that signs or submits jobs itself: a contract's proposer, an agent or a
+    witness."""
 
     draw_verifier: DrawVerifier
     keyring: Keyring
@@ -683,7 +685,7 @@ def _draw_wait_ms(draft: Draft) -> int:
 
 
 def _may_shrink_quorum(draft: Draft) -> bool:
-    """Return whether the job's four replicas were the client's choice, and a second job would spend nothing twice."""
+    """Return whether the client itself chose four replicas, and a replacement job would spend nothing twice."""
     return draft.seeks_quorum and draft.proof == QUORUM and not (draft.call or draft.split or draft.tier.is_joint)
 
 
@@ -702,9 +704,9 @@ def _batches(drafts: Sequence[Draft]) -> Iterator[Sequence[Draft]]:
 
 
 class ProgramSealer:
-    """Decides whether the program of a draft is sealed, and encrypts it only once for many jobs.
+    """Decides whether a draft's program is sealed, and encrypts each program only once for many jobs.
 
-    Seals the programs of one requester, on a network that was founded with `first_protocol`.
+    It serves one requester. `first_protocol` is the protocol version in the network's genesis.
     """
 
     def __init__(self, parties: Parties, api: ApiClient, first_protocol: int) -> None:
@@ -715,10 +717,10 @@ class ProgramSealer:
         self._lock = threading.Lock()
 
     async def check_protocol(self, drafts: Sequence[Draft]) -> None:
-        """Ask whether an older network has been upgraded, if that matters for one of the drafts."""
+        """Ask the node whether the network has upgraded to sealed programs, if that matters for one of the drafts."""
         if self._is_supported or not any(map(_count_sealable, drafts)):
             return
-        # The answer is never taken back, so a job seals whatever its quote has promised.
+        # The flag is never reset, so a job is always sealed if its quote promised that.
         if rules_among([(await self._api.ask(overview.node_state, None)).protocol]).seals_programs:
             self._is_supported = True
 
@@ -729,8 +731,7 @@ class ProgramSealer:
     def seal(
         self, draft: Draft, vault: Vault | None, uploaded: Container[Digest], uploads: dict[Digest, bytes]
     ) -> list[SealedModule]:
-        """Return the draft's sealed modules. Add all its modules that are not `uploaded` to `uploads`, as they are
-        sent."""
+        """Return the draft's sealed modules. Add each module that is not `uploaded` to `uploads`, sealed or plain."""
         modules = list(draft.modules.items())
         plain = len(modules) - self.count(draft)
         uploads.update((name, code) for name, code in modules[:plain] if name not in uploaded)
@@ -740,7 +741,7 @@ class ProgramSealer:
             with self._lock:
                 known = self._known.get(self._derive_key(vault, name))
                 if known is None or not (known.blob in uploaded or known.blob in uploads):
-                    # The code is hashed again: a draft with a wrong digest must not make one key seal two modules.
+                    # Hash the code again, so that a wrong digest in a draft cannot make one key encrypt two modules.
                     key = self._derive_key(vault, blob_digest(code))
                     ciphertext = seal_module(key, code)
                     known = self._known[key] = SealedModule(blob_digest(ciphertext), key)
@@ -753,5 +754,5 @@ class ProgramSealer:
 
 
 def _count_sealable(draft: Draft) -> int:
-    """A draft without a module names one that the node has already, in plaintext."""
+    """Count the modules that can be sealed. A draft without code refers to a plaintext module at the node."""
     return count_sealable(draft.program, draft.output_media, draft.tier) if draft.module else 0

@@ -1,1 +1,1 @@
-"""Work on a shared node: tenants and tokens, and jobs that colleagues share, comment on and copy."""
+"""Teamwork on a shared node: tenants, API tokens, and jobs that colleagues share, comment on and copy."""

@@ -50,7 +50,7 @@ class Access:
         self._send = send
 
     async def caller(self) -> CallerView:
-        """Return as whom the node has authenticated you, and how much of its quotas your tenant has used."""
+        """Return the identity that the node has authenticated you as, and your tenant's quota usage."""
         return await self._ask(access.who_calls, None)
 
     async def tenants(self) -> list[TenantView]:
@@ -132,8 +132,9 @@ class Access:
     async def invite(self, tenant: str, role: RoleName, days: int = INVITATION_DAYS) -> TenantInvitation:
         """Create an invitation with which one person can join a tenant.
 
-        If the tenant's pool cannot pay one more person, the owner of the node first transfers the difference to it. A
-        manager gets an error instead, because somebody else's node could specify any amount and any account.
+        A new person's credits come from the tenant's pool account. If it has too little and you own the node, you first
+        transfer the difference. A manager gets an error instead, because somebody else's node could name any amount and
+        any account.
 
         Args:
             tenant: The name of the tenant.
@@ -252,7 +253,7 @@ class BlockingAccess(Blocking[Access]):
 
 
 def token_named(text: str) -> access.TokenName:
-    """Return the name or id of the token that `text` gives, so that no secret gets into a URL or an error."""
+    """Return a token's name or id. If `text` is the secret token, return its id, so that no URL or error has it."""
     bearer = bearer_in(f"Bearer {text}")
     if bearer is None and not is_name(text):
         raise InvalidField(
@@ -264,7 +265,7 @@ def token_named(text: str) -> access.TokenName:
 
 
 def in_range(order: T) -> T:
-    """Return the order, or raise InvalidField for a value out of range. The node would only report malformed bytes."""
+    """Return the request, or raise InvalidField for a value out of range. The node's error would be less clear."""
     try:
         return msgspec.convert(msgspec.to_builtins(order), type(order))
     except msgspec.ValidationError as fault:

@@ -1,6 +1,7 @@
-"""Makes the draft of a changed copy from a job and its opened input.
+"""Builds the draft for a modified copy of a job, from the job and its decrypted input.
 
-A copy keeps privacy, proof, limits, regions, labels and demands, so the data goes nowhere that its owner has ruled out.
+A copy keeps the privacy tier, proof method, limits, regions, labels and provider requirements, so the data goes nowhere
+that its owner has ruled out.
 """
 
 from __future__ import annotations
@@ -55,8 +56,8 @@ _START_ANEW = "save the job's files with quorate team files, and use quorate run
 class CopyChanges:
     """The changes to make in a copy of a job.
 
-    None keeps what the job has. `files` replace those with the same paths, or are added. The budget is the usual one by
-    default, since another person has chosen that of the job.
+    None keeps the job's value, except for the budget: it then gets the default, because another person chose the
+    original budget. `files` replace the files with the same paths, or are added.
     """
 
     arguments: Sequence[str] | None = None
@@ -81,10 +82,7 @@ class _StarterSettings(msgspec.Struct):
 
 @dataclass(frozen=True)
 class OriginalJob:
-    """A job with its decrypted `input`.
-
-    `modules` has the program, then its dependencies. A public job has no `keys`.
-    """
+    """A job with its decrypted `input`. `modules` is the program and its dependencies. A public job has no `keys`."""
 
     job: str
     core: JobCore
@@ -111,13 +109,13 @@ class OriginalJob:
 
     @property
     def script(self) -> str:
-        """The path of its script among `files`, or empty."""
+        """The path of the job's script among `files`, or an empty string."""
         name = self.settings.script or (self.run_input.workspace.name if self.run_input else "")
         return name if name in self.files else ""
 
     @cached_property
     def lock(self) -> EnvironmentLock | None:
-        """The packages of a native job. Raises MalformedBytes."""
+        """The locked package versions of a native job, or None. Raises MalformedBytes."""
         return lock_of(self.modules[0]) if kind_of(self.core.program).has_wheels else None
 
     @cached_property
@@ -130,9 +128,9 @@ class OriginalJob:
 
     @cached_property
     def settings(self) -> _StarterSettings:
-        """The job's settings, in the form in which a starter file has them.
+        """The job's settings, in the format of the starter file, the generated script that launches older jobs.
 
-        A colleague made these bytes, so they are parsed and never run.
+        That file comes from another person, so it is parsed and never run.
         """
         if settings := self.run_settings:
             first = settings.steps[0]
@@ -149,7 +147,7 @@ class OriginalJob:
 
 
 def require_copyable(core: JobCore) -> None:
-    """Raise PolicyRefused for the kinds of job that need more of their sender's machine than the job holds."""
+    """Raise PolicyRefused for a kind of job that cannot be rebuilt without state on its sender's machine."""
     for is_one, what in (
         (core.call, "a call of a contract"),
         (core.disputes, "a jury"),
@@ -206,7 +204,7 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
             for path in sorted(original.settings.file_times_ns.keys() & changed):
                 note(f"the script may read modification times, and {path} keeps that of the file that it replaces")
         draft = replace(draft, input=encode(given), arguments=draft.arguments if changes.arguments is None else ())
-    # No file came from this machine's folder, so the result may replace none there unasked.
+    # No file came from this machine, so the result must not replace a local file without the user's consent.
     sent = tuple(_own_files(given))
     return replace(draft, origin=Origin(folder=b"", sent=sent, renamed=sent, read_ns=0), name=original.script)
 
@@ -278,7 +276,7 @@ def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
 
 
 def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
-    """Build the draft again for changed code, because a script's packages and starter follow from its code."""
+    """Rebuild the draft after a change of code, because the code determines the packages and the starter file."""
     files = _own_files(given)
     script = original.script
     settings = original.settings
@@ -307,14 +305,14 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
             seed=seed if isinstance(seed, int) else None,
             file_times_ns={path: ns for path, ns in settings.file_times_ns.items() if path not in replaced},
             empty_folders=settings.empty,
-            needed="skip",  # the original may have lacked them too, and the result names those that it has missed
+            needed="skip",  # the original may have lacked files too, and the result lists the missing ones
             note=plain_note,
         )
         fresh = builder_of(request).build()
     for line in fresh.lanes.packing.notes if fresh.lanes else ():
         request.note(line)
     fresh = _like_original(fresh, original).without_slot_wait()
-    transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # it may have more packages now
+    transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # packages may have been added
     return replace(
         draft,
         program=msgspec.structs.replace(fresh.program, given=draft.program.given),
@@ -346,7 +344,7 @@ def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
         return replace(fresh, input=encode(msgspec.structs.replace(given, workspace=workspace)))
     if old := original.run_settings:
         given = decode(fresh.input, RunInput)
-        # The seed stands for the sender's --seed. Only the sender may have allowed a run that lacks a package.
+        # Keep the sender's --seed, clock and permission to run without a missing package.
         kept = {"seed": old.seed, "clock_ms": old.clock_ms, "skips_missing": old.skips_missing}
         settings = msgspec.structs.replace(settings_of(given.workspace), **kept)
         fresh = replace(fresh, input=encode(_with_settings(given, settings)))
@@ -363,19 +361,19 @@ def _runtime_name(core: JobCore) -> str:
 
 
 def write_files(files: Mapping[str, bytes], folder: Path) -> None:
-    """Write the files into a new folder. `Workspace` has checked that no path leaves it."""
+    """Write the files into a new directory. `Workspace` has checked that no path leaves it."""
     for path, content in files.items():
         (folder / path).parent.mkdir(parents=True, exist_ok=True)
         (folder / path).write_bytes(content)
 
 
-# Chooses the packages for a copy of a job whose code was changed. No package of the original changes its version.
+# The rest chooses the packages for a copy whose code was changed. No package of the original changes its version.
 
 
 class OriginalPackages(NamedTuple):
     """The packages of the native job that is copied.
 
-    `carried` are the packages among its files, and `code` is the text of its own sources.
+    `carried` holds the package files that were sent with the job, and `code` is the text of the job's source files.
     """
 
     lock: EnvironmentLock
@@ -384,9 +382,9 @@ class OriginalPackages(NamedTuple):
     code: bytes
 
     def lock_for_copy(self, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
-        """Lock the packages of the copy.
+        """Return the locked package versions for the copy. Raises a UserError.
 
-        An index is asked only if the new code imports something that the original lacks. Raises a UserError.
+        A package index is queried only if the new code imports something that the original lacks.
         """
         (read,) = needs.steps
         files = {**self.carried, **{PACKAGES + path: content for path, content in read.guest_files().items()}}
@@ -399,9 +397,9 @@ class OriginalPackages(NamedTuple):
         return kept._replace(versions={one.package: one.version for one in kept.lock.packages})
 
     def _provides(self, module: str) -> bool:
-        """Guess whether the original has `module`, since a lock does not name the modules of its packages.
+        """Guess whether the original job has `module`. A lock lists only packages, and not their modules.
 
-        After a wrong yes, the import fails at run time, so no result comes from other packages.
+        A false positive is safe: the import then fails at run time, so no result is computed with other packages.
         """
         if module in sys.stdlib_module_names or module in ("quorate", "__main__") or module in _top_names(self.carried):
             return True
@@ -409,7 +407,7 @@ class OriginalPackages(NamedTuple):
         if any(one.package == package for one in self.lock.packages):
             return True
         is_imported = re.search(rb"\b(import|from) [^\n]*\b%b\b" % re.escape(module.encode()), self.code)
-        return bool(is_imported) and module != "IPython"  # a notebook of release 0.3.0 had only a stand-in for it
+        return bool(is_imported) and module != "IPython"  # notebooks of release 0.3.0 had only a stub for IPython
 
     def _add_packages(
         self, kept: LockedPackages, module: str, needs: JobNeeds, note: Callable[[str], None]
