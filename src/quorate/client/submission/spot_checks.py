@@ -103,9 +103,9 @@ class SpotChecks:
             return result
         if view.check == "wrong":
             is_harmless = not result.opens or (result.checks_itself and not result.ok)  # no output to misuse
-            return result if is_harmless else _refused(view, result, "a spot check found a different result")
+            return result if is_harmless else _mark_wrong(view, result, "a spot check found a different result")
         if not (view.check == "right" or result.is_checked or result.is_wrong or result.checks_itself):
-            result = await self._if_drawn(view, result)
+            result = await self._check_if_drawn(view, result)
         if view.check != "right" and (result.is_checked or result.is_wrong):
             with contextlib.suppress(QuorateError):  # after a failure, the check is repeated and reported later
                 await self._api.ask(endpoints.spot_checked, endpoints.SpotFinding(view.job, not result.is_wrong))
@@ -117,7 +117,7 @@ class SpotChecks:
             result.check_line = DOUBTED.format(operator=view.operator)
         return result
 
-    async def _if_drawn(self, view: JobView, result: Result) -> Result:
+    async def _check_if_drawn(self, view: JobView, result: Result) -> Result:
         job_id = JobId(result.outcome.job)
         job = await self._job(job_id)
         if job.core.requester != self._identity.node_id or not is_drawn(self._identity, job_id, job.core.proof.one_in):
@@ -126,14 +126,14 @@ class SpotChecks:
             given = result.elements()
             draft = await self._draft_of(job_id, job)
             if draft.program.function:
-                found = await self._function_compared(draft, view, given, await self._sold(draft.program, result))
+                found = await self._compare_function(draft, view, given, await self._find_offer(draft.program, result))
             else:
-                found = await self._compared(draft, view, given)
-        except QuorateError as fault:
-            result.check_line = f"not checked, because no reference result could be obtained ({fault.message})"
+                found = await self._compare(draft, view, given)
+        except QuorateError as error:
+            result.check_line = f"not checked, because no reference result could be obtained ({error.message})"
             return result
         if found.difference:
-            return _refused(view, result, f"{found.by} ran the job again, and {found.difference}")
+            return _mark_wrong(view, result, f"{found.by} ran the job again, and {found.difference}")
         result.is_checked = True
         result.check_line = f"checked by {found.how} of {found.by}"
         return result
@@ -149,7 +149,7 @@ class SpotChecks:
             )
         return decode(body, Job)
 
-    async def _compared(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
+    async def _compare(self, draft: Draft, view: JobView, given: Sequence[Element]) -> _Finding:
         machine = await self._placer.machine()
         core = self._placer.core(draft)
         program = draft.program
@@ -163,9 +163,9 @@ class SpotChecks:
 
             with contextlib.suppress(QuorateError):  # this machine may lack the runtime, or be too slow
                 return _Finding("this machine", difference_of(program, given, (await arun_here(draft)).elements))
-        return await self._by_others(draft, view, given)
+        return await self._check_by_others(draft, view, given)
 
-    async def _function_compared(
+    async def _compare_function(
         self, draft: Draft, view: JobView, given: Sequence[Element], sold: FunctionOffer
     ) -> _Finding:
         """Compare a function's result with a run of the build in the offer `sold`. Other builds may differ.
@@ -190,9 +190,9 @@ class SpotChecks:
         if own and own.build == sold.build and not hindrance(core, machine):
             _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
             return _Finding("your node", difference_of(draft.program, given, known))
-        return await self._by_others(draft, view, given, engine)
+        return await self._check_by_others(draft, view, given, engine)
 
-    async def _sold(self, program: Program, result: Result) -> FunctionOffer:
+    async def _find_offer(self, program: Program, result: Result) -> FunctionOffer:
         """Return the offer under which the result was made. The provider's current offer may have another build."""
         await self._buyer.wait_settled(result.job, SETTLED_WITHIN_S)
         makers = {copy.member for copy in result.outcome.delivered}
@@ -205,7 +205,9 @@ class SpotChecks:
             fix="report this to the operator of your node, which is faulty or dishonest",
         )
 
-    async def _by_others(self, draft: Draft, view: JobView, given: Sequence[Element], engine: str = "") -> _Finding:
+    async def _check_by_others(
+        self, draft: Draft, view: JobView, given: Sequence[Element], engine: str = ""
+    ) -> _Finding:
         """Compare a result with runs by other operators.
 
         One matching run confirms the result; refuting it takes two runs that agree. `engine` names a function's build.
@@ -237,19 +239,19 @@ class SpotChecks:
             )
         for _ in range(FAILED_CHECKS_MAX):
             if not await self._buyer.knows(key, draft):
-                return await self._bought(draft, key, engine)
+                return await self._buy_run(draft, key, engine)
             with contextlib.suppress(JobError):  # if the earlier attempt failed, retry under a new key
-                return await self._bought(draft, key, engine)
+                return await self._buy_run(draft, key, engine)
             key = digest("spot again", key.encode()).hex()
         raise JobFailed(
             f"{FAILED_CHECKS_MAX} attempts to spot-check the result have failed", field="proof", fix="run the job again"
         )
 
-    async def _bought(self, draft: Draft, key: str, engine: str) -> tuple[str, Sequence[Element]]:
+    async def _buy_run(self, draft: Draft, key: str, engine: str) -> tuple[str, Sequence[Element]]:
         job = await self._buyer.submit(draft, key)
         result = await self._buyer.wait(job, final=False)
         operator = (await self._buyer.status(job)).operator
-        if engine and build_engine((await self._sold(draft.program, result)).build) != engine:
+        if engine and build_engine((await self._find_offer(draft.program, result)).build) != engine:
             raise JobFailed(
                 f"the result cannot be spot-checked, because {operator} has another build of {draft.program.function}"
             )
@@ -302,6 +304,6 @@ def _outcome(run: Element) -> ElementOutcome:
     return ElementOutcome(run.status, run.exit_code, run.written, files)
 
 
-def _refused(view: JobView, result: Result, why: str) -> Result:
+def _mark_wrong(view: JobView, result: Result, why: str) -> Result:
     fix = f"run it again; quorate list marks the other results of {view.operator} that are in doubt"
     return Result(result.outcome, WrongResult(why, field="result", fix=fix))

@@ -118,7 +118,7 @@ class Submitter:
         self.on_replacement: Callable[[str], None] = print_warning
         """Called with a message for the user when a job for four providers is replaced by a job for three."""
         self._there: set[Digest] = set()
-        self._there_since_ns = time.time_ns()
+        self._uploaded_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
         self._finished: FIFOCache[JobId, None] = FIFOCache(FINISHED_MAX)
 
@@ -141,7 +141,7 @@ class Submitter:
                 limit=limit,
                 fix="choose a shorter key",
             )
-        async with self._claimed(key):
+        async with self._lock_key(key):
             job = (await self._known(draft, key)) if key else None
             draws = None
             if job is None:
@@ -151,7 +151,7 @@ class Submitter:
                     job, draws = await self._replace_if_provider_lost(draft, job, key) or (job, draws)
         if draws and draws.draws:
             await self._wrap(draws, {job})
-        elif _is_drawn_for(draft):
+        elif _needs_wraps(draft):
             views = await self.wrap_when_drawn([job])
             if views and views[0].ended and not views[0].has_result:
                 raise error_without_result(views[0])
@@ -232,18 +232,18 @@ class Submitter:
         return self._wraps(value, keys, drawn)
 
     @contextlib.asynccontextmanager
-    async def _claimed(self, key: str) -> AsyncIterator[None]:
+    async def _lock_key(self, key: str) -> AsyncIterator[None]:
         """Lock an idempotency key, so that a concurrent submission waits and then finds the job of the first."""
         if not key:
             yield
             return
-        until = time.monotonic() + CLAIM_S
+        deadline = time.monotonic() + CLAIM_S
         while True:
             try:
                 lock = self._keyring.claim(key)
                 break
             except WorldError:
-                if time.monotonic() > until:
+                if time.monotonic() > deadline:
                     raise IdempotencyConflict(
                         "another process is submitting with this idempotency key", field="key", fix="try again"
                     ) from None
@@ -264,7 +264,7 @@ class Submitter:
                     break
                 sent = await self._send_without_keys(batch)
                 jobs.extend(sent)
-                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if _is_drawn_for(draft)])
+                waiting.put_nowait([job for job, draft in zip(sent, batch, strict=True) if _needs_wraps(draft)])
             waiting.put_nowait(None)
             await wrapping
         finally:
@@ -281,7 +281,7 @@ class Submitter:
         return jobs
 
     async def knows(self, draft: Draft, key: str) -> bool:
-        async with self._claimed(key):
+        async with self._lock_key(key):
             return await self._known(draft, key) is not None
 
     async def _known(self, draft: Draft, key: str) -> JobId | None:
@@ -291,16 +291,16 @@ class Submitter:
         """
         fingerprint = draft.fingerprint
         if job := self._keyring.submitted(key, fingerprint):
-            if await self._stands_for(key, job):
+            if await self._is_current(key, job):
                 return job
             self._keyring.doubt(key, job)
         for job in self._keyring.doubted(key, fingerprint):
-            if await self._stands_for(key, job):
+            if await self._is_current(key, job):
                 self._keyring.remember(key, job, fingerprint)
                 return job
         return None
 
-    async def _stands_for(self, key: str, job: JobId) -> bool:
+    async def _is_current(self, key: str, job: JobId) -> bool:
         """Return whether the node has `job`, and the client has not withdrawn it unpaid to replace it under `key`."""
         try:
             view = await self._api.ask(endpoints.status, JobName(job.hex()))
@@ -420,9 +420,9 @@ class Submitter:
         complete = await self._upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # hides when the job was made
-        if abs(time.time_ns() - self._there_since_ns) > THERE_NS:
+        if abs(time.time_ns() - self._uploaded_since_ns) > THERE_NS:
             self._there = set()
-            self._there_since_ns = time.time_ns()
+            self._uploaded_since_ns = time.time_ns()
         sealed, programs = await asyncio.to_thread(self._seal_all, complete)
         if key:
             self._keyring.remember(key, sealed[0].job_id, drafts[0].fingerprint)
@@ -441,10 +441,10 @@ class Submitter:
                 wait_ms=wait_ms,
             )
             accepted = await self._api.ask(endpoints.submit, submission, wait_ms)
-        except QuorateError as fault:
-            self._clean_up(sealed, key, fault)
-            if isinstance(fault, ContradictoryOptions) and fault.field == "data" and is_revised(drafts[0].program):
-                fault.fix = "restart your node with release 0.6.0, because a large image travels as a data set"
+        except QuorateError as error:
+            self._clean_up(sealed, key, error)
+            if isinstance(error, ContradictoryOptions) and error.field == "data" and is_revised(drafts[0].program):
+                error.fix = "restart your node with release 0.6.0, because a large image travels as a data set"
             raise
         if accepted.jobs != tuple(job.job_id for job in sealed):
             raise QuorateError(
@@ -453,7 +453,7 @@ class Submitter:
             )
         self.keys.remember((job.job_id, job.keys) for job in sealed if not method_of(job.job.core.proof).is_proved)
         self._there.update(programs)
-        self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _is_drawn_for(draft))
+        self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _needs_wraps(draft))
         return accepted
 
     def _seal_all(self, drafts: Sequence[Draft]) -> tuple[list[SealedJob], dict[Digest, bytes]]:
@@ -493,9 +493,9 @@ class Submitter:
         is_kept = is_drawn(self._draw_verifier.identity, job, terms.one_in)
         return KeptModel(terms, draft.program.digest, draft.limits, draft.input if is_kept else b"")
 
-    def _clean_up(self, sealed: Sequence[SealedJob], key: str, fault: QuorateError) -> None:
+    def _clean_up(self, sealed: Sequence[SealedJob], key: str, error: QuorateError) -> None:
         """Delete the local records of jobs that the node refused. Keep them if it may have accepted the jobs."""
-        if not isinstance(fault, (UserError, PeerError)):
+        if not isinstance(error, (UserError, PeerError)):
             return
         for job in sealed:
             self._keyring.drop(job.job_id)
@@ -578,7 +578,7 @@ class Submitter:
         jobs = [JobId(draw.job) for draw in answer.draws]
         known = {job: self._fresh.pop(job) if job in self._fresh else await self._loaded(job) for job in jobs}
         require_allowed = await self._policy_check(answer)
-        wraps, faults, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
+        wraps, errors, unattested = await asyncio.to_thread(self._wrap_all, answer, known, require_allowed)
         if unattested:
             from quorate.client.checks.enclave_checks import EVIDENCE_WAIT_MS, attested
 
@@ -590,14 +590,14 @@ class Submitter:
                         attested, known[job][0], unattested[job], order.nonce, gathered, self.home
                     )
                     wraps.append(self._wraps(*known[job], drawn))
-                except QuorateError as fault:
-                    faults[job] = fault
-        for job in faults:
+                except QuorateError as error:
+                    errors[job] = error
+        for job in errors:
             await self._give_up(job)
         if wraps:
             await self._api.ask(endpoints.wrap, Wraps(jobs=tuple(wraps)))
             self._finish(JobId(each.job) for each in wraps)
-        for refusal in faults.values():
+        for refusal in errors.values():
             raise refusal
 
     async def _policy_check(self, answer: Draws) -> Callable[[Job, Drawn], None]:
@@ -607,8 +607,8 @@ class Submitter:
         """
         try:
             (self.home / POLICIES_FILE).stat()
-        except OSError as fault:
-            if isinstance(fault, FileNotFoundError):  # `policies` reports any other error
+        except OSError as error:
+            if isinstance(error, FileNotFoundError):  # `policies` reports any other error
                 return lambda job, drawn: None
         return await self.policies.for_draws(answer)
 
@@ -622,11 +622,11 @@ class Submitter:
         """
         unattested: dict[JobId, Drawn] = {}
         wraps: list[JobWraps] = []
-        faults: dict[JobId, QuorateError] = {}
+        errors: dict[JobId, QuorateError] = {}
         try:
             evidence = self._draw_verifier.evidence(answer)
-        except QuorateError as fault:
-            return [], {JobId(draw.job): fault for draw in answer.draws}, {}
+        except QuorateError as error:
+            return [], {JobId(draw.job): error for draw in answer.draws}, {}
         for draw in answer.draws:
             job = JobId(draw.job)
             try:
@@ -637,9 +637,9 @@ class Submitter:
                     unattested[job] = drawn
                 else:
                     wraps.append(self._wraps(value, keys, drawn))
-            except QuorateError as fault:
-                faults[job] = fault
-        return wraps, faults, unattested
+            except QuorateError as error:
+                errors[job] = error
+        return wraps, errors, unattested
 
     def _wraps(self, job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
         if hook := self._hook_for(tier_of(job.core)):
@@ -674,14 +674,14 @@ class ClientParts(NamedTuple):
     draw: Callable[[int], bytes]
 
 
-def _is_drawn_for(draft: Draft) -> bool:
+def _needs_wraps(draft: Draft) -> bool:
     """Return whether the job waits for wrapped keys after its draw."""
     return draft.tier.wraps_keys and not draft.is_here
 
 
 def _draw_wait_ms(draft: Draft) -> int:
     """Return how long the node may delay its response to a submission, so that the response includes the draw."""
-    return DRAW_WAIT_MS if _is_drawn_for(draft) else 0
+    return DRAW_WAIT_MS if _needs_wraps(draft) else 0
 
 
 def _may_shrink_quorum(draft: Draft) -> bool:

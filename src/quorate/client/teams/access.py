@@ -151,20 +151,20 @@ class Access:
                 return await self._ask(access.invite_person, order)
             except TooFewCredits:
                 pool = await self._ask(endpoints.account, endpoints.AccountName(view.pool))
-            if (lacks_micro := view.promised_micro + view.credits_micro - pool.balance_micro) > 0:
-                await self._fill(view, lacks_micro)
+            if (missing_micro := view.promised_micro + view.credits_micro - pool.balance_micro) > 0:
+                await self._fill(view, missing_micro)
         return await self._ask(access.invite_person, order)
 
-    async def _fill(self, tenant: TenantView, lacks_micro: int) -> None:
+    async def _fill(self, tenant: TenantView, missing_micro: int) -> None:
         try:
-            await self._send(lacks_micro, tenant.pool)
-        except TooFewCredits as poor:
-            said = (
-                f"the tenant's pool needs another {in_credits(lacks_micro)} for the new person, which is more than "
+            await self._send(missing_micro, tenant.pool)
+        except TooFewCredits as error:
+            message = (
+                f"the tenant's pool needs another {in_credits(missing_micro)} for the new person, which is more than "
                 "you have"
             )
-            fix = f"lower --credits, or ask somebody to run: quorate account send {lacks_micro} --to {tenant.pool}"
-            raise TooFewCredits(said, field="pool", limit=poor.limit, fix=fix) from None
+            fix = f"lower --credits, or ask somebody to run: quorate account send {missing_micro} --to {tenant.pool}"
+            raise TooFewCredits(message, field="pool", limit=error.limit, fix=fix) from None
 
     async def remove_person(self, tenant: str, account: str) -> TenantView:
         """Remove a person from a tenant. The person keeps their credits, and the tenant keeps their jobs.
@@ -268,9 +268,9 @@ def in_range(order: T) -> T:
     """Return the request, or raise InvalidField for a value out of range. The node's error would be less clear."""
     try:
         return msgspec.convert(msgspec.to_builtins(order), type(order))
-    except msgspec.ValidationError as fault:
-        said, _, path = str(fault).replace("`", "").rpartition(" - at ")
-        limit = said.removeprefix("Expected ").replace("int <=", "at most").replace("int >=", "at least")
+    except msgspec.ValidationError as error:
+        message, _, path = str(error).replace("`", "").rpartition(" - at ")
+        limit = message.removeprefix("Expected ").replace("int <=", "at most").replace("int >=", "at least")
         raise InvalidField(
             f"the value of {path.rpartition('.')[2] or 'a setting'} is out of range for this access control request",
             field=path.rpartition(".")[2],

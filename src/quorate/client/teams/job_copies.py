@@ -148,7 +148,7 @@ class OriginalJob:
 
 def require_copyable(core: JobCore) -> None:
     """Raise PolicyRefused for a kind of job that cannot be rebuilt without state on its sender's machine."""
-    for is_one, what in (
+    for applies, what in (
         (core.call, "a call of a contract"),
         (core.disputes, "a jury"),
         (core.cause, "a step of a case"),
@@ -156,7 +156,7 @@ def require_copyable(core: JobCore) -> None:
         (core.output_media == TENSORS, "a run of a model"),
         (core.privacy, f"a job with the privacy {', '.join(core.privacy)}"),
     ):
-        if is_one:
+        if applies:
             raise PolicyRefused(f"{what} cannot be copied", field="job", fix="start it with its own command")
 
 
@@ -178,7 +178,7 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
             limit=f"1 to {AMOUNT_MAX} micro-credits",
             fix="omit this option",
         )
-    draft = replace(_unchanged(original), budget_micro=MicroCredits(budget_micro))
+    draft = replace(_draft_unchanged(original), budget_micro=MicroCredits(budget_micro))
     if draft.timeouts.transfer_ms >= TRANSFER_MS and not keeps_waiting_members(draft.timeouts):
         draft = draft.with_slot_wait(extends_expiry=True)  # the original has the default of an earlier release
     if original.run_input is None:
@@ -191,12 +191,12 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
             )
         arguments = draft.arguments if changes.arguments is None else tuple(changes.arguments)
         return replace(draft, arguments=arguments, input=draft.input if changes.input is None else changes.input)
-    given = _changed(original.run_input, changes)
+    given = _apply_changes(original.run_input, changes)
     changed = [path for path, content in changes.files.items() if before.get(path) != content]
     for path in changed:
         note(f"{path} is replaced" if path in before else f"{path} is added, and replaces no file of the job")
     if given.workspace.name in (STARTER, SETTINGS_FILE) and any(_is_code(path, original) for path in changed):
-        draft = _prepared_anew(original, given, draft, note)
+        draft = _rebuild_draft(original, given, draft, note)
     else:
         if original.run_settings:
             given = _with_settings(given, _mark_as_newest(original.run_settings, changed))
@@ -235,10 +235,10 @@ def _mark_as_newest(settings: RunSettings, paths: Sequence[str]) -> RunSettings:
 
 
 def _with_settings(given: RunInput, settings: RunSettings) -> RunInput:
-    return _changed(given, CopyChanges(files={SETTINGS_FILE: encode(settings)}))
+    return _apply_changes(given, CopyChanges(files={SETTINGS_FILE: encode(settings)}))
 
 
-def _unchanged(original: OriginalJob) -> Draft:
+def _draft_unchanged(original: OriginalJob) -> Draft:
     core = original.core
     is_private = tier_of(core).wraps_keys
     return Draft(
@@ -265,7 +265,7 @@ def _unchanged(original: OriginalJob) -> Draft:
     )
 
 
-def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
+def _apply_changes(given: RunInput, changes: CopyChanges) -> RunInput:
     contents = {file.path: file.content for file in given.workspace.files} | dict(changes.files)
     files = tuple(RunFile(*file) for file in sorted(contents.items()))
     return RunInput(
@@ -275,7 +275,7 @@ def _changed(given: RunInput, changes: CopyChanges) -> RunInput:
     )
 
 
-def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
+def _rebuild_draft(original: OriginalJob, given: RunInput, draft: Draft, note: Callable[[str], None]) -> Draft:
     """Rebuild the draft after a change of code, because the code determines the packages and the starter file."""
     files = _own_files(given)
     script = original.script
@@ -284,8 +284,10 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
     is_one_step = original.run_settings is None or len(original.run_settings.steps) == 1
     has_plain_paths = all(name_of(path) == path and "=" not in path for path in files)
     if not (is_plain and is_one_step and has_plain_paths) or "project" in settings.parts:
-        said = "a copy can change code only if the job is one Python script in its working directory"
-        raise InvalidField(said, field="file", fix="save the job's files with quorate team files, and use quorate run")
+        message = "a copy can change code only if the job is one Python script in its working directory"
+        raise InvalidField(
+            message, field="file", fix="save the job's files with quorate team files, and use quorate run"
+        )
     note("the job's code has changed, so its time zone is chosen again, on this machine")
     seed = settings.parts.get("unseeded_random")
     replaced = {path for path, content in original.files.items() if files[path] != content}
@@ -311,7 +313,7 @@ def _prepared_anew(original: OriginalJob, given: RunInput, draft: Draft, note: C
         fresh = builder_of(request).build()
     for line in fresh.lanes.packing.notes if fresh.lanes else ():
         request.note(line)
-    fresh = _like_original(fresh, original).without_slot_wait()
+    fresh = _match_edition(fresh, original).without_slot_wait()
     transfer_ms = max(draft.timeouts.transfer_ms, fresh.timeouts.transfer_ms)  # packages may have been added
     return replace(
         draft,
@@ -332,7 +334,7 @@ def _packages_of(original: OriginalJob) -> OriginalPackages:
     return OriginalPackages(original.lock, carried, original.modules[1:], code)
 
 
-def _like_original(fresh: Draft, original: OriginalJob) -> Draft:
+def _match_edition(fresh: Draft, original: OriginalJob) -> Draft:
     """Return the draft in the edition of the original, so that the same providers can run it."""
     assert original.run_input is not None
     program = original.core.program
@@ -414,18 +416,18 @@ class OriginalPackages(NamedTuple):
     ) -> LockedPackages:
         from quorate.scripts.steps.locking import lock_packages  # slow to import
 
-        lack = f"the new code needs {module}, which the original job does not have"
+        problem = f"the new code needs {module}, which the original job does not have"
         if self.lock.conda or self.carried:
-            said = f"{lack}, and a copy cannot add to conda packages or to the sender's own packages"
-            raise MissingPackage(said, field="file", fix=_START_ANEW)
+            message = f"{problem}, and a copy cannot add to conda packages or to the sender's own packages"
+            raise MissingPackage(message, field="file", fix=_START_ANEW)
         fresh = lock_packages(needs, note)
         if fresh.lock.conda:
-            raise MissingPackage(f"{lack}, and it needs conda packages", field="file", fix=_START_ANEW)
+            raise MissingPackage(f"{problem}, and it needs conda packages", field="file", fix=_START_ANEW)
         wheels = {wheel.package: wheel for wheel in self.lock.wheels}
         for package, version in fresh.versions.items():
             if package in wheels and wheels[package].version != version:
-                said = f"{lack}; adding it would change {package} from {wheels[package].version} to {version}"
-                raise MissingPackage(said, field="file", fix=_START_ANEW)
+                message = f"{problem}; adding it would change {package} from {wheels[package].version} to {version}"
+                raise MissingPackage(message, field="file", fix=_START_ANEW)
         added = [f"{package} {version}" for package, version in sorted(fresh.versions.items()) if package not in wheels]
         note(f"the copy has the packages of the original, and adds {', '.join(added) or 'none'}")
         wheels = {wheel.package: wheel for wheel in fresh.lock.wheels} | wheels
@@ -459,10 +461,10 @@ def keep_carried_packages(original: Iterable[RunFile], fresh: tuple[RunFile, ...
         return fresh
     if lacking := _top_names(new) - _top_names(old):
         (other,) = _top_names(changed[:1])
-        said = (
+        message = (
             f"the new code needs {min(lacking)}, which the original job does not have; adding it would change {other}"
         )
-        raise MissingPackage(said, field="file", fix=_START_ANEW)
+        raise MissingPackage(message, field="file", fix=_START_ANEW)
     files = {file.path: file.content for file in fresh if file.path not in new} | old
     return tuple(RunFile(*file) for file in sorted(files.items()))
 
