@@ -1,7 +1,7 @@
-"""Asks the enclaves of the drawn members for evidence, and verifies it, before the client wraps a key for any of them.
+"""Verifies the attestation evidence of the drawn members' enclaves, before the client wraps a key for any of them.
 
-The node only carries the nonce and the answers. It can hold back an answer, so that a member gets no key. It cannot
-make the client wrap for a key of its own choice.
+The node only relays the nonce and the responses. It can withhold a response, so that a member gets no key, but it
+cannot make the client wrap the job's key for a public key that the node chose.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ EVIDENCE_WAIT_MS = 30_000
 
 
 def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, home: Path) -> Drawn:
-    """The draw with the evidence that holds. If that is too little for a result, raises EvidenceRefused for the first
-    wrong answer, or else NoEvidence."""
+    """Return the draw with its valid evidence. If too few members have any, raise the first invalid response's
+    EvidenceRefused, or NoEvidence if no response was invalid."""
     answers = {found.member: found for found in answer.evidence if found.agreement == drawn.agreement}
     rules = with_rules_of(home, EvidencePolicy())
     good: list[MemberEvidence] = []
@@ -49,7 +49,7 @@ def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, hom
 
 
 def require_final_evidence(job: Job, outcome: Outcome, copy: Delivered) -> None:
-    """Raises EvidenceRefused unless the enclave of this member vouched for vote and copy at the end of its run."""
+    """Raise EvidenceRefused unless the member's enclave attested to the vote and to the delivered result and log."""
     said = (copy.member, outcome.vote, copy.result_digest, copy.log_digest)
     for found in outcome.evidence:
         if found.claim and (found.member, found.claim.vote, found.claim.result_digest, found.claim.log_digest) == said:

@@ -1,4 +1,4 @@
-"""Verifies the report of an enclave that somebody handed over as files. No node is asked."""
+"""Verifies an enclave's attestation report from files, without contacting a node."""
 
 from __future__ import annotations
 
@@ -64,12 +64,12 @@ def verify_evidence(
 
 
 def family_in(data: bytes) -> HardwareFamily | None:
-    """The family of the report in this file, or None if it has no report."""
+    """Return the hardware family of the report in `data`, or None if `data` is not a report."""
     return None if len(data) > FILE_BYTES_MAX or data.startswith(b"{") else families.family_of(_binary(data))
 
 
 class EvidenceCheck(msgspec.Struct, frozen=True):
-    """The outcome for people, with the words that a receipt has. `error` names the class of a refusal."""
+    """The outcome of a check, for display. `outcome` has the same values as for a receipt; `error` is a class name."""
 
     outcome: str
     line: str
@@ -100,7 +100,7 @@ class EvidenceCheck(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class EvidenceQuestion:
-    """What a command or a form says beside the report. Nonce and measurements are hex; `firmware` has PART=VERSION."""
+    """The options for checking a report. `nonce` and `measurements` are hex; `firmware` items are PART=VERSION."""
 
     certificates: Sequence[EvidenceFile] = ()
     collateral: EvidenceFile = b""
@@ -112,7 +112,7 @@ class EvidenceQuestion:
     allow: Sequence[str] = ()
 
     def check(self, report: bytes) -> EvidenceCheck:
-        """A refusal is an outcome. A wrong option or a missing file raises."""
+        """Verify `report`. A rejected report gives the outcome "invalid"; a bad option or a missing file raises."""
         at = moment(_time_ms(self.at))
         try:
             policy = self._policy(_family(report))
@@ -182,13 +182,13 @@ def _family(report: bytes) -> HardwareFamily:
 
 
 def _binary(data: bytes) -> bytes:
-    """Some tools write a report in hex."""
+    """Decode a report that is written in hex, as some tools do. Return any other data unchanged."""
     digits = b"".join(as_utf8(data).split())
     return bytes.fromhex(digits.decode()) if _HEX.fullmatch(digits) else data
 
 
 def _content(file: EvidenceFile, field: str) -> bytes:
-    """Line ends stay, because the file may be binary or signed."""
+    """Read a file without converting line endings, because it may be binary or signed."""
     return as_utf8(read_bytes(file, field, FILE_BYTES_MAX))
 
 
@@ -209,7 +209,7 @@ def _least_version(text: str) -> tuple[str, int]:
 
 
 def _time_ms(at: datetime | str) -> int:
-    """A time without a zone is in UTC."""
+    """Convert a time to milliseconds since 1970. Empty means now, and a time without a zone is in UTC."""
     if not at:
         return time.time_ns() // 1_000_000
     try:

@@ -1,5 +1,4 @@
-"""Compares a virtual environment with the list of its release (docs/adr/dependencies.md). No file of that environment
-is run."""
+"""Compares a virtual environment with its release's file digests, without running it (docs/adr/dependencies.md)."""
 
 from __future__ import annotations
 
@@ -18,10 +17,10 @@ from typing import Literal, NamedTuple
 from quorate.errors import InvalidField
 
 _OF_THE_INSTALLER = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json")
-"""Installers write them into a .dist-info folder. Python runs none of them."""
+"""Files that installers add to a .dist-info directory. Python runs none of them."""
 _CACHED = re.compile(r"(?P<folder>(?:.*/)?)__pycache__/(?P<module>[^/]+?)\.[^./]+(?:\.opt-(?P<level>[12]))?\.pyc")
 _READ_BESIDE_A_COMMAND = (".py", ".pyc", ".so", "._pth", ".cfg")
-"""The folder of a command comes first in Python's path, and settings in it replace those of the environment."""
+"""Suffixes of files that Python may load from a command's directory, in preference to the environment's own."""
 _FIRST_LINES = re.compile(
     rb"""#!/\S*/python[\d.]*\n|#!/bin/sh\n'''exec' (["']?)/[\w ./+@-]*/python[\d.]*\1 "\$0" "\$@"\n' '''\n"""
 )
@@ -43,17 +42,17 @@ _COMMAND_LINES = frozenset(
         b"sys.exit(start())",
     }
 )
-"""No wheel holds the command `quorate`. Installers make it of these lines, each in its own way."""
+"""The lines allowed in `bin/quorate`. It has no fixed digest, because each installer generates it differently."""
 _SMALL_BYTES_MAX = 8192
 _SOURCE_BYTES_MAX = 64 << 20
 
 _HEAD_BYTES = 16
 _WITHOUT_REFERENCES = 2
-"""Later forms of marshal depend on who else holds an object, so equal code may give other bytes."""
+"""The marshal version. Later versions depend on reference counts, so equal code could give different bytes."""
 
 
 class FileDifference(NamedTuple):
-    """`path` begins at the folder of the environment."""
+    """A file that differs from the release. `path` is relative to the environment's directory."""
 
     kind: Literal["changed", "missing", "added", "unreadable"]
     path: str
@@ -61,7 +60,7 @@ class FileDifference(NamedTuple):
 
 
 def differences(environment: Path, listed: Mapping[str, str]) -> list[FileDifference]:
-    """Everything that is not as the list says. Raises InvalidField if the folder is no virtual environment."""
+    """Return all differences from the `listed` digests. Raises InvalidField if this is not a virtual environment."""
     site = _site_of(environment)
     inside = site.relative_to(environment)
     found = [one._replace(path=f"{inside}/{one.path}") for one in _in_site(site, listed)]
@@ -69,7 +68,7 @@ def differences(environment: Path, listed: Mapping[str, str]) -> list[FileDiffer
 
 
 def _site_of(environment: Path) -> Path:
-    """`lib64` is often a link to `lib`. Any other second folder of packages would not be compared."""
+    """Return the only site-packages directory; a second would go unchecked. `lib64` may be a link to `lib`."""
     sites = sorted(environment.glob("lib*/python3*/site-packages"))
     if len({site.resolve() for site in sites}) != 1 or not (environment / "pyvenv.cfg").is_file():
         said, fix = (
@@ -94,7 +93,7 @@ def _in_site(site: Path, listed: Mapping[str, str]) -> Iterator[FileDifference]:
 
 
 def _paths_under(site: Path, faults: list[OSError]) -> Iterator[str]:
-    """A link to a folder counts as a file, so it is reported and never followed."""
+    """Yield the relative paths of all files. A link to a directory counts as a file, and is not followed."""
     for folder, folders, files in os.walk(site, onerror=faults.append):
         links = [name for name in folders if Path(folder, name).is_symlink()]
         yield from (Path(folder, name).relative_to(site).as_posix() for name in (*files, *links))
@@ -110,7 +109,7 @@ def _difference(site: Path, path: str, listed: Mapping[str, str]) -> FileDiffere
         return None if is_same else FileDifference("changed", path)
     if (cached := _CACHED.fullmatch(path)) and (source := f"{cached['folder']}{cached['module']}.py") in listed:
         if not _is_plain(site / source):
-            return None  # the source is reported, and Python reads no cache without it
+            return None  # the source is already reported, and Python ignores a cache without a source
         text, code = _start_of(site / source, _SOURCE_BYTES_MAX), _start_of(file, _SOURCE_BYTES_MAX)
         if is_compiled_from(code, text, int(cached["level"] or 0)):
             return None
@@ -122,7 +121,7 @@ def _difference(site: Path, path: str, listed: Mapping[str, str]) -> FileDiffere
 
 
 def _around_site(environment: Path) -> Iterator[FileDifference]:
-    """What else decides which code the command `quorate` runs."""
+    """Yield the differences in `pyvenv.cfg` and `bin/`, which also affect the code that `quorate` runs."""
     try:
         settings = _start_of(environment / "pyvenv.cfg", _SMALL_BYTES_MAX + 1)
         if not _keeps_the_system_out(settings):
@@ -139,7 +138,8 @@ def _around_site(environment: Path) -> Iterator[FileDifference]:
 
 
 def _keeps_the_system_out(settings: bytes) -> bool:
-    """Python takes the last such line, and lets them in if there is none."""
+    """Return whether `pyvenv.cfg` disables system packages. Python obeys the last setting, and enables them by
+    default."""
     lines = (line.lower().partition("=") for line in re.split("[\r\n]", settings.decode(errors="replace")))
     said = {value.strip() for key, _, value in lines if key.strip() == "include-system-site-packages"}
     return said == {"false"} and len(settings) <= _SMALL_BYTES_MAX
@@ -162,11 +162,8 @@ def _start_of(file: Path, bytes_max: int) -> bytes:
 
 
 def is_compiled_from(cached: bytes, source: bytes, optimize: int) -> bool:
-    """Return whether a .pyc file holds what its source compiles to. Python itself trusts the date or the digest in
-    its head.
-
-    It is False also for the cache of another version of Python. The code is read, and never run.
-    """
+    """Return whether a .pyc file holds what its source compiles to, without running it. Python itself only checks the
+    date or digest in the header. A cache of another Python version gives False."""
     if not cached.startswith(MAGIC_NUMBER):
         return False
     try:
@@ -185,6 +182,7 @@ def _form(code: CodeType) -> tuple[bytes, list[bytes]]:
 
 
 def _instructions(code: CodeType) -> list[bytes]:
-    """As they run. `co_code` and marshal hide specialised instructions and their caches, which a file can bring."""
+    """Return the bytecode as it runs. `co_code` and marshal hide specialised instructions and inline caches, which a
+    tampered file could contain."""
     inner = (each for constant in code.co_consts if isinstance(constant, CodeType) for each in _instructions(constant))
     return [code._co_code_adaptive, *inner]  # type: ignore[attr-defined]

@@ -1,1 +1,1 @@
-"""Issues, keeps, presents and revokes credentials on this machine, and audits the nodes that have them."""
+"""Issues, stores, presents and revokes credentials on this machine, and audits the nodes that hold them."""

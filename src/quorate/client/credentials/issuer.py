@@ -1,11 +1,11 @@
-"""The files of one issuer, in the folder `issuer` beside a user's keys.
+"""Manages one credential issuer's files, in the directory `issuer` beside a user's keys.
 
-    key-<n>.key        its Ed25519 keys; the highest number signs
+    key-<n>.key        its Ed25519 keys; the one with the highest number signs
     name               its did:web, if it has one
     statuses           the date of its newest status list, and two bits for each credential
-    issued/<place>     the signed part of a credential, without its claims
+    issued/<index>     the signed part of a credential, without its claims
 
-Each change goes into the folder `credentials` of this machine at once. Other machines must be given the new files.
+Changes are written to this machine's `credentials` directory at once. Other machines need copies of the new files.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ SEED_BYTES, DATE_BYTES = 32, 8
 
 
 class CredentialIssuer:
-    """Its key is made at the first use. It is not the user's identity, whose keys sign nothing but Quorate's values."""
+    """An issuer with its own key, created on first use. The user's identity keys sign only Quorate's own messages."""
 
     def __init__(self, keyring: Keyring, folder: TrustStore) -> None:
         self._keyring = keyring
@@ -38,7 +38,7 @@ class CredentialIssuer:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Two commands at once must not take one place, or lose a revocation."""
+        """Lock the issuer's files, so that concurrent commands cannot reuse a status index or lose a revocation."""
         sd_jwt_library.require_library()
         try:
             make_private_folder(self._path)
@@ -71,7 +71,7 @@ class CredentialIssuer:
         return self._folder.trust().documents.get(name, dids.DidDocument(name))
 
     def _key_for(self, name: str) -> IssuerKey:
-        """A did:key keeps its key after a rotation, so that its credentials can still be revoked."""
+        """Return the signing key for `name`. A did:key name keeps its old key, so its credentials stay revocable."""
         keys = self._keys()
         for key in keys:
             if name == dids.did_of_key(key.public):
@@ -98,7 +98,7 @@ class CredentialIssuer:
         return int.from_bytes(data[:DATE_BYTES]), data[DATE_BYTES:]
 
     def _publish(self, name: str, statuses: bytes, now_ms: int) -> str:
-        """Each list is newer than the last, whatever the clock says."""
+        """Sign and store a status list. Its date is always later than the previous list's, even if the clock is not."""
         at_ms = max(now_ms, self._statuses()[0] + 1)
         token = issue.status_list(statuses, name, self._key_for(name), at_ms)
         replace_file(self._path / "statuses", at_ms.to_bytes(DATE_BYTES) + statuses)
@@ -115,7 +115,8 @@ class CredentialIssuer:
         return IssuerPapers(name, document, token or self._publish(name, statuses, now_ms))
 
     def papers(self, now_ms: int, web: str = "", rotate: bool = False, revoke_key: str = "") -> IssuerPapers:
-        """With `web`, this issuer takes that did:web as its name. Its document also names the user's identity."""
+        """Apply the requested changes, and return the issuer's name, DID document and status list. `web` renames the
+        issuer to that did:web, whose document also lists the user's identity key."""
         with self._locked():
             name = dids.require_web(web) if web else self._name()
             if web and self._name().startswith(dids.WEB) and self._name() != web:
@@ -147,7 +148,7 @@ class CredentialIssuer:
         replace_file(self._path / "name", name.encode())
         if rotate or any(key.revoked and key.public_key_jwk == own for key in document.keys):
             self._new_key()
-        # Credentials are dated in whole seconds. One of this second must not seem younger than the rotation.
+        # Credentials are dated in whole seconds. A credential from this second must not appear newer than the rotation.
         self._folder.add_document(dids.with_keys(document, self._keys()[-1].public, identity, now_ms + 1))
 
     def issued(self) -> list[str]:

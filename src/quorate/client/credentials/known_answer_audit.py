@@ -1,7 +1,7 @@
-"""Audits a node that has a credential of yours: it gets an ordinary job whose answer this machine knows.
+"""Audits a node that holds a credential of yours, by sending it an ordinary job whose result this machine knows.
 
-The job is no step of a clause, because its cause would announce it. Node and moment are drawn. A wrong answer suspends
-the node's credentials. A job that ends without an answer suspends nothing, because the fault may be the network's.
+The job is not started by a clause, because its recorded cause would reveal the audit. Node and time are random. A wrong
+result suspends the node's credentials. A missing result does not, because the network may be to blame.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _DICE = secrets.SystemRandom()
 
 
 class NodeAudit(msgspec.Struct, frozen=True):
-    """`suspended` has the ids of credentials. The receipt of `job` shows what the node has answered."""
+    """The outcome of one audit. `suspended` lists credential ids. The receipt of `job` proves the node's result."""
 
     node: str
     name: str
@@ -41,13 +41,13 @@ class NodeAudit(msgspec.Struct, frozen=True):
 
 
 def challenge() -> bytes:
-    """An input that no node has seen before."""
+    """Return a random input that no node has seen before."""
     return b"%d\n" % secrets.randbits(63)
 
 
 async def audit_node(client: Client, store: CredentialStore, work: Builder, node: str = "") -> NodeAudit:
-    """`work` is the job, which must give the same bytes at each run. `node` is a did:quorate; without it one is drawn.
-    A job can only name an operator, so another node of that operator may be the one that is audited."""
+    """Audit `node`, a did:quorate, or else a random node. `work` is the job, which must be deterministic. A job can
+    only select an operator, so another node of the same operator may be audited instead."""
     valid = [one for one in store.issued() if one.kind == "node" and not one.fault]
     subjects = {one.subject for one in valid if node in ("", one.subject)}
     members = {DID + one.id: one for one in await client.members() if one.operator}
@@ -80,8 +80,8 @@ async def audit_node(client: Client, store: CredentialStore, work: Builder, node
 async def audits(
     client: Client, store: CredentialStore, work: Callable[[], Builder], every_s: float, node: str = ""
 ) -> AsyncIterator[NodeAudit]:
-    """One audit at once, then one each `every_s` on average. The pauses are exponential, so the time since the last
-    audit says nothing about the next. It raises InvalidField when no credential is left to audit."""
+    """Yield an audit now, then one every `every_s` on average. The pauses are exponentially distributed, so the time
+    since the last audit does not predict the next. Raises InvalidField when no credential is left to audit."""
     while True:
         yield await audit_node(client, store, work(), node)
         await asyncio.sleep(_DICE.expovariate(1 / every_s))

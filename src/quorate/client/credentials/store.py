@@ -45,8 +45,6 @@ class CredentialStore:
         self._issuer = CredentialIssuer(keyring_of(site, user), self.folder)
         self._now_ms = now_ms
 
-    # As an issuer
-
     def issuer(self, *, web: str = "", rotate: bool = False, revoke_key: str = "") -> IssuerPapers:
         """Return your name as an issuer, and the documents that other machines need to verify your credentials.
 
@@ -116,7 +114,7 @@ class CredentialStore:
         """
         text = presented(self.text(credential), claims)
         name, _, fields = read_credential(text)
-        # A valid signature is not enough: what the thief of a rotated key has backdated must not get the new key's.
+        # Check our own records too: a credential backdated with a stolen old key must not be signed with the new key.
         _named(name, self._issuer.issued(), "you have issued")
         now_ms = self._now_ms()
         content = proved(text, self.folder.trust(), [fields.iss], now_ms)
@@ -125,8 +123,6 @@ class CredentialStore:
     def export_w3c_status_lists(self) -> dict[str, str]:
         """Return the status lists to which your exported credentials refer, as JSON by file name."""
         return self._issuer.export_status_lists(self._now_ms())
-
-    # As a holder
 
     def add(self, content: bytes) -> str:
         """Store a credential, a status list or a DID document on this machine.
@@ -175,8 +171,6 @@ class CredentialStore:
         self.folder.drop(name)
         return name
 
-    # As a reader
-
     def check(self, credential: str, issuers: Collection[str], at_ms: int | None = None) -> CredentialView:
         """Verify a credential, and return its claims.
 
@@ -216,7 +210,7 @@ class CredentialStore:
 
 
 def _named(name: str, texts: Iterable[str], among: str) -> str:
-    """Of two texts with one id, the later counts."""
+    """Return the only credential whose id starts with `name`. If two texts have the same id, the later one wins."""
     by_id = {read_credential(text).id: text for text in texts}
     found = [text for whole, text in by_id.items() if len(name) >= ID_CHARS_MIN and whole.startswith(name)]
     if len(found) != 1:

@@ -1,7 +1,7 @@
-"""Keeps the large inputs of jobs as data sets that the user has not named.
+"""Stores the large inputs of jobs as automatically named data sets.
 
-Such a set is called `auto-` and a digest of the files' paths. So a second job with the same files finds it, and changed
-files replace it. Whenever a job uses one, the others are removed if they are old or too many, or if the node is full.
+The name is `auto-` and a digest of the files' paths, so a second job with the same files reuses the set, and changed
+files replace it. Each upload removes the other automatic sets if they are old or too many, or if the node is full.
 """
 
 from __future__ import annotations
@@ -25,9 +25,9 @@ from quorate.model.runs.large_files import LocalFile
 AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
 SETS_KEPT = 4
 KEPT_S = 7 * 24 * 3600
-"""Providers keep their copies for as long."""
+"""How long an unused set is kept. Providers keep their copies for the same time."""
 RECENT_S = 600
-"""A set that was used so recently is never removed, because another process may be about to submit its job."""
+"""A set that was used within this time is never removed, because another process may be about to submit its job."""
 
 
 class AutomaticData:
@@ -38,10 +38,9 @@ class AutomaticData:
         self._keyring = keyring
 
     async def upload(self, files: Sequence[LocalFile], progress: DataProgress | None, content: bytes = b"") -> DataSet:
-        """Send what the node lacks of the files, and return their data set. Raises UnreadableFile and DiskFull.
+        """Upload the chunks that the node lacks, and return the files' data set. Raises UnreadableFile and DiskFull.
 
-        `content` is a digest of the files, if the caller knows one. It then names the set, and nothing is read if the
-        node has all of it.
+        An optional digest of the files, `content`, names the set instead. No file is then read if the node has the set.
         """
         places = [os.fsencode(text) for file in files for text in (file.path, file.source)]
         name = f"auto-{(content or digest('data content', *places)).hex()[:12]}"
@@ -57,14 +56,15 @@ class AutomaticData:
         return await add()
 
     async def _remove_unused(self, wanted: str, kept_count: int) -> bool:
-        """Remove the other automatic sets, except for the `kept_count` newest ones. Return whether any was removed.
-        The node keeps the chunks for as long as a job needs them."""
+        """Remove automatic sets other than `wanted`, and return whether any was removed. Recently used sets are kept,
+        as are the `kept_count` newest unless they have expired. The node keeps chunks for as long as a job needs
+        them."""
         names = filter(AUTOMATIC_NAME.fullmatch, self._keyring.data_names())
         ages = sorted((time.time() - self._keyring.data_used_s(name), name) for name in names if name != wanted)
         has_removed = False
         for place, (age_s, name) in enumerate(ages):
             if age_s > (KEPT_S if place < kept_count else RECENT_S):
-                with contextlib.suppress(WorldError, UnknownData):  # another process uses or has removed it
+                with contextlib.suppress(WorldError, UnknownData):  # another process is using the set or has removed it
                     await self._sets.remove(name)
                     has_removed = True
         return has_removed

@@ -1,8 +1,8 @@
 """Reads the files of a data set from this machine, one chunk at a time, and seals them.
 
-The first reading notes a digest of each chunk. Later readings seal a chunk only if it still has that digest. A key
-belongs to the `fingerprint` of these digests, so nothing that leaves this process has two contents under one nonce,
-whatever happens to the files. Several threads may work on different chunks at once.
+The first pass records each chunk's digest. Later passes seal a chunk only if it still has that digest. A key is tied to
+the `fingerprint` of these digests, so two different plaintexts never leave this process under the same key and nonce,
+even if the files change. Several threads may work on different chunks at once.
 """
 
 from __future__ import annotations
@@ -23,10 +23,8 @@ from quorate.scripts.job_files import Named, listed, placed
 
 
 class DataSource:
-    """Reads and seals the files of one data set, which must keep their size and modification time.
-
-    `origin` names them in messages, and `left_out` lists the files beside them that were excluded.
-    """
+    """Reads and seals the files of one data set, which must keep their size and modification time. `origin` names them
+    in messages, and `left_out` lists the files beside them that were excluded."""
 
     def __init__(self, found: Sequence[LocalFile], origin: str, left_out: Sequence[str] = ()) -> None:
         self.origin = origin
@@ -45,25 +43,25 @@ class DataSource:
         self.require_unchanged()
 
     def note(self, number: int) -> bytes:
-        """Read a chunk for the first time, and return its plaintext."""
+        """Read a chunk for the first time, record its digest, and return its plaintext."""
         plaintext = self._read(number)
         self._digests[number] = blob_digest(plaintext)
         return plaintext
 
     def fingerprint(self) -> Digest:
-        """Return a digest of the content, once all chunks are noted. It never leaves the client."""
+        """Return a digest of the content, after `note` has read every chunk. The digest never leaves the client."""
         self.require_unchanged()
         return digest("data content", *(self._digests[number] for number in range(self.chunks)))
 
     def sealed(self, cipher: DataCipher, number: int) -> bytes:
-        """Read and seal a chunk. Raises UnreadableFile if it has changed since it was noted."""
+        """Read and seal a chunk. Raises UnreadableFile if it has changed since `note` read it."""
         plaintext = self._read(number)
         if blob_digest(plaintext) != self._digests[number]:
             raise _changed(self.origin)
         return cipher.seal_chunk(number, plaintext)
 
     def require_unchanged(self) -> None:
-        """Raise UnreadableFile if a file has another size or modification time than at first."""
+        """Raise UnreadableFile if the size or modification time of a file has changed."""
         for file in self._found:
             if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
                 raise _changed(file.source)
@@ -81,8 +79,7 @@ class DataSource:
 
 
 def open_source(named: Named) -> DataSource:
-    """Return a file, or the files of a folder. The guest sees them under the same paths as with `--file` and
-    `--dir`."""
+    """Return the source for a file or directory. The guest sees the same paths as with `--file` and `--dir`."""
     origin = placed(named)[1]
     sieve = Sieve()
     found = listed((), [named], sieve) if origin.is_dir() else listed([named])

@@ -1,7 +1,7 @@
 """Adds, lists and removes the data sets of one user. Their keys and names stay in the user's keyring.
 
-Adding reads the files twice: to learn the digests of the sealed chunks, and to send the chunks that the node lacks.
-Unchanged content keeps its key, so adding it again goes on where it stopped, or mends what was damaged.
+Adding reads the files twice: to compute the digests of the sealed chunks, and to send the chunks that the node lacks.
+Unchanged content keeps its key, so adding it again resumes an interrupted upload or repairs damaged chunks.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from quorate.model.users.grant import did_of
 from quorate.scripts.job_files import Named
 
 DataProgress: TypeAlias = Callable[[str, int, int], None]
-"""Gets the step (reading, sealing or sending), how many bytes of it are done, and the size of the set."""
+"""A callback that gets the step (reading, sealing or sending), the bytes done so far, and the size of the set."""
 CHUNKS_AT_ONCE = 3
 LOCK_POLL_S = 0.2
 _T = TypeVar("_T")
@@ -59,11 +59,8 @@ class DataView(msgspec.Struct, frozen=True):
 
 
 class AddedData(DataView, frozen=True):
-    """A data set that was just added.
-
-    `replaced` says that the name stood for another set before. `left_out` lists the key files and tool folders that
-    were excluded.
-    """
+    """A data set that was just added. `replaced` is true if the name referred to another set before. `left_out` lists
+    the key files and tool directories that were excluded."""
 
     sent_bytes: int
     replaced: bool
@@ -117,7 +114,7 @@ class DataSets:
         with contextlib.suppress(UnknownData, WrongKey):
             before = self._keyring.data(name)
         keys = await self._sealed(source, None if fresh else before, progress)
-        # The node comes first: if it has no room, the earlier set of this name stays as it is.
+        # Reserve space at the node first, so that the earlier set of this name is unchanged if the node is full.
         await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
         if keys != before:
             self._keyring.save_data(name, keys)
@@ -133,7 +130,7 @@ class DataSets:
         return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)
 
     async def _sealed(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
-        """Return the keys of the content. It is read once, or twice if it has changed but kept its size."""
+        """Return the set's key and chunk digests. The files are read once, or twice if changed at the same size."""
         origin = os.fsencode(Path(source.origin).absolute()).decode(errors="replace")
         if before is not None and before.data.size_bytes == source.size_bytes:
 
@@ -154,10 +151,7 @@ class DataSets:
         return DataKeys(DataSet(key=key, files=source.files, chunks=tuple(chunks)), fingerprint, origin)
 
     async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
-        """Send the chunks that the node lacks, and return how many bytes were sent.
-
-        The node cannot have any chunk of a set whose key `is_new`.
-        """
+        """Send the chunks that the node lacks, which is all of them if the key `is_new`. Return the bytes sent."""
         cipher = DataCipher(data.key, source.size_bytes)
         public = _public(data)
 
@@ -171,7 +165,7 @@ class DataSets:
         return sum(await _for_each_chunk(source, send, "sending", progress))
 
     async def take(self, grant: str, name: str) -> DataView:
-        """Give a granted set a name here. Nothing is copied: jobs read the chunks of its owner."""
+        """Store a granted data set under a local name. Nothing is copied: jobs read the owner's chunks."""
         require_grant_id(grant)
         with self._alone(name):
             if name in self._keyring.data_names():
@@ -235,8 +229,7 @@ def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
 async def _for_each_chunk(
     source: DataSource, work: Callable[[int], Coroutine[Any, Any, _T]], step: str, progress: DataProgress | None
 ) -> list[_T]:
-    """Return what `work` gives for each chunk. A few chunks are in work at once, so that reading, sealing and the
-    node's writing overlap."""
+    """Return the result of `work` for each chunk. A few run at once, so that reading, sealing and sending overlap."""
     results: list[_T] = []
     running: deque[asyncio.Task[_T]] = deque()
     try:
@@ -247,7 +240,7 @@ async def _for_each_chunk(
             if progress is not None:
                 progress(step, min(source.size_bytes, len(results) * CHUNK_BYTES), source.size_bytes)
     except Exception:
-        await asyncio.gather(*running, return_exceptions=True)  # so that no request is still under way afterwards
+        await asyncio.gather(*running, return_exceptions=True)  # so that no request is still in flight afterwards
         raise
     finally:
         for task in running:

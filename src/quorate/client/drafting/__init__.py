@@ -1,1 +1,1 @@
-"""Makes a draft from what a user has: programs, scripts, files and options. Begin at `request_to_job`."""
+"""Builds a job draft from a user's programs, scripts, files and options. Start reading at `request_to_job`."""
