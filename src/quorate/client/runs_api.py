@@ -167,8 +167,8 @@ async def _read_draft(request: Request, warnings: list[str]) -> Draft:
         raise errors.InvalidField("the request body is not multipart/form-data", field="body", fix=AS_A_FORM)
     try:
         fields = await _StrictParser(request.headers, request.stream(), max_files=FILES_MAX).parse()
-    except (MultiPartException, ValueError) as fault:
-        raise errors.InvalidField(f"the request body cannot be parsed: {fault}", field="body", fix=AS_A_FORM) from None
+    except (MultiPartException, ValueError) as cause:
+        raise errors.InvalidField(f"the request body cannot be parsed: {cause}", field="body", fix=AS_A_FORM) from None
     try:
         draft = await asyncio.to_thread(draft_of, _validate_form(Form(fields)), warnings)
     except errors.UnsentFiles as error:

@@ -26,7 +26,7 @@ def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, hom
     answers = {found.member: found for found in answer.evidence if found.agreement == drawn.agreement}
     rules = with_rules_of(home, EvidencePolicy())
     good: list[MemberEvidence] = []
-    faults: list[EvidenceRefused] = []
+    errors: list[EvidenceRefused] = []
     for found in filter(None, (answers.get(offer.provider) for offer in drawn.offers)):
         try:
             if found.nonce != nonce:
@@ -37,22 +37,25 @@ def attested(job: Job, drawn: Drawn, nonce: bytes, answer: GatheredEvidence, hom
                 )
             verified(job.core, drawn.agreement, found.member, found, rules)
             good.append(found)
-        except EvidenceRefused as fault:
-            fault.field = f"member {found.member.hex()[:8]}"
-            faults.append(fault)
+        except EvidenceRefused as error:
+            error.field = f"member {found.member.hex()[:8]}"
+            errors.append(error)
     if len(good) >= drawn.needed:
         return drawn._replace(evidence=tuple(good))
-    if faults:
-        raise faults[0]
-    said = f"only {len(good)} of {len(drawn.offers)} drawn enclaves responded, so the job's key was not released"
-    raise NoEvidence(said, field="providers", limit=f"at least {drawn.needed}", fix="run the job again")
+    if errors:
+        raise errors[0]
+    message = f"only {len(good)} of {len(drawn.offers)} drawn enclaves responded, so the job's key was not released"
+    raise NoEvidence(message, field="providers", limit=f"at least {drawn.needed}", fix="run the job again")
 
 
 def require_final_evidence(job: Job, outcome: Outcome, copy: Delivered) -> None:
     """Raise EvidenceRefused unless the member's enclave attested to the vote and to the delivered result and log."""
-    said = (copy.member, outcome.vote, copy.result_digest, copy.log_digest)
+    expected = (copy.member, outcome.vote, copy.result_digest, copy.log_digest)
     for found in outcome.evidence:
-        if found.claim and (found.member, found.claim.vote, found.claim.result_digest, found.claim.log_digest) == said:
+        if (
+            found.claim
+            and (found.member, found.claim.vote, found.claim.result_digest, found.claim.log_digest) == expected
+        ):
             verified(job.core, outcome.agreement, copy.member, found)
             return
     raise EvidenceRefused(

@@ -144,7 +144,7 @@ class EvidenceQuestion:
         policy = EvidencePolicy(
             allow=frozenset(self.allow),
             measurements=frozenset(_from_hex(text, "measurement") for text in self.measurements),
-            firmware_min={family: dict(map(_least_version, self.firmware))},
+            firmware_min={family: dict(map(_parse_firmware, self.firmware))},
             anchors=tuple(anchor_of(_content(anchor, "anchor")) for anchor in self.anchors),
         )
         return replace(policy, nonce=_from_hex(self.nonce, "nonce")) if self.nonce else policy
@@ -164,9 +164,9 @@ def _evidence(report: EvidenceFile, certificates: Sequence[EvidenceFile], collat
             limit=limit,
             fix="pass only the certificate chain of this report",
         )
-    said = _content(collateral, "collateral")
+    extra = _content(collateral, "collateral")
     return Attestation(
-        _family(data), _binary(data), tuple(found), said if said.lstrip()[:1] == b"{" else unwrapped(said)[0]
+        _family(data), _binary(data), tuple(found), extra if extra.lstrip()[:1] == b"{" else unwrapped(extra)[0]
     )
 
 
@@ -200,7 +200,7 @@ def _from_hex(text: str, field: str) -> bytes:
     return bytes.fromhex(text)
 
 
-def _least_version(text: str) -> tuple[str, int]:
+def _parse_firmware(text: str) -> tuple[str, int]:
     if not (found := re.fullmatch(r"([a-z-]+)=([0-9]{1,5})", text)):
         raise InvalidField(
             f"{text[:40]!r} does not have the form PART=VERSION", field="firmware", fix="write it like microcode=219"

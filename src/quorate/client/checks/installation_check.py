@@ -16,10 +16,10 @@ from typing import Literal, NamedTuple
 
 from quorate.errors import InvalidField
 
-_OF_THE_INSTALLER = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json")
+_INSTALLER_FILES = ("RECORD", "INSTALLER", "REQUESTED", "direct_url.json", "uv_cache.json")
 """Files that installers add to a .dist-info directory. Python runs none of them."""
 _CACHED = re.compile(r"(?P<folder>(?:.*/)?)__pycache__/(?P<module>[^/]+?)\.[^./]+(?:\.opt-(?P<level>[12]))?\.pyc")
-_READ_BESIDE_A_COMMAND = (".py", ".pyc", ".so", "._pth", ".cfg")
+_LOADABLE_SUFFIXES = (".py", ".pyc", ".so", "._pth", ".cfg")
 """Suffixes of files that Python may load from a command's directory, in preference to the environment's own."""
 _FIRST_LINES = re.compile(
     rb"""#!/\S*/python[\d.]*\n|#!/bin/sh\n'''exec' (["']?)/[\w ./+@-]*/python[\d.]*\1 "\$0" "\$@"\n' '''\n"""
@@ -61,88 +61,88 @@ class FileDifference(NamedTuple):
 
 def differences(environment: Path, listed: Mapping[str, str]) -> list[FileDifference]:
     """Return all differences from the `listed` digests. Raises InvalidField if this is not a virtual environment."""
-    site = _site_of(environment)
+    site = _find_site(environment)
     inside = site.relative_to(environment)
-    found = [one._replace(path=f"{inside}/{one.path}") for one in _in_site(site, listed)]
-    return sorted([*found, *_around_site(environment)])
+    found = [one._replace(path=f"{inside}/{one.path}") for one in _compare_site(site, listed)]
+    return sorted([*found, *_check_startup_files(environment)])
 
 
-def _site_of(environment: Path) -> Path:
+def _find_site(environment: Path) -> Path:
     """Return the only site-packages directory; a second would go unchecked. `lib64` may be a link to `lib`."""
     sites = sorted(environment.glob("lib*/python3*/site-packages"))
     if len({site.resolve() for site in sites}) != 1 or not (environment / "pyvenv.cfg").is_file():
-        said, fix = (
+        message, fix = (
             f"{environment} is not a virtual environment with one site-packages directory",
             "pass the environment's top directory with --of",
         )
-        raise InvalidField(said, field="of", fix=fix)
+        raise InvalidField(message, field="of", fix=fix)
     return sites[0]
 
 
-def _in_site(site: Path, listed: Mapping[str, str]) -> Iterator[FileDifference]:
-    faults: list[OSError] = []
-    present = set(_paths_under(site, faults))
-    yield from (FileDifference("unreadable", os.path.relpath(fault.filename, site)) for fault in faults)
+def _compare_site(site: Path, listed: Mapping[str, str]) -> Iterator[FileDifference]:
+    errors: list[OSError] = []
+    present = set(_paths_under(site, errors))
+    yield from (FileDifference("unreadable", os.path.relpath(error.filename, site)) for error in errors)
     yield from (FileDifference("missing", path) for path in listed.keys() - present)
     for path in present:
         try:
-            if difference := _difference(site, path, listed):
+            if difference := _compare_file(site, path, listed):
                 yield difference
         except OSError:
             yield FileDifference("unreadable", path)
 
 
-def _paths_under(site: Path, faults: list[OSError]) -> Iterator[str]:
+def _paths_under(site: Path, errors: list[OSError]) -> Iterator[str]:
     """Yield the relative paths of all files. A link to a directory counts as a file, and is not followed."""
-    for folder, folders, files in os.walk(site, onerror=faults.append):
+    for folder, folders, files in os.walk(site, onerror=errors.append):
         links = [name for name in folders if Path(folder, name).is_symlink()]
         yield from (Path(folder, name).relative_to(site).as_posix() for name in (*files, *links))
 
 
-def _difference(site: Path, path: str, listed: Mapping[str, str]) -> FileDifference | None:
+def _compare_file(site: Path, path: str, listed: Mapping[str, str]) -> FileDifference | None:
     file = site / path
-    if not _is_plain(file):
+    if not _is_regular(file):
         return FileDifference("changed" if path in listed else "added", path, "it is not a regular file")
     if path in listed:
         with file.open("rb") as opened:
             is_same = hashlib.file_digest(opened, "sha256").hexdigest() == listed[path]
         return None if is_same else FileDifference("changed", path)
     if (cached := _CACHED.fullmatch(path)) and (source := f"{cached['folder']}{cached['module']}.py") in listed:
-        if not _is_plain(site / source):
+        if not _is_regular(site / source):
             return None  # the source is already reported, and Python ignores a cache without a source
-        text, code = _start_of(site / source, _SOURCE_BYTES_MAX), _start_of(file, _SOURCE_BYTES_MAX)
+        text, code = _read_prefix(site / source, _SOURCE_BYTES_MAX), _read_prefix(file, _SOURCE_BYTES_MAX)
         if is_compiled_from(code, text, int(cached["level"] or 0)):
             return None
         return FileDifference("changed", path, "this Python compiles its source to other code")
     place = PurePosixPath(path)
-    if place.name in _OF_THE_INSTALLER and place.parent.suffix == ".dist-info" and f"{place.parent}/METADATA" in listed:
+    if place.name in _INSTALLER_FILES and place.parent.suffix == ".dist-info" and f"{place.parent}/METADATA" in listed:
         return None
     return FileDifference("added", path, "Python reads it at every start" if place.suffix == ".pth" else "")
 
 
-def _around_site(environment: Path) -> Iterator[FileDifference]:
+def _check_startup_files(environment: Path) -> Iterator[FileDifference]:
     """Yield the differences in `pyvenv.cfg` and `bin/`, which also affect the code that `quorate` runs."""
     try:
-        settings = _start_of(environment / "pyvenv.cfg", _SMALL_BYTES_MAX + 1)
-        if not _keeps_the_system_out(settings):
+        settings = _read_prefix(environment / "pyvenv.cfg", _SMALL_BYTES_MAX + 1)
+        if not _excludes_system_packages(settings):
             yield FileDifference("changed", "pyvenv.cfg", "it enables the system's site packages")
         for file in (environment / "bin").iterdir():
-            if file.is_dir() or file.name.endswith(_READ_BESIDE_A_COMMAND):
+            if file.is_dir() or file.name.endswith(_LOADABLE_SUFFIXES):
                 yield FileDifference("added", f"bin/{file.name}", "Python may read it before any package")
         if not os.path.lexists(command := environment / "bin" / "quorate"):
             yield FileDifference("missing", "bin/quorate")
-        elif not _is_plain(command) or not _only_starts_quorate(_start_of(command, _SMALL_BYTES_MAX + 1)):
+        elif not _is_regular(command) or not _only_starts_quorate(_read_prefix(command, _SMALL_BYTES_MAX + 1)):
             yield FileDifference("changed", "bin/quorate", "it has lines that no known installer writes")
-    except OSError as fault:
-        yield FileDifference("unreadable", os.path.relpath(fault.filename or environment, environment))
+    except OSError as error:
+        yield FileDifference("unreadable", os.path.relpath(error.filename or environment, environment))
 
 
-def _keeps_the_system_out(settings: bytes) -> bool:
+def _excludes_system_packages(settings: bytes) -> bool:
     """Return whether `pyvenv.cfg` disables system packages. Python obeys the last setting, and enables them by
     default."""
     lines = (line.lower().partition("=") for line in re.split("[\r\n]", settings.decode(errors="replace")))
-    said = {value.strip() for key, _, value in lines if key.strip() == "include-system-site-packages"}
-    return said == {"false"} and len(settings) <= _SMALL_BYTES_MAX
+    values = {value.strip() for key, _, value in lines if key.strip() == "include-system-site-packages"}
+    return values == {"false"} and len(settings) <= _SMALL_BYTES_MAX
 
 
 def _only_starts_quorate(script: bytes) -> bool:
@@ -152,11 +152,11 @@ def _only_starts_quorate(script: bytes) -> bool:
     return {line.strip().replace(b'"', b"'") for line in script[first.end() :].split(b"\n")} <= _COMMAND_LINES
 
 
-def _is_plain(file: Path) -> bool:
+def _is_regular(file: Path) -> bool:
     return os.path.lexists(file) and stat.S_ISREG(file.lstat().st_mode)
 
 
-def _start_of(file: Path, bytes_max: int) -> bytes:
+def _read_prefix(file: Path, bytes_max: int) -> bytes:
     with file.open("rb") as opened:
         return opened.read(min(bytes_max, file.stat().st_size))
 
@@ -171,13 +171,13 @@ def is_compiled_from(cached: bytes, source: bytes, optimize: int) -> bool:
         if not isinstance(found, CodeType):
             return False
         with warnings.catch_warnings(action="ignore"):
-            due = compile(source, found.co_filename, "exec", dont_inherit=True, optimize=optimize)
-        return _form(found) == _form(due)
+            expected = compile(source, found.co_filename, "exec", dont_inherit=True, optimize=optimize)
+        return _serialize_code(found) == _serialize_code(expected)
     except (EOFError, ValueError, TypeError, SyntaxError, MemoryError, RecursionError, SystemError):
         return False
 
 
-def _form(code: CodeType) -> tuple[bytes, list[bytes]]:
+def _serialize_code(code: CodeType) -> tuple[bytes, list[bytes]]:
     return marshal.dumps(code, _WITHOUT_REFERENCES), _instructions(code)
 
 

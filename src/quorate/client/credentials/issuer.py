@@ -47,8 +47,8 @@ class CredentialIssuer:
                 if not self._keys():
                     self._new_key()
                 yield
-        except OSError as fault:
-            raise world_error(fault, self._path, "using") from None
+        except OSError as error:
+            raise world_error(error, self._path, "using") from None
 
     def _keys(self) -> list[IssuerKey]:
         keys: list[IssuerKey] = []
@@ -154,11 +154,11 @@ class CredentialIssuer:
     def issued(self) -> list[str]:
         return [read_secret(path).decode() for path in sorted((self._path / "issued").glob("[0-9]*"))]
 
-    def issue(self, said: issue.IssuerWord) -> str:
+    def issue(self, content: issue.IssuerWord) -> str:
         with self._locked():
-            name = self._papers(self._name(), said.issued_ms).issuer
-            place = max((int(path.name) + 1 for path in (self._path / "issued").glob("[0-9]*")), default=0)
-            if place >= issue.PLACES:
+            name = self._papers(self._name(), content.issued_ms).issuer
+            index = max((int(path.name) + 1 for path in (self._path / "issued").glob("[0-9]*")), default=0)
+            if index >= issue.PLACES:
                 limit = f"{issue.PLACES:,} credentials"
                 raise TooLarge(
                     "the issuer's status list is full, so it cannot track the revocation of any more credentials",
@@ -166,8 +166,8 @@ class CredentialIssuer:
                     limit=limit,
                     fix="use another key with --as",
                 )
-            text = issue.credential(said, name, self._key_for(name), place)
-            write_secret(self._path / "issued" / str(place), f"{text.partition('~')[0]}~".encode())
+            text = issue.credential(content, name, self._key_for(name), index)
+            write_secret(self._path / "issued" / str(index), f"{text.partition('~')[0]}~".encode())
             return text
 
     def export_credential(self, proved: ProvedClaims, index: int, now_ms: int) -> str:

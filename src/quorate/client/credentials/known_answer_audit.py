@@ -26,7 +26,7 @@ from quorate.execute.kinds import kind_of
 from quorate.model.units import Millis
 from quorate.model.users.grant import DID, did_of
 
-_DICE = secrets.SystemRandom()
+_RANDOM = secrets.SystemRandom()
 
 
 class NodeAudit(msgspec.Struct, frozen=True):
@@ -52,9 +52,9 @@ async def audit_node(client: Client, store: CredentialStore, work: Builder, node
     subjects = {one.subject for one in valid if node in ("", one.subject)}
     members = {DID + one.id: one for one in await client.members() if one.operator}
     if not (audited := sorted(subjects & members.keys())):
-        said = "no matching provider has a valid credential that you issued"
-        raise InvalidField(said, field="node", fix="issue one with quorate credential issue node NAME")
-    member, job = members[node := _DICE.choice(audited)], ""
+        message = "no matching provider has a valid credential that you issued"
+        raise InvalidField(message, field="node", fix="issue one with quorate credential issue node NAME")
+    member, job = members[node := _RANDOM.choice(audited)], ""
     draft = in_webassembly(work.proof("trust").operators(member.operator).away().build())
     if not kind_of(draft.program).runs_in_client:
         raise InvalidField(
@@ -66,8 +66,8 @@ async def audit_node(client: Client, store: CredentialStore, work: Builder, node
         draft = replace((await client.fit(draft)).draft, started_ms=Millis(now_ms()))
         known = (await arun_here(draft)).elements
         result = await client.wait(job := await client.submit(draft))
-    except (JobError, CohortTooLarge) as fault:
-        return NodeAudit(node, member.name, job, "no answer", fault.message, ())
+    except (JobError, CohortTooLarge) as error:
+        return NodeAudit(node, member.name, job, "no answer", error.message, ())
     member = members.get(node := did_of(result.outcome.delivered[0].member), member)
     if not (difference := difference_of(draft.program, result.elements(), known)):
         return NodeAudit(node, member.name, job, "right", "", ())
@@ -84,4 +84,4 @@ async def audits(
     since the last audit does not predict the next. Raises InvalidField when no credential is left to audit."""
     while True:
         yield await audit_node(client, store, work(), node)
-        await asyncio.sleep(_DICE.expovariate(1 / every_s))
+        await asyncio.sleep(_RANDOM.expovariate(1 / every_s))

@@ -72,8 +72,8 @@ class CredentialStore:
             )
         now_ms = self._now_ms()
         named = subject if isinstance(subject, str) else subject_of_file(hashlib.sha256(subject).hexdigest())
-        require_sound(said := IssuerWord(kind, named, claims, now_ms, now_ms + days * DAY_MS))
-        self.folder.hold(text := self._issuer.issue(said), now_ms)
+        require_sound(content := IssuerWord(kind, named, claims, now_ms, now_ms + days * DAY_MS))
+        self.folder.hold(text := self._issuer.issue(content), now_ms)
         return self._view(text, self.folder.trust(), now_ms)
 
     def issued(self) -> list[CredentialView]:
@@ -90,7 +90,7 @@ class CredentialStore:
         Returns:
             Your issuer documents with the new status list, which other machines need.
         """
-        text = _named(credential, self._issuer.issued(), "you have issued")
+        text = _find_by_id(credential, self._issuer.issued(), "you have issued")
         return self._issuer.set_status(text, status, self._now_ms())
 
     def revoke(self, credential: str) -> IssuerPapers:
@@ -115,7 +115,7 @@ class CredentialStore:
         text = presented(self.text(credential), claims)
         name, _, fields = read_credential(text)
         # Check our own records too: a credential backdated with a stolen old key must not be signed with the new key.
-        _named(name, self._issuer.issued(), "you have issued")
+        _find_by_id(name, self._issuer.issued(), "you have issued")
         now_ms = self._now_ms()
         content = proved(text, self.folder.trust(), [fields.iss], now_ms)
         return self._issuer.export_credential(content, fields.status.status_list.idx, now_ms)
@@ -147,7 +147,7 @@ class CredentialStore:
         """
         if "~" in credential:
             return credential.strip()
-        return _named(credential, [*self._issuer.issued(), *self.folder.held()], "this machine has")
+        return _find_by_id(credential, [*self._issuer.issued(), *self.folder.held()], "this machine has")
 
     def present(self, credential: str, claims: Collection[str]) -> CredentialView:
         """Create a presentation of a credential that discloses only some of its claims.
@@ -167,7 +167,9 @@ class CredentialStore:
         Args:
             credential: The id of the credential, or a unique prefix of it.
         """
-        name = read_credential(_named(credential, [*self.folder.shown(), *self.folder.held()], "this machine has")).id
+        name = read_credential(
+            _find_by_id(credential, [*self.folder.shown(), *self.folder.held()], "this machine has")
+        ).id
         self.folder.drop(name)
         return name
 
@@ -196,26 +198,26 @@ class CredentialStore:
     def _view(self, text: str, trust: TrustFiles, at_ms: int) -> CredentialView:
         (name, _, fields) = read_credential(text)
         claims = dict[str, str]()
-        fault = ""
+        problem = ""
         try:
             claims = proved(text, trust, [fields.iss], at_ms).claims
         except (BadCredential, RevokedCredential) as refusal:
-            fault = refusal.message.removeprefix("the credential ")
+            problem = refusal.message.removeprefix("the credential ")
             with suppress(BadCredential, RevokedCredential):
                 claims = signed_content(text, trust.documents, at_ms).claims
         kind = fields.vct.removeprefix(TYPE_PREFIX)
         return CredentialView(
-            name, kind, fields.sub, fields.iss, claims, 1000 * fields.iat, 1000 * fields.exp, fault, text
+            name, kind, fields.sub, fields.iss, claims, 1000 * fields.iat, 1000 * fields.exp, problem, text
         )
 
 
-def _named(name: str, texts: Iterable[str], among: str) -> str:
+def _find_by_id(name: str, texts: Iterable[str], among: str) -> str:
     """Return the only credential whose id starts with `name`. If two texts have the same id, the later one wins."""
     by_id = {read_credential(text).id: text for text in texts}
     found = [text for whole, text in by_id.items() if len(name) >= ID_CHARS_MIN and whole.startswith(name)]
     if len(found) != 1:
-        said = f"{among} {len(found) or 'no'} credentials whose id begins with {name[:40]!a}"
+        message = f"{among} {len(found) or 'no'} credentials whose id begins with {name[:40]!a}"
         limit = f"at least {ID_CHARS_MIN} characters" if len(name) < ID_CHARS_MIN else ""
         fix = "list them with quorate credential show; add --as NAME if a pseudonym has issued it"
-        raise InvalidField(said, field="credential", limit=limit, fix=fix)
+        raise InvalidField(message, field="credential", limit=limit, fix=fix)
     return found[0]

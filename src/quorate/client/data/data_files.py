@@ -57,14 +57,14 @@ class DataSource:
         """Read and seal a chunk. Raises UnreadableFile if it has changed since `note` read it."""
         plaintext = self._read(number)
         if blob_digest(plaintext) != self._digests[number]:
-            raise _changed(self.origin)
+            raise _changed_error(self.origin)
         return cipher.seal_chunk(number, plaintext)
 
     def require_unchanged(self) -> None:
         """Raise UnreadableFile if the size or modification time of a file has changed."""
         for file in self._found:
             if _size_and_time(file.source) != (file.size_bytes, file.modified_ns):
-                raise _changed(file.source)
+                raise _changed_error(file.source)
 
     def _read(self, number: int) -> bytes:
         at = number * CHUNK_BYTES
@@ -73,7 +73,7 @@ class DataSource:
         while at < end:
             place = bisect_right(self._starts, at) - 1
             size = min(end, self._starts[place + 1]) - at
-            parts.append(_part(self._found[place], at - self._starts[place], size))
+            parts.append(_read_part(self._found[place], at - self._starts[place], size))
             at += size
         return b"".join(parts)
 
@@ -87,15 +87,15 @@ def open_source(named: Named) -> DataSource:
     return DataSource(files, str(origin), sieve.left_out)
 
 
-def _part(file: LocalFile, offset: int, size: int) -> bytes:
+def _read_part(file: LocalFile, offset: int, size: int) -> bytes:
     try:
         with open(file.source, "rb") as stream:
             stream.seek(offset)
             part = stream.read(size)
-    except OSError as fault:
-        raise UnreadableFile(f"{file.source}: {fault.strerror}", field="data", fix="make the file readable") from None
+    except OSError as error:
+        raise UnreadableFile(f"{file.source}: {error.strerror}", field="data", fix="make the file readable") from None
     if len(part) != size:
-        raise _changed(file.source)
+        raise _changed_error(file.source)
     return part
 
 
@@ -103,10 +103,10 @@ def _size_and_time(source: str | os.PathLike[str]) -> tuple[int, int]:
     try:
         facts = os.stat(source)
     except OSError:
-        raise _changed(source) from None
+        raise _changed_error(source) from None
     return facts.st_size, facts.st_mtime_ns
 
 
-def _changed(what: object) -> UnreadableFile:
+def _changed_error(what: object) -> UnreadableFile:
     fix = "wait until nothing writes to it, then try again"
     return UnreadableFile(f"{what} changed while it was read", field="data", fix=fix)

@@ -79,7 +79,7 @@ class DataSets:
     async def add(self, path: Named, name: str, fresh: bool, progress: DataProgress | None) -> AddedData:
         source = await asyncio.to_thread(open_source, path)
         name = name or _name_for(Path(source.origin))
-        with self._alone(name):
+        with self._lock_name(name):
             return (await self._add(source, name, fresh, progress))[1]
 
     async def add_in_turn(
@@ -89,19 +89,19 @@ class DataSets:
         with contextlib.ExitStack() as held:
             while True:
                 with contextlib.suppress(_InUse):
-                    held.enter_context(self._alone(name))
+                    held.enter_context(self._lock_name(name))
                     break
                 await asyncio.sleep(LOCK_POLL_S)
-            if is_named_by_content and (whole := await self._find_whole(name)):
+            if is_named_by_content and (whole := await self._find_complete(name)):
                 return whole
             return (await self._add(source, name, False, progress))[0].data
 
-    async def _find_whole(self, name: str) -> DataSet | None:
+    async def _find_complete(self, name: str) -> DataSet | None:
         """Return the data set of this name if the node has all of its chunks."""
         with contextlib.suppress(UnknownData, WrongKey):
             data = self._keyring.data(name).data
             held = await self._api.ask(data_sets.held_data, None)
-            if _public(data) in {one.digest for one in held if not one.missing_chunks}:
+            if _hex_digest(data) in {one.digest for one in held if not one.missing_chunks}:
                 self._keyring.touch_data(name)
                 return data
         return None
@@ -113,7 +113,7 @@ class DataSets:
         before = None
         with contextlib.suppress(UnknownData, WrongKey):
             before = self._keyring.data(name)
-        keys = await self._sealed(source, None if fresh else before, progress)
+        keys = await self._make_keys(source, None if fresh else before, progress)
         # Reserve space at the node first, so that the earlier set of this name is unchanged if the node is full.
         await self._api.ask(data_sets.hold_data, DataOrder(label=self._label(name), chunks=chunk_list(keys.data)))
         if keys != before:
@@ -121,15 +121,15 @@ class DataSets:
         is_new = before is None or before.data.key != keys.data.key
         try:
             sent = await self._send(source, keys.data, is_new, progress)
-        except NoNetwork as fault:
-            fault.extend_fix(f"the same command{' without --fresh' if fresh else ''} then continues the upload")
+        except NoNetwork as error:
+            error.extend_fix(f"the same command{' without --fresh' if fresh else ''} then continues the upload")
             raise
         await asyncio.to_thread(source.require_unchanged)  # a part that was sent already may have changed since
         self._keyring.touch_data(name)
         view = msgspec.structs.asdict(_view(name, keys, 0))
         return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)
 
-    async def _sealed(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
+    async def _make_keys(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
         """Return the set's key and chunk digests. The files are read once, or twice if changed at the same size."""
         origin = os.fsencode(Path(source.origin).absolute()).decode(errors="replace")
         if before is not None and before.data.size_bytes == source.size_bytes:
@@ -153,7 +153,7 @@ class DataSets:
     async def _send(self, source: DataSource, data: DataSet, is_new: bool, progress: DataProgress | None) -> int:
         """Send the chunks that the node lacks, which is all of them if the key `is_new`. Return the bytes sent."""
         cipher = DataCipher(data.key, source.size_bytes)
-        public = _public(data)
+        public = _hex_digest(data)
 
         async def send(number: int) -> int:
             if not is_new and (await self._api.ask(data_sets.check_chunk, DataPiece(public, number))).is_sound:
@@ -167,7 +167,7 @@ class DataSets:
     async def take(self, grant: str, name: str) -> DataView:
         """Store a granted data set under a local name. Nothing is copied: jobs read the owner's chunks."""
         require_grant_id(grant)
-        with self._alone(name):
+        with self._lock_name(name):
             if name in self._keyring.data_names():
                 raise NameTaken(
                     f"a data set named {name} already exists",
@@ -184,10 +184,12 @@ class DataSets:
     async def listing(self) -> tuple[DataView, ...]:
         missing = {held.digest: held.missing_chunks for held in await self._api.ask(data_sets.held_data, None)}
         known = ((name, self._keyring.data(name)) for name in self._keyring.data_names())
-        return tuple(_view(name, keys, missing.get(_public(keys.data), len(keys.data.chunks))) for name, keys in known)
+        return tuple(
+            _view(name, keys, missing.get(_hex_digest(keys.data), len(keys.data.chunks))) for name, keys in known
+        )
 
     async def remove(self, name: str) -> None:
-        with self._alone(name):
+        with self._lock_name(name):
             await self._api.ask(data_sets.release_data, DataLabel(self._label(name).hex()))
             self._keyring.drop_data(name)
 
@@ -196,15 +198,15 @@ class DataSets:
         return digest("data label", self._identity.to_bytes(), name.encode())
 
     @contextlib.contextmanager
-    def _alone(self, name: str) -> Iterator[None]:
+    def _lock_name(self, name: str) -> Iterator[None]:
         require_data_name(name)
         try:
             lock = self._keyring.claim(f"\0data {name}")
         except DiskFull:
             raise
         except WorldError:
-            said = f"another command is adding or removing the data set {name}"
-            raise _InUse(said, field="data", fix="wait until the other command finishes") from None
+            message = f"another command is adding or removing the data set {name}"
+            raise _InUse(message, field="data", fix="wait until the other command finishes") from None
         try:
             yield
         finally:
@@ -213,15 +215,15 @@ class DataSets:
 
 def blocks_at_node(api: ApiClient, data: tuple[DataSet, ...]) -> BlockSource:
     """Return a block source through which a guest on this machine reads data sets from the user's node."""
-    sets = [(_public(one), DataCipher(one.key, one.size_bytes)) for one in data]
+    sets = [(_hex_digest(one), DataCipher(one.key, one.size_bytes)) for one in data]
 
     async def block(place: int, number: int) -> bytes:
         public, cipher = sets[place]
         sealed = await api.ask(data_sets.get_block, DataPiece(public, number))
         try:
             return cipher.open_block(number, sealed)
-        except BadSeal as fault:
-            raise BadSeal(fault.message, field="data", fix="repair it with `quorate data add PATH`") from None
+        except BadSeal as error:
+            raise BadSeal(error.message, field="data", fix="repair it with `quorate data add PATH`") from None
 
     return block
 
@@ -254,11 +256,11 @@ def _name_for(origin: Path) -> str:
     return re.sub(r"[^\w.-]+", "-", whole.name if whole.is_dir() else whole.stem).strip(".-")
 
 
-def _public(data: DataSet) -> str:
+def _hex_digest(data: DataSet) -> str:
     return use_of(chunk_list(data)).digest.hex()
 
 
 def _view(name: str, keys: DataKeys, missing_chunks: int) -> DataView:
     data = keys.data
     paths = tuple(file.path for file in keys.data.files)
-    return DataView(name, _public(data), data.size_bytes, paths, keys.source, len(data.chunks), missing_chunks)
+    return DataView(name, _hex_digest(data), data.size_bytes, paths, keys.source, len(data.chunks), missing_chunks)
