@@ -1,4 +1,4 @@
-"""The values that the abstract interpreter knows, and what Python's operators and builtins make of them."""
+"""The value types of the abstract interpreter, and models of Python's operators and builtins on those values."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ class OwnFunction(NamedTuple):
 
 
 class Foreign(NamedTuple):
-    """Something that the user has not written, by its full name. For a method, `owner` is its object."""
+    """A builtin or library object, identified by its qualified name. For a method, `owner` is the receiver."""
 
     name: str
     owner: Any = None
 
 
 class Several(NamedTuple):
-    """Any number of items, for each of which `item` stands."""
+    """A sequence of unknown length, in which every element has the abstract value `item`."""
 
     item: Any
 
@@ -118,9 +118,9 @@ def forget(container: Any) -> None:
 
 
 def agreed_on(ends: list[dict[str, Any]]) -> dict[str, Any]:
-    """Merge the variables of several branches, and make those UNKNOWN on which they disagree.
+    """Merge the variables at the ends of several branches. A variable whose values differ becomes UNKNOWN.
 
-    A name that only some of them have, such as a module that is imported under `try`, keeps its value.
+    A variable that only some branches define, such as a module that is imported under `try`, keeps its value.
     """
     agreed: dict[str, Any] = {}
     for values in ends:

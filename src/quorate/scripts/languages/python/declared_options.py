@@ -18,9 +18,9 @@ _ONLY_OPTIONS = re.compile(r"\^?(--\w[\w-]*|-h)(=.*|\s*/\s*--[\w-]+)?")
 
 
 class DeclaredOptions:
-    """The command-line options that some Python files declare.
+    """The command-line options that a set of Python files declares.
 
-    `reads_arguments` says whether any of the files may look at the command line.
+    `reads_arguments` is true if any of the files may read the command line.
     """
 
     def __init__(self, files: Sequence[PythonFile]) -> None:
@@ -44,7 +44,7 @@ class DeclaredOptions:
         return option in longer or (self._abbreviates and len(longer) == 1)
 
     def default_of(self, option: str) -> str | None:
-        """Return the option's default as a string, or None if its declaration shows no constant."""
+        """Return the option's default as a string, or None if its declaration has no constant default."""
         for _, call in self._calls:
             if any(isinstance(flag, ast.Constant) and flag.value == option for flag in call.args):
                 given = (each.value for each in call.keywords if each.arg == "default")
@@ -86,9 +86,9 @@ class DeclaredOptions:
         )
 
     def _commands(self) -> list[ast.FunctionDef | ast.AsyncFunctionDef]:
-        """Return the functions that may be commands: those that are decorated or passed to a call.
+        """Return the functions that may be CLI commands: those that are decorated or passed to a call.
 
-        Fire may offer any function or method.
+        Return all functions and methods if `fire.Fire` is called with anything other than a single function.
         """
         functions = [node for node in self._nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
         handed = {getattr(one, "id", "") for _, call in self._calls for one in call.args}
@@ -100,7 +100,7 @@ class DeclaredOptions:
     def _is_off(self, setting: str) -> bool:
         """Return whether every `ArgumentParser` turns this setting off.
 
-        One is not enough, because a parser that is only the parent of others has no help.
+        Checking a single parser is not enough, because parent parsers usually set `add_help=False`.
         """
         parsers = [call for name, call in self._calls if name.endswith("ArgumentParser")]
         values = [next((each.value for each in call.keywords if each.arg == setting), None) for call in parsers]
@@ -108,7 +108,7 @@ class DeclaredOptions:
 
 
 def _cuts_hyphens(node: ast.AST) -> bool:
-    """Return whether the node is a slice like `word[2:]`. `sys.argv[2:]` does not count, because it drops words."""
+    """Return whether the node is a slice like `word[2:]`, other than `sys.argv[2:]`, which drops whole arguments."""
     match node:
         case ast.Subscript(value=whole, slice=ast.Slice(lower=ast.Constant(value=2), upper=None)):
             return getattr(whole, "attr", getattr(whole, "id", "")) != "argv"

@@ -1,4 +1,4 @@
-"""The ways to name a Python program, and how each starts in a job: a script, `-m NAME`, a package, a notebook."""
+"""Resolves a Python program, given as a script, `-m NAME`, a package or a notebook, and decides how a job starts it."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
 
 
 def start_of(script: Script, own: OwnModules) -> tuple[Start, dict[str, object]]:
-    """Return how the script starts, and the value for the starter's part `project` if the script needs that."""
+    """Return how the script starts, and the `project` setting for the job's startup code if the script needs it."""
     layout = script.layout
     main = tuple[str, ...]()
     if script.function:

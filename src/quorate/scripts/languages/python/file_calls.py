@@ -1,7 +1,7 @@
-"""Models how calls of Python's libraries build file names, and which files they use.
+"""Models how calls to Python libraries build file names, and which files they use.
 
-A name is a string. It may hold marks for the parts that the source does not show, and for the folder that it starts
-from.
+A name is a string that may contain marker characters: `ANY` for a part that is unknown before the run, and
+`SCRIPT_FOLDER` or `WORKING_FOLDER` for the directory at which the path starts.
 """
 
 from __future__ import annotations
@@ -19,21 +19,21 @@ ANY = "\1"
 SCRIPT_FOLDER = "\2"
 WORKING_FOLDER = "\3"
 UP = "\4"
-"""A step to the folder above that Python works out by itself. The file system never sees it, as it sees `..`."""
+"""A step to the parent directory that Python resolves on the string. Unlike `..`, it never reaches the file system."""
 UNKNOWN: Any = type("Unknown", (), {})()
 UseKind = Literal["read", "change", "check", "list", "write", "mkdir", "chdir"]
 RESOURCE_CALL = re.compile(r"importlib[._]resources\.(files|path|(read|open)_(text|binary))|pkgutil\.get_data")
 
 
 class PathText(str):
-    """A string that stands for a `pathlib.Path`."""
+    """A string that represents a `pathlib.Path`."""
 
 
 class PathUse(NamedTuple):
-    """One use of a file or folder by a script.
+    """One use of a file or directory by a script.
 
-    `change` needs the old content, and `write` does not. For `list`, `pattern` says which entries of the folder `name`
-    are meant; wildcards match hidden names if it `sees_hidden`. An optional file may be missing.
+    The kind `change` needs the old content, and `write` does not. For `list`, `pattern` selects entries of the
+    directory `name`, including hidden ones if `sees_hidden` is set. If `is_optional`, the file may be missing.
     """
 
     kind: UseKind
@@ -91,7 +91,7 @@ def text_of(value: object, form: object = "") -> str:
 
 
 def joined(*parts: object) -> str:
-    """Join the parts into a path, as `os.path.join` does. A part that begins with a folder mark is absolute."""
+    """Join the parts into a path, as `os.path.join` does. A part that begins with a directory marker is absolute."""
     whole = ""
     for part in map(text_of, parts):
         whole = part if part.startswith((SCRIPT_FOLDER, WORKING_FOLDER)) else posixpath.join(whole, part)
@@ -183,7 +183,7 @@ def percent_format(text: str, values: list[Any]) -> str:
 
 
 def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUse]:
-    """Return the uses of files that a call makes. For a method of a path, that path is the first of `given`."""
+    """Return the file uses of a call. For a method of a path, the path is the first item of `given`."""
     last = called.rpartition(".")[2]
     by_keyword = [value for key, value in named.items() if re.fullmatch(_NAME_KEYWORDS, key)]
     names = [*given, *by_keyword]
@@ -216,7 +216,7 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
 
 
 def _of_tables(called: str, name: str) -> list[PathUse]:
-    """Return the uses by a table library that accepts a pattern or a folder instead of a file."""
+    """Return the file uses of a table library's call that accepts a pattern or a directory instead of a file."""
     if "*" in name and re.fullmatch(_TAKES_PATTERNS, called):
         return [_matching(name)]
     if ANY not in name and re.fullmatch(_TAKES_FOLDERS, called):
@@ -261,7 +261,7 @@ def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathU
         is_file = target != ANY or re.fullmatch(r"save(txt|z)?|to_(csv|json|pickle|excel)|write_(text|bytes)", last)
         return [PathUse("change" if mode == "a" else "write", target, is_optional=True)] if is_file else []
     if re.fullmatch(_READS, last) or called in ("fileinput.input", "fileinput.FileInput"):
-        # Such as json.load(file), whose file was seen when it was opened.
+        # Non-string arguments are skipped: in json.load(file), the use was recorded when the file was opened.
         several = names[0] if isinstance(names[0], list) else [names[0]]
         is_plain = called.startswith(("pandas.read_", "numpy.", "Path.")) and last not in ("read_html", "read_json")
         return [PathUse("read", each, is_optional=not is_plain) for each in several if isinstance(each, str)] or (
@@ -285,7 +285,7 @@ def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> Pa
 
 
 def entry_of(called: str, use: PathUse) -> Any:
-    """Return the abstract value that stands for each item of a listing."""
+    """Return the abstract value that represents each item of a directory listing."""
     if called == "os.listdir":
         return ANY
     if "**" in use.pattern or not called.startswith(("glob.", "Path.")):
@@ -297,13 +297,13 @@ def entry_of(called: str, use: PathUse) -> Any:
 def resource_of(given: list[object], sources: Iterable[str], file_of: Callable[[str], str]) -> PathText | None:
     """Return the data file in the user's own package that `importlib.resources` or `pkgutil.get_data` names.
 
-    `given` has a module or its name, and then the names below it. `sources` has the paths of the user's modules.
+    `given` holds a module or its name, followed by path components. `sources` holds the paths of the user's modules.
     """
     anchor = getattr(given[0], "path", given[0]) if given else None
     if not isinstance(anchor, str):
         return None
     names = anchor.removesuffix(".py").removesuffix("/__init__").replace(".", "/").split("/")
-    for count in range(len(names), 0, -1):  # a folder of data needs no __init__.py
+    for count in range(len(names), 0, -1):  # a data directory needs no __init__.py
         stem = "/".join(names[:count])
         if found := [path for path in sources if f"/{path}".endswith((f"/{stem}/__init__.py", f"/{stem}.py"))]:
             return PathText(joined(posixpath.dirname(file_of(min(found, key=len))), *names[count:], *given[1:]))

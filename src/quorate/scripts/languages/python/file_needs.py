@@ -1,6 +1,6 @@
-"""Compares what a script does with files with what its job has, before anything is sent.
+"""Compares the files that a script uses with the files that its job has, before anything is sent.
 
-It asks only for what the script surely or very probably reads. For the rest, the run records what it lacked.
+Only files that the script surely or very probably reads are reported. The run records any other missing files.
 """
 
 from __future__ import annotations
@@ -42,10 +42,10 @@ _OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
 
 
 class Target(NamedTuple):
-    """The file or folder to which a name in a script resolves.
+    """The file or directory to which a name in a script resolves.
 
-    `path` is in the job and `source` on this machine. Below them lies `pattern`, if the script lists files or computes
-    their names. In the second case `is_guess` is set: the script may need only some of the matches.
+    `path` is the job path, and `source` the local path. If the script lists files or computes their names, `pattern`
+    matches them below that path. For computed names `is_guess` is set, as the script may need only some matches.
     """
 
     path: str
@@ -53,7 +53,7 @@ class Target(NamedTuple):
     pattern: str = ""
     is_guess: bool = False
     is_vague: bool = False
-    """Whether so little of the name is stated that its matches mean nothing."""
+    """Whether so little of the name is known that the pattern would match unrelated files."""
 
     @property
     def shown(self) -> str:
@@ -65,7 +65,7 @@ class Target(NamedTuple):
 
 
 class Locator(NamedTuple):
-    """Resolves a script's file names. Its folder is `inside` in the job, and `folder` on this machine."""
+    """Resolves a script's file names. The script's directory is `inside` in the job, and `folder` locally."""
 
     inside: str
     folder: Path
@@ -74,7 +74,7 @@ class Locator(NamedTuple):
     def of(self, use: PathUse, base: str | None) -> Target | None:
         """Return the target of a use, or None if its name cannot be resolved to an ordinary path.
 
-        `base` is the name of the folder that the script has changed to; None if that is unknown.
+        `base` is the directory that the script has changed to, or None if that directory is unknown.
         """
         name = use.name
         is_guess = ANY in use.name + use.pattern
@@ -104,7 +104,7 @@ class Locator(NamedTuple):
 
 
 def base_after(use: PathUse, base: str | None) -> str | None:
-    """Return the current folder of the script after this use."""
+    """Return the script's current directory after this use, or None if it is unknown."""
     if use.kind != "chdir":
         return base
     if base is None or ANY in use.name or not use.is_sure:
@@ -114,7 +114,7 @@ def base_after(use: PathUse, base: str | None) -> str | None:
 
 
 def covers(place: Target, path: str) -> bool:
-    """Return whether the path in the job is that place, lies in it, or may match its pattern."""
+    """Return whether the job path equals the target, is inside it, or may match its pattern."""
     if not place.pattern:
         return f"{path}/".startswith(f"{place.path}/")
     top = f"{place.path}/" if place.path else ""
@@ -122,7 +122,7 @@ def covers(place: Target, path: str) -> bool:
 
 
 def kind_of(source: Path) -> str:
-    """Return "file" or "dir" for what is at this path, or "" for anything else."""
+    """Return "file" for a regular file, "dir" for a directory, and "" for anything else."""
     with suppress(OSError, ValueError):
         mode = os.stat(source).st_mode
         return "file" if stat.S_ISREG(mode) else "dir" if stat.S_ISDIR(mode) else ""
@@ -130,9 +130,9 @@ def kind_of(source: Path) -> str:
 
 
 def matches(place: Target, *, sees_hidden: bool) -> Iterator[str]:
-    """Yield the paths that match the target's pattern, relative to its folder.
+    """Yield the paths that match the target's pattern, relative to its directory.
 
-    Wildcards enter no folder of tools or keys, and `**` follows no link. For a guess, very large folders are skipped.
+    Wildcards skip directories of tools or keys, and `**` follows no links. A guess also skips very large directories.
     """
     return _below(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
 
@@ -169,10 +169,10 @@ def _entries(folder: Path, most: int | None) -> Iterator[os.DirEntry[str]]:
 
 
 class ScriptNeeds:
-    """Finds the files and folders that one Python script needs and its job lacks.
+    """Finds the files and directories that one Python script needs and its job lacks.
 
-    `own` has the files that are sent with the script, and `in_data` the paths of the data sets. After `found`,
-    `request` also names the files that the user has given under another path.
+    `own` holds the files that are sent with the script, and `in_data` the paths of the data sets. If the user has named
+    a needed file under another path, `found` adds it to `self.request` under the path that the script uses.
     """
 
     def __init__(self, request: RunRequest, script: Script, own: Mapping[str, bytes], in_data: Sequence[str]) -> None:
@@ -209,7 +209,7 @@ class ScriptNeeds:
             base = base_after(use, base)
 
     def _answer(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
-        """Return what `exists`, `is_file` or `is_dir` would answer here, or None if only the run can tell."""
+        """Predict the result of `exists`, `is_file` or `is_dir`, or return None if it is unknown before the run."""
         if ANY in name or not re.search(r"(exists|is_?file|is_?dir)$", called) or len(uses) > 300:
             return None
         *before, (use, place) = [
@@ -223,9 +223,9 @@ class ScriptNeeds:
         return bool(kind) and called.endswith((kind, "exists"))
 
     def _arguments(self) -> Iterator[PathUse]:
-        """Yield uses for the command-line arguments that name existing files or folders.
+        """Yield uses for the command-line arguments that name existing files or directories.
 
-        If the interpreter has lost track of an argument, that is probably what the script reads under an unknown name.
+        If the analysis found a read of an unknown name, that name probably comes from such an argument.
         """
         unknown = {use.kind for use, _ in self._uses if use.name.startswith(ANY)}
         is_hidden = not self._script.source or any(re.search(_HIDES_ARGUMENTS, text) for text in self._code.values())
@@ -246,7 +246,7 @@ class ScriptNeeds:
                 is_hidden = False
 
     def found(self) -> Iterator[Need]:
-        """Yield the files that the script surely reads and the job lacks, and record the folders it expects."""
+        """Yield the files that the script surely reads and the job lacks, and record the directories it expects."""
         for at, (use, place) in enumerate(self._uses):
             self._expect_folder(use, place)
             if (
@@ -255,7 +255,7 @@ class ScriptNeeds:
                 or (place.pattern and not self._lists(use, place))
             ):
                 continue
-            # What the script makes by itself need not be there before.
+            # A file that the script writes itself need not be sent.
             makers = [pair for pair in self._uses[: None if use.kind == "check" else at] if pair[0].kind == "write"]
             files = self._with_named(self._unsent(use, place, makers), is_stated=not place.pattern)
             if files and use.is_sure and self.request.needed != "skip":
@@ -263,7 +263,7 @@ class ScriptNeeds:
                 yield _need(place, files)
 
     def expected_folders(self, request: RunRequest) -> set[str]:
-        """Return the folders that the job must have. `request` has the user's answer to the question about files."""
+        """Return the directories that the job must have. `request` reflects whether the user agreed to send files."""
         return self.folders | (set() if request.needed == "skip" else self.listed_folders)
 
     def _lists(self, use: PathUse, place: Target) -> bool:
@@ -301,9 +301,9 @@ class ScriptNeeds:
         return sorted(files)
 
     def _with_named(self, files: list[FoundFile], *, is_stated: bool) -> list[FoundFile]:
-        """Add the files that the user has already named to the request, and return the others.
+        """Add the files that the user has already named to the request, and return the remaining files.
 
-        They may have been named under another path, or only by their folder.
+        The user may have named a file under another path, or may have named only its directory.
         """
         if not (files and self._named):
             return files
@@ -328,16 +328,16 @@ class ScriptNeeds:
         return rest
 
     def _is_spare(self, source: str) -> bool:
-        """Return whether the user's option has put this outside file under a name that the script does not use."""
+        """Return whether the user sends this file from outside the working directory under a name that is unused."""
         named = self._named[source]
         if not os.path.lexists(named) or Path(source).is_relative_to(Path.cwd()):
             return False
         return not any(place.path == placed(named)[0] or place.is_vague for _, place in self._uses)
 
     def _expect_folder(self, use: PathUse, place: Target) -> None:
-        """Record the existing folder that this use needs in the job.
+        """Record the existing directory that this use needs in the job.
 
-        A folder that the script creates is left out, because creating it may fail if it exists.
+        A directory that the script creates is left out, because creating it may fail if it exists.
         """
         is_inside = use.kind in ("write", "change") and not place.pattern
         path, source = (posixpath.dirname(place.path), place.source.parent) if is_inside else place[:2]
@@ -355,7 +355,7 @@ class ScriptNeeds:
             raise BadScript(what, field=self._name, fix="run the command in a directory above both")
 
     def outside_writes(self) -> Iterator[str]:
-        """Yield patterns for the paths of the files that the script's own text writes outside the working folder."""
+        """Yield glob patterns for the files that the analysis shows the script to write outside its directory."""
         for use, place in self._uses:
             if use.kind in ("write", "change") and place.is_outside and not place.is_vague:
                 yield posixpath.join(glob.escape(place.path), place.pattern).rstrip("/")
@@ -363,7 +363,7 @@ class ScriptNeeds:
     def require_uploads(self) -> None:
         """Raise UnsentFiles if the script surely reads a name that is not among the uploaded files.
 
-        An upload has no folder to compare with. A missing optional file only gets a note.
+        An upload has no local directory in which to find the file. A missing optional file only causes a note.
         """
         missing: dict[str, bool] = {}
         for at, (use, place) in enumerate(self._uses):
@@ -414,14 +414,14 @@ def _folders_of(path: str) -> Iterator[str]:
 
 
 def searched_calls(inputs: Sequence[bytes]) -> list[bytes]:
-    """Return the packed calls of a function that are searched for file names: the first ones, with large ones empty."""
+    """Return the first packed calls of a function, to be searched for file names. Large calls become empty."""
     return [packed if len(packed) < VALUE_BYTES_MAX else b"" for packed in inputs[:ITEMS_MAX]]
 
 
 def _calls(request: RunRequest, own: Mapping[str, bytes]) -> list[Any]:
-    """Return the globals of a function, then the arguments and the keywords of its first calls.
+    """Return the globals of a function, followed by the positional and keyword arguments of its first calls.
 
-    Large values are skipped, because they name no file.
+    Large values are skipped, because they are not file names.
     """
 
     def value(packed: bytes, unknown: Any) -> Any:

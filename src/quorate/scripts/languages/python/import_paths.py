@@ -1,4 +1,4 @@
-"""The folders of this machine in which a script's own modules lie, and their places in the job."""
+"""Finds the local directories that contain a script's own modules, and their paths in the job."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ _PROJECT_MARKS = ("pyproject.toml", "setup.py", "setup.cfg", "requirements.txt",
 
 
 class ImportFolders(NamedTuple):
-    """The folders in which a script's imports are looked for.
+    """The directories in which a script's imports are searched.
 
-    `folder` lies at `inside` in the job. Python searches the `first` folders before its own modules, and the `last`
-    ones after them. It finds the `spare` ones only if the project is installed. Only files in the `within` folders are
-    sent.
+    `inside` is the job path of `folder`. Python searches the `first` directories before its standard library, and the
+    `last` ones after it. It searches `spare` only if the project is installed. Only files below `within` are sent.
     """
 
     folder: Path
@@ -27,19 +26,19 @@ class ImportFolders(NamedTuple):
     within: tuple[Path, ...] = ()
 
     def in_job(self, local: Path) -> str:
-        """Return the path of a file or folder in the job. Code from above the working folder is placed inside it."""
+        """Return the job path of a local path. Code from above the working directory is placed inside it."""
         path = os.path.normpath(os.path.join(self.inside, os.path.relpath(local, self.folder)))
         return "/".join(name for name in path.split("/") if name not in (".", ".."))
 
     def holds(self, local: Path) -> bool:
-        """Return whether the path lies in a folder from which modules may be sent."""
+        """Return whether the path is in a directory from which modules may be sent."""
         return any(map(local.is_relative_to, self.within or (self.folder,)))
 
 
 def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportFolders:
-    """Return the import folders of a script whose imports start from `folder`.
+    """Return the import directories of a script whose imports start from `folder`.
 
-    If a `package` in it is given, the rest of that folder does not count as the script's.
+    If a `package` inside `folder` is given, the rest of `folder` is not treated as the script's own code.
     """
     here = Path.cwd()
     start = package or folder
@@ -57,17 +56,17 @@ def layout_of(folder: Path, inside: str, package: Path | None = None) -> ImportF
 
 
 def _project_of(folder: Path) -> Path:
-    """Return the nearest project root at or above `folder`, or else `folder`.
-
-    A home folder is no project, even if it is a repository.
-    """
+    """Return the nearest project root at or above `folder`, or else `folder`. The home directory never counts."""
     home = Path(os.path.expanduser("~"))
     above = (one for one in (folder, *folder.parents) if not home.is_relative_to(one))
     return next((one for one in above if any(os.path.lexists(one / mark) for mark in _PROJECT_MARKS)), folder)
 
 
 def _find_packaged_above(project: Path) -> list[Path]:
-    """Return the top of the repository if that is a package. `docs/` or `examples/` may have a list of its own."""
+    """Return the repository root above `project`, as a list, if that root is an installable package.
+
+    A subdirectory such as `docs/` looks like a project if it has its own requirements.txt.
+    """
     is_marked = any(os.path.lexists(project / name) for name in ("setup.py", "pyproject.toml", ".git"))
     top = project if is_marked else _project_of(project.parent)
     is_package = any(os.path.isfile(top / name) for name in ("setup.py", "pyproject.toml"))
@@ -75,15 +74,12 @@ def _find_packaged_above(project: Path) -> list[Path]:
 
 
 def package_root(file: Path) -> Path:
-    """Return the folder in which the outermost package of a file lies."""
+    """Return the directory that contains the outermost package of a file."""
     return next((folder for folder in file.parents if not os.path.isfile(folder / "__init__.py")), file.parent)
 
 
 def modules_below(folder: Path, pattern: str, *, only_packages: bool = True) -> Iterator[Path]:
-    """Yield the files below `folder` whose names match the pattern.
-
-    No link is followed, and no hidden folder or virtual environment is entered.
-    """
+    """Yield the matching files below `folder`, skipping links, hidden directories and virtual environments."""
     mark, wanted = ("__init__.py", True) if only_packages else ("pyvenv.cfg", False)
     for inner, folders, names in os.walk(folder):
         folders[:] = sorted(

@@ -1,8 +1,7 @@
-"""The record of Python.
+"""Defines Python as a `Language`.
 
-Python has no `find_needs`, because its packages come from wheels as well as from conda-forge:
-`scripts/steps/locking.py` chooses between them. `entry_points.is_python` also recognises modules, directories and files
-without a suffix.
+Python has no `find_needs`, because `scripts/steps/locking.py` chooses between wheels and conda-forge for its packages.
+`entry_points.is_python` also recognises modules, directories and files without a suffix.
 """
 
 from quorate.scripts.languages.record import Language, StepType

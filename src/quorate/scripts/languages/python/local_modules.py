@@ -1,6 +1,6 @@
-"""Finds the user's own modules that a script imports, in the folders in which `python` would find them here.
+"""Finds the user's own modules that a script imports, in the directories that a local `python` would search.
 
-They come only from the working folder, the script's folder and its project. Each keeps its place beside the script.
+Modules come only from the working directory, the script's directory and its project, and keep their relative paths.
 """
 
 from __future__ import annotations
@@ -35,10 +35,10 @@ _BY_FOLDER = ("pkgutil.iter_modules", "pkgutil.walk_packages")
 _ADDS_FOLDER = ("sys.path.insert", "sys.path.append", "sys.path.extend", "site.addsitedir")
 _COMPUTES = re.compile(rb"sys\b.*\bpath|import_?(lib|_)|runpy|pkgutil|pydoc|addsitedir|discover")
 _TELLING = re.compile(r"[^\W_]")
-"""A pattern without a letter or a digit would take along all that lies in the folder."""
+"""A module pattern must contain a letter or a digit, or it would match the whole directory."""
 _EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
 ANY = "*"
-"""Stands for the part of a text that only the run knows."""
+"""A wildcard for the part of a string that is unknown before the run."""
 VALUES_MAX = 200
 _DEPTH_MAX = 24
 _SAME = ("str", "fspath", "as_posix", "expanduser", "list", "sorted", "lower", "strip")
@@ -55,7 +55,7 @@ _CALLS: Mapping[str, Callable[..., str]] = {
 
 
 class Rank(IntEnum):
-    """The priority of an import folder, as `ImportFolders` describes it."""
+    """The priority of an import directory, as `ImportFolders` describes it."""
 
     SPARE = 0
     LAST = 1
@@ -65,8 +65,7 @@ class Rank(IntEnum):
 class WantedModule(NamedTuple):
     """An import to resolve.
 
-    `name` may be a pattern. If `is_guessed` is set, the module need not exist. `relative` is the file that a relative
-    import names.
+    `name` may be a pattern. If `is_guessed`, the module need not exist. `relative` is a relative import's target file.
     """
 
     name: str
@@ -86,9 +85,9 @@ class OwnModule(NamedTuple):
 class OwnModules:
     """Collects the user's own modules that a script imports.
 
-    `found` has each by its path in the job, and `used` the folders in which they lie. `foreign` has the imports that
-    none of them serves. `needs` is the version of Python that their syntax requires. `is_released` tells whether a
-    top-level module lies in the user's site-packages, which Python searches before all but the first folders.
+    `found` holds the modules by job path, and `used` their import directories. `foreign` lists the imports that resolve
+    to none of them. `needs` is the Python version that their syntax requires. `is_released` returns whether a top-level
+    module is in the user's site-packages, which take precedence over all directories except those of `Rank.FIRST`.
     """
 
     def __init__(
@@ -106,7 +105,7 @@ class OwnModules:
         self.used: dict[Path, None] = {}
         self.needs: tuple[int, ...] = ()
         self.is_searching = False
-        """Whether a file adds something to `sys.path` that is no folder here, or that its text does not show."""
+        """Whether a file adds an entry to `sys.path` that is not a local directory, or is unknown before the run."""
 
     @property
     def foreign(self) -> list[WantedModule]:
@@ -115,7 +114,7 @@ class OwnModules:
 
     @property
     def imports(self) -> dict[WantedModule, bool]:
-        """Each import, and whether a module or a package of the user serves it."""
+        """Each import, and whether it resolves to a module or package of the user."""
         return self._imports
 
     @property
@@ -149,16 +148,16 @@ class OwnModules:
             top = one.name.partition(".")[0]
             if top == "quorate" or top in sys.builtin_module_names or FrozenImporter.find_spec(top):
                 continue
-            # The run decides between two folders of `sys.path` that have the module, so both travel.
+            # If two directories of `sys.path` have the module, send both copies and let the run choose.
             for root, rank in sorted(self._roots.items(), key=lambda pair: -pair[1]):
                 may_win = rank is Rank.FIRST or not is_provided(top)
                 if may_win and (rank is not Rank.SPARE or self._may_be_installed(one, top)):
                     self._look(one, root, rank)
 
     def _may_be_installed(self, one: WantedModule, top: str) -> bool:
-        """Return whether to look for the module in the folders that count only if the project is installed.
+        """Return whether to search the directories that are importable only if the project is installed.
 
-        A script that can do without a module must not get one that `python` would not find.
+        A script with an optional import must not get a module that a local `python` would not find.
         """
         others = (root for root, rank in self._roots.items() if rank is not Rank.SPARE)
         is_needed = one.reach is not Reach.HARMLESS or top in self.tops
@@ -166,8 +165,8 @@ class OwnModules:
 
     def _look(self, one: WantedModule, root: Path, rank: Rank) -> None:
         is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
-        is_name = is_name and one.name not in PACKAGE_OF  # a package beats a folder of examples with its name
-        is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a folder without __init__.py
+        is_name = is_name and one.name not in PACKAGE_OF  # prefer a known package to a directory of that name
+        is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a namespace package
         for local in _files_of(root, [one.name, ANY] if is_bare else one.name.split(".")):
             top = local.relative_to(root).parts[0].removesuffix(".py")
             if rank is not Rank.FIRST and self._is_released(top):
@@ -252,7 +251,7 @@ class OwnModules:
             starts = names.values(given[-1]) if called.endswith("import_module") and given[1:] else [""]
             wanted = [_absolute(name.partition(":")[0], start) for name in names.values(given[0]) for start in starts]
             if called in _BY_NAME[:2] and isinstance(given[0], ast.Constant) and ANY not in wanted[0]:
-                self._add(WantedModule(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # the run may write it
+                self._add(WantedModule(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # may be generated
             if not all(map(_TELLING.search, wanted)):
                 wanted = list(filter(_TELLING.search, wanted + _texts(file)))
             self._want(f"{name}.__main__" if called.startswith("runpy") else name for name in wanted)
@@ -294,10 +293,7 @@ class OwnModules:
 
 
 def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
-    """Yield the files below `folder` that an import runs.
-
-    A name may be a pattern, and `**` matches all that lies below.
-    """
+    """Yield the files below `folder` that an import runs. A name may be a pattern, and `**` matches recursively."""
     if not names or not re.fullmatch(r"[\w* -]+", names[0]):
         return
     if names[0] == "**":
@@ -314,7 +310,7 @@ def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
 
 
 def _relative_file(importer: Path, statement: ast.stmt, name: str) -> Path | None:
-    """Return the file that a relative import of `name` asks for."""
+    """Return the file that a relative import of `name` refers to, or None if the import is absolute."""
     if not isinstance(statement, ast.ImportFrom) or not statement.level:
         return None
     path = (statement.module or name.rpartition(".")[2]).replace(".", "/")
@@ -343,7 +339,7 @@ def _absolute(name: str, package: str) -> str:
 
 
 def _texts(file: PythonFile) -> list[str]:
-    """Return the constants that could be names of modules."""
+    """Return the string constants that could be module names."""
     values = (node.value for node in file.reach if isinstance(node, ast.Constant) and isinstance(node.value, str))
     return [value.partition(":")[0] for value in values if re.fullmatch(r"[\w.:]{1,200}", value)]
 
@@ -354,10 +350,7 @@ def is_provided(module: str) -> bool:
 
 
 class ComputedNames:
-    """Finds the strings that the expressions of one file may evaluate to.
-
-    `known` has the values of names such as `__file__`.
-    """
+    """Finds the strings that a file's expressions may evaluate to. `known` gives values for names like `__file__`."""
 
     def __init__(self, file: PythonFile, known: Mapping[str, str]) -> None:
         self._file = file
@@ -432,5 +425,5 @@ def _called(name: str, choices: Iterator[tuple[str, ...]]) -> Iterator[str]:
     if work := _CALLS.get(name.rpartition(".")[2]):
         try:
             yield from (work(*texts) for texts in choices)
-        except (TypeError, ValueError):  # another function of that name
+        except (TypeError, ValueError):  # an unrelated function with the same name
             return
