@@ -91,11 +91,11 @@ class DeclaredOptions:
         Return all functions and methods if `fire.Fire` is called with anything other than a single function.
         """
         functions = [node for node in self._nodes if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-        handed = {getattr(one, "id", "") for _, call in self._calls for one in call.args}
+        passed = {getattr(one, "id", "") for _, call in self._calls for one in call.args}
         fired = [call.args[:1] for name, call in self._calls if name.endswith(".Fire")]
         if any(not given or getattr(given[0], "id", "") not in {one.name for one in functions} for given in fired):
             return functions
-        return [node for node in functions if node.decorator_list or node.name in handed]
+        return [node for node in functions if node.decorator_list or node.name in passed]
 
     def _is_off(self, setting: str) -> bool:
         """Return whether every `ArgumentParser` turns this setting off.

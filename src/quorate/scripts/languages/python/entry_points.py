@@ -49,7 +49,7 @@ def is_python(program: Named) -> bool:
 def script_of(program: Named, arguments: Sequence[str] = ()) -> Script:
     """Read the Python program that `program` names, and return it as a Script. Raises a UserError."""
     if (text := os.fspath(program)).startswith(MODULE + " "):
-        return _module(text.removeprefix(MODULE + " "), arguments)
+        return _find_module(text.removeprefix(MODULE + " "), arguments)
     if os.path.isdir(program):
         if not os.path.isfile(main := Path(program, "__main__.py")):
             fix = "add one, or run a module in the package: -m PACKAGE.MODULE"
@@ -89,8 +89,10 @@ def _needs_package(script: Script) -> bool:
         file = PythonFile(script.path, parsed(script.path, script.source))
     except BadScript:
         return False
-    least = Reach.PERHAPS if script.path.endswith("__main__.py") else Reach.SURELY
-    return any(isinstance(node, ast.ImportFrom) and node.level and reach >= least for node, reach in file.reach.items())
+    reach_min = Reach.PERHAPS if script.path.endswith("__main__.py") else Reach.SURELY
+    return any(
+        isinstance(node, ast.ImportFrom) and node.level and reach >= reach_min for node, reach in file.reach.items()
+    )
 
 
 def _in_its_package(script: Script) -> Script:
@@ -111,7 +113,7 @@ def _own_module(local: Path, layout: ImportFolders, names: Sequence[str]) -> Scr
     return script._replace(module=".".join(names))
 
 
-def _module(name: str, arguments: Sequence[str]) -> Script:
+def _find_module(name: str, arguments: Sequence[str]) -> Script:
     names = name.split(".")
     layout = _layout_at(Path.cwd())
     if not re.fullmatch(r"[\w-]+(\.[\w-]+)*", name) or (names[-1] == "py" and os.path.isfile(name)):
@@ -128,11 +130,11 @@ def _module(name: str, arguments: Sequence[str]) -> Script:
                 else f"there is no module {name}"
             )
             raise InvalidField(what, field="program", fix=f"choose a module of {os.path.relpath(root / names[0])}")
-    also = tuple(_run_by(name, arguments)) if name in _RUN_FILES else ()
+    also = tuple(_list_loaded(name, arguments)) if name in _RUN_FILES else ()
     return Script(MODULE, b"", layout.folder, needs=(names[0],), project=layout, module=name, also=also)
 
 
-def _run_by(module: str, arguments: Sequence[str]) -> Iterator[Path | str]:
+def _list_loaded(module: str, arguments: Sequence[str]) -> Iterator[Path | str]:
     """Yield the files and modules that a test runner or a profiler loads."""
     words = [word.rpartition("=")[2].partition("::")[0] for word in arguments if word[:1] != "-" or "=" in word]
     files = [Path(os.path.abspath(word)) for word in words if word.endswith(".py") and os.path.isfile(word)]

@@ -188,7 +188,7 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
     by_keyword = [value for key, value in named.items() if re.fullmatch(_NAME_KEYWORDS, key)]
     names = [*given, *by_keyword]
     first, second = (text_of(each) for each in (*names, UNKNOWN, UNKNOWN)[:2])
-    if found := _listing(called, first if names else ".", second, named):
+    if found := _listing_use(called, first if names else ".", second, named):
         return [found]
     if last in ("load_dotenv", "dotenv_values", "find_dotenv"):
         places = [first] if names and first != ANY else [".env", f"{SCRIPT_FOLDER}/.env"]
@@ -199,7 +199,7 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
     if not names or called.startswith(("webbrowser.", "dateutil.", "ast.", "urllib.")):
         return []
     if last in ("sql", "execute", "query"):
-        return list(_in_sql(first))
+        return list(_sql_uses(first))
     if called in (".open", ".read", ".parse") and not re.search(r"\.(ini|cfg|conf)", str(names[0])):
         return [PathUse("read", first, is_sure=False)]  # it may be a member of an archive
     if called.startswith("shutil.") and last.startswith(("copy", "move")):
@@ -212,32 +212,32 @@ def uses_of(called: str, given: list[Any], named: dict[str, Any]) -> list[PathUs
         return [PathUse("check", first, is_optional=True)]
     if last in ("mkdir", "makedirs", "chdir"):
         return [PathUse("chdir" if last == "chdir" else "mkdir", first)]
-    return _of_tables(called, first) or _opening(called, names, named)
+    return _table_uses(called, first) or _open_uses(called, names, named)
 
 
-def _of_tables(called: str, name: str) -> list[PathUse]:
+def _table_uses(called: str, name: str) -> list[PathUse]:
     """Return the file uses of a table library's call that accepts a pattern or a directory instead of a file."""
     if "*" in name and re.fullmatch(_TAKES_PATTERNS, called):
-        return [_matching(name)]
+        return [_glob_use(name)]
     if ANY not in name and re.fullmatch(_TAKES_FOLDERS, called):
         return [PathUse("read", name), PathUse("list", name, "**/*", sees_hidden=False, is_optional=True)]
     return []
 
 
-def _in_sql(text: str) -> Iterator[PathUse]:
+def _sql_uses(text: str) -> Iterator[PathUse]:
     """Yield the files that an SQL statement names. DuckDB accepts a file instead of a table."""
     for word, quoted in re.findall(_SQL_NAMES, text):
         kind: UseKind = "write" if word.lower() == "to" else "change" if word.lower() == "attach" else "read"
         for name in re.findall(r"""["']([^"',]*[.*][^"',]*)["']""", quoted):
-            yield _matching(name) if "*" in name else PathUse(kind, name, is_optional=True)
+            yield _glob_use(name) if "*" in name else PathUse(kind, name, is_optional=True)
 
 
-def _matching(pattern: str) -> PathUse:
+def _glob_use(pattern: str) -> PathUse:
     start = re.match(r"([^*?[]*/)?", pattern)[0]  # type: ignore[index]
     return PathUse("list", start, pattern[len(start) :], sees_hidden=False)
 
 
-def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathUse]:
+def _open_uses(called: str, names: list[Any], named: dict[str, Any]) -> list[PathUse]:
     last = called.rpartition(".")[2]
     first = text_of(names[0])
     mode = named.get("mode", named.get("filemode"))
@@ -270,9 +270,9 @@ def _opening(called: str, names: list[Any], named: dict[str, Any]) -> list[PathU
     return []
 
 
-def _listing(called: str, folder: str, second: str, named: dict[str, Any]) -> PathUse | None:
+def _listing_use(called: str, folder: str, second: str, named: dict[str, Any]) -> PathUse | None:
     if called in ("glob.glob", "glob.iglob"):
-        use = _matching(folder if named.get("recursive") else folder.replace("**", "*"))
+        use = _glob_use(folder if named.get("recursive") else folder.replace("**", "*"))
         top = joined(named.get("root_dir") or "", use.name)
         return use._replace(name=top, sees_hidden=named.get("include_hidden") is True)
     patterns = {

@@ -38,7 +38,7 @@ VALUE_BYTES_MAX = 20_000
 _HIDES_ARGUMENTS = rb"(?m)^\s*(import|from) .*\b(click|typer|fire|docopt|fileinput|optparse|getopt|cyclopts)\b"
 _OUTPUT_OPTION = r"(?i)-o|--?(out|dest|save|target|log|report|result|export|write|to)[\w-]*"
 GUESSED_ENTRIES_MAX = 3000
-_OF_THE_MACHINE = r"/(dev|proc|sys|run)(/|$)|/\.docker"
+_SYSTEM_PATH = r"/(dev|proc|sys|run)(/|$)|/\.docker"
 
 
 class Target(NamedTuple):
@@ -82,17 +82,17 @@ class Locator(NamedTuple):
             if base is None:
                 return None
             name = posixpath.join(base, name.replace(WORKING_FOLDER, ".", 1)) if base else name
-        if re.search(r"[\0\n]|://|.[\2\3]", name) or re.match(_OF_THE_MACHINE, name) or len(name) > 1024:
+        if re.search(r"[\0\n]|://|.[\2\3]", name) or re.match(_SYSTEM_PATH, name) or len(name) > 1024:
             return None
         names = name.split("/")
         stated = next((place for place, each in enumerate(names) if ANY in each), len(names))
         rest = [re.sub(r"([*?[])", r"[\1]", each) for each in names[stated:]]
         pattern = re.sub(f"{ANY}+", "*", "/".join(filter(None, (*rest, use.pattern if use.kind == "list" else ""))))
         is_bare = all(each in ("", ".", "..", "~", "tmp", UP, SCRIPT_FOLDER, WORKING_FOLDER) for each in names[:stated])
-        path, source = self._ends("/".join(names[:stated]) or ("/" if name.startswith("/") else "."))
+        path, source = self._resolve_paths("/".join(names[:stated]) or ("/" if name.startswith("/") else "."))
         return Target(path, source, pattern, is_guess, is_guess and is_bare and pattern.startswith("*"))
 
-    def _ends(self, name: str) -> tuple[str, Path]:
+    def _resolve_paths(self, name: str) -> tuple[str, Path]:
         first, _, rest = name.partition("/")
         starts = {SCRIPT_FOLDER: (self.inside or ".", self.folder), WORKING_FOLDER: (".", Path())}
         path, folder = starts.get(first, (first or "/", Path(os.path.expanduser(first or "/"))))
@@ -134,10 +134,10 @@ def matches(place: Target, *, sees_hidden: bool) -> Iterator[str]:
 
     Wildcards skip directories of tools or keys, and `**` follows no links. A guess also skips very large directories.
     """
-    return _below(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
+    return _walk_matches(place, "", [each for each in place.pattern.split("/") if each], sees_hidden)
 
 
-def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -> Iterator[str]:
+def _walk_matches(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -> Iterator[str]:
     if not steps:
         yield inner
         return
@@ -145,10 +145,10 @@ def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -
     rest = steps[1:]
     if not re.search(r"[*?[]", step):
         if os.path.exists(place.source / inner / step):
-            yield from _below(place, posixpath.join(inner, step), rest, sees_hidden)
+            yield from _walk_matches(place, posixpath.join(inner, step), rest, sees_hidden)
         return
     if step == "**":
-        yield from _below(place, inner, rest or ["*"], sees_hidden)
+        yield from _walk_matches(place, inner, rest or ["*"], sees_hidden)
     for entry in _entries(place.source / inner, GUESSED_ENTRIES_MAX if place.is_guess else None):
         name = entry.name
         is_folder = entry.is_dir(follow_symlinks=step != "**")
@@ -157,14 +157,14 @@ def _below(place: Target, inner: str, steps: Sequence[str], sees_hidden: bool) -
         if is_folder and not Sieve().passes(Path(entry), place.source, is_folder=True):
             continue
         if is_folder or not (rest or step == "**"):
-            yield from _below(place, posixpath.join(inner, name), steps if step == "**" else rest, sees_hidden)
+            yield from _walk_matches(place, posixpath.join(inner, name), steps if step == "**" else rest, sees_hidden)
 
 
-def _entries(folder: Path, most: int | None) -> Iterator[os.DirEntry[str]]:
+def _entries(folder: Path, count_max: int | None) -> Iterator[os.DirEntry[str]]:
     with suppress(OSError, ValueError), os.scandir(folder) as entries:
-        if most is None:
+        if count_max is None:
             yield from entries
-        elif len(first := list(islice(entries, most + 1))) <= most:
+        elif len(first := list(islice(entries, count_max + 1))) <= count_max:
             yield from first
 
 
@@ -252,7 +252,7 @@ class ScriptNeeds:
             if (
                 use.kind in ("write", "mkdir", "chdir")
                 or place.is_vague
-                or (place.pattern and not self._lists(use, place))
+                or (place.pattern and not self._needs_matches(use, place))
             ):
                 continue
             # A file that the script writes itself need not be sent.
@@ -266,7 +266,7 @@ class ScriptNeeds:
         """Return the directories that the job must have. `request` reflects whether the user agreed to send files."""
         return self.folders | (set() if request.needed == "skip" else self.listed_folders)
 
-    def _lists(self, use: PathUse, place: Target) -> bool:
+    def _needs_matches(self, use: PathUse, place: Target) -> bool:
         """Return whether the matches of a pattern count as needed.
 
         A guessed pattern does not count if the user has already chosen some of its matches. The run then shows whether
@@ -384,9 +384,9 @@ class ScriptNeeds:
                 )
                 missing[name] = missing.get(name) or (use.kind in ("read", "list") and not use.is_optional)
         if self.request.needed != "skip" and (needed := [name for name, is_needed in missing.items() if is_needed]):
-            way = "use quorate run, which sends directories" if "/" in "".join(needed) else "choose it under Files"
+            advice = "use quorate run, which sends directories" if "/" in "".join(needed) else "choose it under Files"
             what = f"{self._name} reads {some(needed)}, which is not among the files"
-            raise UnsentFiles(what, fix=f'{way}; or tick "run without missing files"')
+            raise UnsentFiles(what, fix=f'{advice}; or tick "run without missing files"')
         if names := [name for name in missing if re.fullmatch(r"[^\s:]*[./][^\s:]*", name)]:
             self.request.note(f"{self._name} looks for {some(names)}, and will not find that among the files")
 

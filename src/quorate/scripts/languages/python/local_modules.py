@@ -34,7 +34,7 @@ _BY_PATH = ("run_path", "spec_from_file_location", "SourceFileLoader")
 _BY_FOLDER = ("pkgutil.iter_modules", "pkgutil.walk_packages")
 _ADDS_FOLDER = ("sys.path.insert", "sys.path.append", "sys.path.extend", "site.addsitedir")
 _COMPUTES = re.compile(rb"sys\b.*\bpath|import_?(lib|_)|runpy|pkgutil|pydoc|addsitedir|discover")
-_TELLING = re.compile(r"[^\W_]")
+_HAS_ALNUM = re.compile(r"[^\W_]")
 """A module pattern must contain a letter or a digit, or it would match the whole directory."""
 _EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
 ANY = "*"
@@ -100,7 +100,7 @@ class OwnModules:
         self._roots |= dict.fromkeys((layout.folder, *layout.first), Rank.FIRST)
         self.tops: set[str] = set()
         self._imports: dict[WantedModule, bool] = {}
-        self._due: deque[WantedModule] = deque()
+        self._pending: deque[WantedModule] = deque()
         self.found: dict[str, OwnModule] = {}
         self.used: dict[Path, None] = {}
         self.needs: tuple[int, ...] = ()
@@ -143,8 +143,8 @@ class OwnModules:
             self._follow()
 
     def _follow(self) -> None:
-        while self._due:
-            one = self._due.popleft()
+        while self._pending:
+            one = self._pending.popleft()
             top = one.name.partition(".")[0]
             if top == "quorate" or top in sys.builtin_module_names or FrozenImporter.find_spec(top):
                 continue
@@ -152,7 +152,7 @@ class OwnModules:
             for root, rank in sorted(self._roots.items(), key=lambda pair: -pair[1]):
                 may_win = rank is Rank.FIRST or not is_provided(top)
                 if may_win and (rank is not Rank.SPARE or self._may_be_installed(one, top)):
-                    self._look(one, root, rank)
+                    self._search_root(one, root, rank)
 
     def _may_be_installed(self, one: WantedModule, top: str) -> bool:
         """Return whether to search the directories that are importable only if the project is installed.
@@ -163,7 +163,7 @@ class OwnModules:
         is_needed = one.reach is not Reach.HARMLESS or top in self.tops
         return is_needed and not any(any(_files_of(root, [top])) for root in others if ANY not in top)
 
-    def _look(self, one: WantedModule, root: Path, rank: Rank) -> None:
+    def _search_root(self, one: WantedModule, root: Path, rank: Rank) -> None:
         is_name = "." not in one.name and not one.is_guessed and not is_provided(one.name)
         is_name = is_name and one.name not in PACKAGE_OF  # prefer a known package to a directory of that name
         is_bare = is_name and not any(_files_of(root, [one.name]))  # it may be a namespace package
@@ -186,11 +186,11 @@ class OwnModules:
                 raise BadScript(f"{known.local} and {local} would have the same path in the job", field=path, fix=fix)
             if known.reach >= reach:
                 return
-        if fault := path_fault(path):
+        if problem := path_fault(path):
             if reach is not Reach.SURELY:
                 return
             raise BadScript(
-                f"the path of this module {fault}",
+                f"the path of this module {problem}",
                 field=path,
                 fix="rename the module, or run the command from another directory",
             )
@@ -252,8 +252,8 @@ class OwnModules:
             wanted = [_absolute(name.partition(":")[0], start) for name in names.values(given[0]) for start in starts]
             if called in _BY_NAME[:2] and isinstance(given[0], ast.Constant) and ANY not in wanted[0]:
                 self._add(WantedModule(wanted[0], place.place, min(place.reach, Reach.PERHAPS)))  # may be generated
-            if not all(map(_TELLING.search, wanted)):
-                wanted = list(filter(_TELLING.search, wanted + _texts(file)))
+            if not all(map(_HAS_ALNUM.search, wanted)):
+                wanted = list(filter(_HAS_ALNUM.search, wanted + _list_constants(file)))
             self._want(f"{name}.__main__" if called.startswith("runpy") else name for name in wanted)
             if called == "__import__" and given[1:]:
                 self._want(f"{name}.{one}" for name in wanted for one in names.values(given[-1]))
@@ -277,7 +277,7 @@ class OwnModules:
     def _add(self, one: WantedModule) -> None:
         if one not in self._imports:
             self._imports[one] = False
-            self._due.append(one)
+            self._pending.append(one)
 
     def _add_roots(self, texts: list[str], is_first: bool) -> None:
         for text in texts:
@@ -289,7 +289,7 @@ class OwnModules:
     def _add_root(self, root: Path, is_first: bool) -> None:
         if self._roots.get(root, -1) < (rank := Rank.FIRST if is_first else Rank.LAST):
             self._roots[root] = rank
-            self._due.extend(self._imports)
+            self._pending.extend(self._imports)
 
 
 def _files_of(folder: Path, names: list[str]) -> Iterator[Path]:
@@ -338,7 +338,7 @@ def _absolute(name: str, package: str) -> str:
     return f"{package.rsplit('.', len(name) - len(rest) - 1)[0]}.{rest}".strip(".") if rest != name else name
 
 
-def _texts(file: PythonFile) -> list[str]:
+def _list_constants(file: PythonFile) -> list[str]:
     """Return the string constants that could be module names."""
     values = (node.value for node in file.reach if isinstance(node, ast.Constant) and isinstance(node.value, str))
     return [value.partition(":")[0] for value in values if re.fullmatch(r"[\w.:]{1,200}", value)]
@@ -413,13 +413,13 @@ class ComputedNames:
             case ast.Call(called, given):
                 name = self._file.dotted(called)
                 is_method = isinstance(called, ast.Attribute) and not name.startswith(("os.", "pathlib."))
-                yield from _called(name, each(*([called.value] if is_method else []), *given))  # type: ignore[attr-defined]
+                yield from _evaluate_call(name, each(*([called.value] if is_method else []), *given))  # type: ignore[attr-defined]
 
     def _is(self, node: ast.AST, name: str) -> bool:
         return self._file.dotted(node) == name
 
 
-def _called(name: str, choices: Iterator[tuple[str, ...]]) -> Iterator[str]:
+def _evaluate_call(name: str, choices: Iterator[tuple[str, ...]]) -> Iterator[str]:
     if name.endswith(".join") and not name.startswith("os."):
         return
     if work := _CALLS.get(name.rpartition(".")[2]):
