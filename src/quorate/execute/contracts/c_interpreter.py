@@ -1,8 +1,8 @@
-"""Runs contracts on the C machine, compiled to WebAssembly (`mhr.wasm`, built by `device/build_wasm.py`).
+"""Runs contracts on the C bytecode interpreter, compiled to WebAssembly (`mhr.wasm`, built by `device/build_wasm.py`).
 
 It gives the same outcomes as the reference interpreter, about a hundred times faster. One instance serves all runs and
-keeps nothing between them: the machine has no global variables, clears the contract's memory before each run, and reads
-only what it wrote in the same run. If a run needs more memory than the instance has, the run starts again with more.
+keeps no state: the interpreter has no global variables, clears the contract's memory before each run, and reads only
+what it wrote in the same run. A run that needs more memory than the instance has is restarted with more.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ KEPT_BYTES_MAX: Final = 64 * MIB
 """If a run makes the instance larger than this, the instance is replaced afterwards."""
 _ALIGNMENT: Final = 8
 _HEAD: Final = struct.Struct("<II")
-"""Size of the request, size of the area; see device/freestanding/wasm.c."""
+"""The request header: the sizes of the request and of the working area (see device/freestanding/wasm.c)."""
 
 
 def _config() -> wasmtime.Config:
@@ -41,10 +41,10 @@ def _config() -> wasmtime.Config:
 
 
 class MachineEngine:
-    """Runs one contract at a time. Not thread-safe."""
+    """Runs one contract at a time on the C interpreter. Not thread-safe."""
 
     def __init__(self, module: bytes = b"") -> None:
-        """`module` has the bytes of `mhr.wasm`. Pass them if this process may not read files."""
+        """Compile the interpreter. Pass the bytes of `mhr.wasm` as `module` if this process may not read files."""
         self._engine = wasmtime.Engine(_config())
         self._module = wasmtime.Module(self._engine, module or MODULE.read_bytes())
         self._begin()
@@ -58,20 +58,20 @@ class MachineEngine:
         self._refresh_view()
 
     def _refresh_view(self) -> None:
-        """Finds the address of the memory. It changes only when the memory grows, which only `_provide` does. Looking
-        it up at each access would take a third of the time of a small contract."""
+        """Cache a view of the instance's memory, which moves only when `_ensure_memory` grows it. Looking it up at each
+        access would take a third of the run time of a small contract."""
         self._seen = memoryview(self._memory.get_buffer_ptr(self._store)).cast("B")
 
     @property
     def memory_bytes(self) -> int:
-        """The present size of the instance's memory."""
+        """Return the current size of the instance's memory."""
         return len(self._seen)
 
     def run(
         self, binary: bytes, call: Call, state: ContractState | None, context: Context, address: bytes | None = None
     ) -> CallEnd:
-        """Loads, verifies and runs a contract, like `load` and `run` of the reference. Raises BadContract,
-        UnknownFunction, WrongArguments, TooLarge, and EngineFault if this machine lacks memory."""
+        """Load, verify and run a contract, like the reference interpreter's `load` and `run`. Raise BadContract,
+        UnknownFunction, WrongArguments, TooLarge, or EngineFault if this machine lacks memory."""
         request = encode_request(binary, call, state, context, address)
         area_bytes = AREA_BYTES_FIRST
         while area_bytes <= AREA_BYTES_MAX:
@@ -105,8 +105,8 @@ class MachineEngine:
         return bytes(self._seen[at : at + size])
 
     def _enter(self) -> int:
-        """Calls `answer`, which has no parameters and one 32-bit result. The package would look up its type on every
-        call, which costs as much as running a small contract. Raises Trap and WasmtimeError, like the package."""
+        """Call the export `answer` through the C interface, and return its i32 result. Raise Trap or WasmtimeError.
+        wasmtime's Python wrapper would look up the type on every call, which costs as much as a small contract."""
         result, trap = bindings.wasmtime_val_t(), ctypes.POINTER(bindings.wasm_trap_t)()
         error = bindings.wasmtime_func_call(self._store._context(), self._entry, None, 0, result, 1, trap)
         if error:

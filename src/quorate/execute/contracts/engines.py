@@ -13,7 +13,7 @@ from quorate.language.state import ContractState
 from quorate.language.verify import VerifiedContract, load
 
 _KEPT: Final = 16
-"""How many verified or compiled contracts an engine keeps, so that further calls cost only the run."""
+"""The number of verified or compiled contracts that an engine caches."""
 
 
 class CallRequest(NamedTuple):
@@ -32,7 +32,7 @@ CallEngine = Callable[[CallRequest], CallEnd]
 
 
 def reference_engine() -> CallEngine:
-    """The reference interpreter, which is the specification."""
+    """Return the reference interpreter, which defines the correct behaviour."""
     loaded = lru_cache(_KEPT)(load)
 
     def run(request: CallRequest) -> CallEnd:
@@ -51,7 +51,7 @@ def machine_engine() -> CallEngine:
 
 
 def translation_engine() -> CallEngine:
-    """Each contract translated to WebAssembly."""
+    """Return the engine that translates each contract to WebAssembly."""
     from quorate.execute.contracts.translated_engine import TranslationEngine
 
     engine = TranslationEngine()

@@ -1,8 +1,6 @@
-"""Converts contract calls: the input of the task for the engine, and the engine's outcome into the bytes that are voted
-on.
+"""Converts a task's input into a contract call, and the call's outcome into the bytes that members vote on.
 
-Bytecode and WebAssembly contracts both end with the `CallEnd` of the contract machine, and are treated alike from here
-on.
+Bytecode and WebAssembly contracts both produce a `CallEnd`, so this module treats them alike.
 """
 
 from __future__ import annotations
@@ -35,12 +33,12 @@ STATUSES: Final = {
     Trap.OUTPUT_LIMIT: RunStatus.OUTPUT_LIMIT,
     Trap.ABORTED: RunStatus.ABORTED,
 }
-"""Traps that ordinary programs have too. The status of all others is `contract_trap`, and the outcome says which one it
-was."""
+"""The traps that ordinary programs have too. All others get the status `contract_trap`, and are named in the
+outcome."""
 
 
 def arguments_of(stdin: bytes) -> tuple[host.Argument, ...]:
-    """The arguments in the input of a call. Raises WrongArguments if the requester sent something else."""
+    """Parse the arguments from the input of a call. Raise WrongArguments if the input is malformed."""
     try:
         values = decode(stdin, CallArguments).values
     except PeerError as fault:
@@ -54,7 +52,7 @@ def arguments_of(stdin: bytes) -> tuple[host.Argument, ...]:
 
 
 def arguments_value(arguments: tuple[host.Argument, ...]) -> CallArguments:
-    """The arguments as a value. Raises WrongArguments for a number that does not fit into a cell."""
+    """Convert arguments to their wire form. Raise WrongArguments for a number outside the signed 64-bit range."""
     values = []
     for argument in arguments:
         if isinstance(argument, bytes):
@@ -80,7 +78,7 @@ def context_of(world: CallWorld) -> host.Context:
 
 
 def state_of(world: CallWorld) -> ContractState:
-    """The state of the call. Raises InvalidField if it is not the one that the call names."""
+    """Parse the contract's state. Raise InvalidField if it is malformed, or is not the state that the call names."""
     try:
         state = ContractState.decode(world.state)
     except MalformedBytes as fault:
@@ -91,7 +89,7 @@ def state_of(world: CallWorld) -> ContractState:
 
 
 def outcome_value(outcome: host.CallEnd, state: ContractState) -> CallOutcome:
-    """The outcome of a call on `state`. Raises MalformedBytes if it is too large for the ledger."""
+    """Convert the outcome of a call on `state` to its wire form. Raise MalformedBytes if too large for the ledger."""
     return CallOutcome(
         status=outcome.status.value,
         trap=outcome.trap.name.lower(),
@@ -111,8 +109,8 @@ def outcome_value(outcome: host.CallEnd, state: ContractState) -> CallOutcome:
 
 
 def next_state(state: ContractState, outcome: CallOutcome) -> bytes:
-    """The bytes of the state after `outcome`; empty if nothing changes. Raises MalformedBytes if the changes lead to
-    another state than `outcome` names."""
+    """Return the encoded state after `outcome`, or b"" if nothing changes. Raise MalformedBytes if the changes do not
+    produce the state key in `outcome`."""
     if outcome.status != "ok" or outcome.state == state.key:
         return b""
     after = state.updated((change.key, change.value) for change in outcome.changes)
@@ -134,7 +132,7 @@ def status_of(outcome: host.CallEnd) -> RunStatus:
 
 
 def ended(outcome: host.CallEnd, state: ContractState, output_bytes: int) -> tuple[RunStatus, bytes]:
-    """How the call ended, and its outcome in bytes. If the outcome is larger than the job or the ledger allows, the
+    """Return the call's status and its encoded outcome. If the outcome is larger than the job or the ledger allows, the
     call fails as `output_limit` and changes nothing."""
     try:
         data = encode(outcome_value(outcome, state))

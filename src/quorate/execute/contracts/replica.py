@@ -168,7 +168,7 @@ class Replica:
         raise AssertionError(f"expected code {code!r}, and {function} returned {answer.results}")
 
     def _paid(self, sender: bytes, deposit: int) -> dict[bytes, int]:
-        """The balances with the deposit in the contract's account."""
+        """Return a copy of the balances with the deposit moved from the sender to the contract."""
         balances = {self.self_id: 0, sender: 0, **self.balances}
         if not 0 <= deposit <= balances[sender]:
             raise UnaffordableJob(

@@ -1,12 +1,11 @@
-"""Calls of contracts as tasks of a worker.
+"""Runs contract calls as tasks of a worker.
 
-A bytecode contract runs on one of two engines with the same outcomes. The C machine runs any contract at once. The
-translation to WebAssembly compiles each contract first, and is then about ten times faster. Operators choose the engine
-in the settings of the pool. A WebAssembly contract runs on wasmtime.
+A WebAssembly contract runs on wasmtime. A bytecode contract runs on one of two engines with the same outcomes, which
+the operator chooses in the pool's settings. The C interpreter ("machine") starts any contract at once. The translation
+to WebAssembly compiles each contract first, and is then about ten times faster.
 
-The C machine is compiled at the first call (30 ms), because most workers never run a contract. Its file is read
-earlier, since a worker cannot open files inside its jail. For the same reason, the code of the translation is imported
-before the jail, and only if the settings ask for it.
+The C interpreter is compiled at the first call (30 ms), because most workers never run a contract. A jailed worker
+cannot open files, so the interpreter is read, and the translation imported if selected, before the jail is applied.
 """
 
 from __future__ import annotations
@@ -32,19 +31,18 @@ from quorate.model.units import Digest
 
 CYCLES_MOST: Final = (1 << 63) - 1
 AHEAD_OF_TIME: Final = "full"
-"""Contracts of this tier are stored as machine code. Those of tier light are compiled again by each worker."""
+"""The tier of contracts whose machine code is cached. Each worker compiles contracts of the tier "light" again."""
 
 Calling: TypeAlias = Callable[[Call, ContractState, Context, Digest], CallEnd]
 
 
 def is_contract(program: bytes) -> bool:
-    """Whether the bytes are a contract of either form. Raises a UserError for an invalid module."""
+    """Return whether the bytes are a bytecode or WebAssembly contract. May raise a UserError for an invalid module."""
     return program.startswith(MAGIC) or is_wasm_contract(program)
 
 
 class LoadedContract(NamedTuple):
-    """A loaded contract. `call` runs it. `artefact` is its machine code, if that is stored. Bytecode has no
-    `module`."""
+    """A contract ready to `call`. `artefact` is its machine code, if that is to be cached. Bytecode has no `module`."""
 
     memory_bytes: int
     call: Calling
@@ -53,7 +51,7 @@ class LoadedContract(NamedTuple):
 
 
 class CallRunner:
-    """Runs one call at a time. Not thread-safe."""
+    """Loads contracts, and runs one call at a time. Not thread-safe."""
 
     def __init__(self, contract_engine: str = MACHINE) -> None:
         self._modules = ContractEngine()
@@ -62,8 +60,7 @@ class CallRunner:
         self._translated = _translator() if contract_engine == TRANSLATION else None
 
     def load(self, program: bytes, artefact: bytes, *, wants_artefact: bool) -> LoadedContract:
-        """Loads a contract. Raises a UserError if the engine finds it invalid now. A contract that is too large to
-        translate runs on the C machine."""
+        """Load a contract, or raise a UserError if it is invalid. Bytecode too large to translate is interpreted."""
         if not program.startswith(MAGIC):
             return self._module(program, artefact, wants_artefact)
         memory_bytes = declared_memory(program)
@@ -96,8 +93,8 @@ class CallRunner:
             raise HostFault(str(fault)) from None
 
     def run(self, ready: LoadedContract, task: Task, on_repeat: Callable[[], None] = lambda: None) -> RunEnd:
-        """Runs a call. Raises a UserError if contract, function or arguments are invalid, and HostFault if this machine
-        fails. `on_repeat` is called before a crashed call is repeated to find its bill."""
+        """Run a call. Raise a UserError for an invalid contract, function or arguments, and HostFault if this machine
+        fails. `on_repeat` is called before a crashed call is repeated to measure the cycles to bill."""
         world = decode(task.world, CallWorld)
         state = state_of(world)
         if ready.memory_bytes > task.limits.memory_bytes:
@@ -120,7 +117,7 @@ class CallRunner:
 
 
 def _translator() -> Callable[[bytes], Calling]:
-    """Returns a function that translates and compiles a binary, so that it can be called."""
+    """Return a function that translates and compiles a bytecode binary into a callable."""
     from quorate.execute.contracts.translated_engine import TranslationEngine
     from quorate.language.verify import load
 

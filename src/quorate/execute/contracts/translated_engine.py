@@ -1,8 +1,8 @@
-"""Runs translated contracts on wasmtime. Each run has its own instance and store.
+"""Runs bytecode contracts that were translated to WebAssembly on wasmtime. Each run has its own instance and store.
 
 The engine's settings cannot change outcomes: the module has no floats, uses no fuel, and counts its own cycles. Only
-the depth of the native stack depends on the compiler. If a run reaches that limit, which 1,024 cells hardly can, the
-reference interpreter runs it again from the start.
+native stack use depends on the compiler. If the native stack overflows, which is unlikely with the bytecode's stack of
+1,024 cells, the reference interpreter runs the call again from the start.
 """
 
 from __future__ import annotations
@@ -61,25 +61,23 @@ class TranslationEngine:
         self._define_host()
 
     def compile(self, contract: VerifiedContract) -> CompiledTranslation:
-        """Translates and compiles a contract. Raises TooLarge if the translation is too large."""
+        """Translate and compile a contract. Raise TooLarge if the translation is too large."""
         translation = translate(contract)
         return self._program(translation, wasmtime.Module(self._engine, translation.module))
 
     def artefact(self, program: CompiledTranslation) -> bytes:
-        """The machine code, for `load`."""
+        """Return the serialized machine code, for `load`."""
         return bytes(program.module.serialize())
 
     def load(self, contract: VerifiedContract, artefact: bytes) -> CompiledTranslation:
-        """Like `compile`, but loads an artefact of this engine and this contract. The artefact is native code that
-        nothing checks again, so the caller must have verified it."""
+        """Load a contract from this engine's `artefact`. That is native code, so the caller must have verified it."""
         return self._program(translate(contract), wasmtime.Module.deserialize(self._engine, artefact))
 
     def _program(self, translation: Translation, module: wasmtime.Module) -> CompiledTranslation:
         return CompiledTranslation(translation, module, self._linker.instantiate_pre(module))
 
     def run(self, program: CompiledTranslation, call: Call, state: ContractState | None, context: Context) -> CallEnd:
-        """Runs a call, with the outcome of the reference. Raises UnknownFunction, WrongArguments and TooLarge like the
-        reference, and EngineFault."""
+        """Run a call, with the same outcome and errors as the reference interpreter. Raise EngineFault on failure."""
         session = TranslatedRun(program.translation, call, state, context)
         self._failure = None
         store = wasmtime.Store(self._engine)
@@ -98,7 +96,7 @@ class TranslationEngine:
     def _run(
         self, store: wasmtime.Store, program: CompiledTranslation, session: TranslatedRun, name: str
     ) -> CallEnd | None:
-        """The outcome, or None if the native stack was too small."""
+        """Return the outcome, or None if the native stack overflowed."""
         names = [export.name for export in program.translation.contract.binary.exports]
         exports: Any = program.linked.instantiate(store).exports(store)
         pointer = exports["memory"].data_ptr(store)
@@ -125,7 +123,7 @@ class TranslationEngine:
     def _host_call(self) -> Any:
         @bindings.wasmtime_func_unchecked_callback_t  # type: ignore[untyped-decorator]
         def host(environment: Any, caller: Any, values: Any, count: int) -> int:
-            # No exception may pass through native code. A negative answer makes the module stop itself.
+            # Exceptions must not unwind through native code. A negative result makes the module stop itself.
             try:
                 assert self._session is not None
                 values[0].i64 = self._session.host(values[0].i32, values[1].i64)
@@ -137,7 +135,7 @@ class TranslationEngine:
         return host
 
     def _define_host(self) -> None:
-        """Defines the host function with the C interface, because calls through the package take 13 microseconds."""
+        """Define the host function through the C interface, because wasmtime's Python wrapper takes 13 µs per call."""
         kind = wasmtime.FuncType([wasmtime.ValType.i32(), wasmtime.ValType.i64()], [wasmtime.ValType.i64()])
         module, name = (ctypes.create_string_buffer(part.encode()) for part in IMPORT)
         sizes = [len(part) for part in IMPORT]

@@ -21,7 +21,7 @@ REJECTIONS: Final = {UnknownFunction: "function", WrongArguments: "arguments", T
 
 
 class Difference(NamedTuple):
-    """A vector for which an engine gave another result."""
+    """A vector for which an engine's result differs from the expected one."""
 
     name: str
     expected: Json
@@ -33,7 +33,7 @@ def _argument(form: Json) -> Argument:
 
 
 def request_of(vector: Json, binaries: Json) -> CallRequest:
-    """The request in `vector`. `binaries` are the contracts in its file."""
+    """Build the request of `vector`. `binaries` holds the contracts of the vector's file by name."""
     call, context = vector["call"], vector.get("context", {})
     balances = {bytes.fromhex(account): int(amount) for account, amount in context.get("balances", {}).items()}
     entries, binary = vector.get("state", {}), str(vector["container"])
@@ -56,7 +56,7 @@ def entries_form(entries: Iterable[tuple[bytes, bytes]]) -> Json:
 
 
 def expectation_of(outcome: CallEnd, state: ContractState | None) -> Json:
-    """The outcome as JSON. Zero or empty fields are left out, except for the first four."""
+    """Return the outcome as JSON. Zero or empty fields are left out, except for status, trap, pc and cycles."""
     form: Json = {
         "status": str(outcome.status),
         "trap": outcome.trap.name,
@@ -74,7 +74,7 @@ def expectation_of(outcome: CallEnd, state: ContractState | None) -> Json:
 
 
 def observe(vector: Json, binaries: Json, engine: CallEngine) -> Json:
-    """The result of `engine` for `vector`, in the form of the vector's expected result."""
+    """Run `vector` on `engine`, and return the result in the format of the vector's expected result."""
     request = request_of(vector, binaries)
     try:
         return expectation_of(engine(request), request.state)
@@ -85,7 +85,7 @@ def observe(vector: Json, binaries: Json, engine: CallEngine) -> Json:
 
 
 def differences(file: Json, engine: CallEngine) -> Iterator[Difference]:
-    """The vectors of a file for which `engine` gives another result. Raises InvalidField if the file has no vectors."""
+    """Yield each vector that `engine` gets wrong. Raise InvalidField if `file` is not a valid file of vectors."""
     try:
         binaries, vectors = file["containers"], file["vectors"]
         for vector in vectors:

@@ -1,4 +1,4 @@
-"""Adds the pins to a command: the loader and the shim, which `make shim` builds from `c/`, and their settings."""
+"""Makes a command deterministic by adding a preloaded shim and a loader (`make shim` builds both from `c/`)."""
 
 from __future__ import annotations
 
@@ -18,24 +18,24 @@ SHIM = "/dev/job/shim.so"
 SETTINGS = "/dev/job/pins"
 LOADER = "/usr/lib64/ld-linux-x86-64.so.2"
 STATE_BYTES = 1600 * KIB
-"""`struct job` of `c/shim.h` lies among the files of the job, and must not take their room."""
+"""Extra disk quota for the shim's state (`struct job` in `c/shim.h`), which is stored with the job's files."""
 ENVIRONMENT = ("PYTHONHASHSEED=0", "TQDM_MAXINTERVAL=inf")
-"""Without the second, a thread of tqdm redraws bars by the real time."""
+"""Without TQDM_MAXINTERVAL, a thread of tqdm redraws progress bars depending on real time."""
 ONE_CORE_ENVIRONMENT = (
     "POLARS_ROW_GROUP_PREFETCH_SIZE=1",
     "POLARS_RECORD_BATCH_PREFETCH_SIZE=1",
     "POLARS_MAX_CONCURRENT_SCANS=1",
 )
-"""Even with one core, polars reads several parts of a file at once, and adds them up as they arrive."""
+"""Even with one core, polars would read several parts of a file at once, and sum them in order of arrival."""
 IMAGE_ENVIRONMENT = ("GLIBC_TUNABLES=glibc.cpu.hwcaps=-AVX512F,-AVX512CD,-AVX512BW,-AVX512DQ,-AVX512VL,-FMA4",)
-"""An image keeps its own loader and its `cpuid`, so it sees the real processor."""
+"""Hides processor features from glibc in a container, which keeps its own loader and so sees the real `cpuid`."""
 PROCESSOR = (
     "processor\t: {core}\nvendor_id\t: GenuineIntel\ncpu family\t: 6\nmodel\t\t: 60\nmodel name\t: x86-64-v3\n"
     "cpu MHz\t\t: 2000.000\nphysical id\t: 0\nsiblings\t: {cores}\ncore id\t\t: {core}\ncpu cores\t: {cores}\n"
     "flags\t\t: fpu tsc cx8 cmov mmx fxsr sse sse2 lm pni pclmulqdq ssse3 fma cx16 sse4_1 sse4_2 movbe popcnt aes "
     "xsave avx f16c lahf_lm abm bmi1 avx2 bmi2\n\n"
 )
-"""As in `c/processor.c`."""
+"""The simulated /proc/cpuinfo entry of one core. It must match `c/processor.c`."""
 
 
 def locate_shim(edition: int) -> Path:
@@ -66,7 +66,7 @@ def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
 
 @cache
 def pins_digest(edition: int = 1) -> bytes:
-    """Return the digest of the pins. It is part of the runtime's name, as providers with other pins would disagree."""
+    """Return the digest of shim, loader and settings. It is in the runtime's name, since results depend on them."""
     environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
     parts = [_built(locate_shim(edition).name), _built("loader.bin"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()

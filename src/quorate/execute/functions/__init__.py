@@ -1,1 +1,2 @@
-"""Functions that an operator installs and sells: entry points of the group `quorate.functions`. Begin at `worker`."""
+"""Functions that an operator installs and sells, as entry points of the group `quorate.functions`. See `worker`
+first."""

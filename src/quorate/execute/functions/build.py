@@ -12,7 +12,7 @@ from quorate.model.units import MIB
 
 
 def files_below(path: Path) -> dict[str, Path]:
-    """The files of a folder by their relative names. A file stands for itself, without a name."""
+    """Return a directory's files by relative path, without `__pycache__`. A single file gets the key ""."""
     if not path.is_dir():
         return {"": path}
     found = {str(file.relative_to(path)): file for file in path.rglob("*") if file.is_file()}
@@ -24,7 +24,7 @@ def named_digests(files: Mapping[str, Path]) -> list[bytes]:
 
 
 def stamps_of(paths: Iterable[Path | bytes]) -> dict[bytes, str]:
-    """A stamp changes when its file is written, replaced or removed. That of a missing file is empty."""
+    """Return for each path a stamp that changes when the file is written, replaced or removed ("" if missing)."""
     return {os.fsencode(path): _stamp_of(path) for path in paths}
 
 

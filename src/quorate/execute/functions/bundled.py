@@ -1,5 +1,5 @@
-"""The self-tests of `quorate_functions`. They stand here because any change to that package changes its build, and
-providers of different releases could then no longer vote together."""
+"""The self-tests of the package `quorate_functions`. They are kept here because any change to that package changes its
+build digest, and providers of different releases could then no longer vote together."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _EXAMPLES = {
 
 
 def add_self_test(function: object, target: str) -> None:
-    """Leaves the functions of other packages as they are."""
+    """Attach a self-test to `function` if `target` names a bundled function."""
     if target in _EXAMPLES:
         data, arguments, answer = _EXAMPLES[target]
         vars(function).update(quorate_api=API, example=lambda: (data, arguments, {}), answer=answer)

@@ -25,7 +25,7 @@ _FUNCTION_NAMES, _LOCAL_NAMES = 1, 2
 _END, _GLOBAL_GET, _REF_NULL, _REF_FUNC = 0x0B, 0x23, 0xD0, 0xD2
 _INTEGER_CONSTANTS: Final = (0x41, 0x42)
 NULL: Final = -1
-"""Stands for the null reference where a function index is expected."""
+"""Represents the null reference where a function index is expected."""
 _FIXED_OPERAND: Final = {0x43: 4, 0x44: 8}
 _VECTOR: Final = 0xFD
 _PASSIVE, _WITH_INDEX, _WITH_EXPRESSIONS = 1, 2, 4
@@ -33,7 +33,7 @@ _FUNCTION_INDEXES: Final = 0
 
 
 class ModuleGlobal(NamedTuple):
-    """A global. Its first `value` is None unless it is a constant integer."""
+    """A global variable. `value` is its initial value, or None if that is not a constant integer."""
 
     kind: str
     is_mutable: bool
@@ -41,7 +41,7 @@ class ModuleGlobal(NamedTuple):
 
 
 def signed_number(reader: Reader) -> int:
-    """A signed LEB128 integer."""
+    """Read a signed LEB128 integer."""
     start = reader.at
     value = reader.wide_number()
     bits = 7 * (reader.at - start)
@@ -49,7 +49,7 @@ def signed_number(reader: Reader) -> int:
 
 
 def printable(name: str) -> str:
-    """A name from a stranger's module, fit for one line of a terminal."""
+    """Shorten and sanitize a name from an untrusted module, so that it is safe to print."""
     return "".join(letter if " " <= letter <= "~" else "?" for letter in name[:80])
 
 
@@ -73,7 +73,7 @@ def _constant(reader: Reader) -> int | None:
 
 
 def _parts(reader: Reader) -> Iterator[tuple[int, Reader]]:
-    """The id and contents of the first sections of a module, or of the first parts of its name section."""
+    """Yield the id and contents of each section or name subsection, up to SECTIONS_MAX + 1 of them."""
     for _ in range(SECTIONS_MAX + 1):
         if reader.at < reader.end:
             part, start = reader.byte(), reader.skip(reader.number())
@@ -90,7 +90,7 @@ def _unreadable(what: str) -> NotProvable:
 
 
 def _validate(module: bytes) -> None:
-    """Raise MalformedModule for an invalid module, or with other words for one whose features cannot be decoded."""
+    """Raise MalformedModule if the module is invalid, or uses features that the translation cannot decode."""
     try:
         validate(module, SETTINGS)
     except MalformedModule as fault:
@@ -104,7 +104,7 @@ def _validate(module: bytes) -> None:
 
 
 class ValidModule:
-    """A valid module. Raises TooLarge, NotWasm or MalformedModule."""
+    """A validated module. The constructor raises TooLarge, NotWasm, MalformedModule or NotProvable."""
 
     def __init__(self, data: bytes) -> None:
         if len(data) > MODULE_BYTES_MAX:
@@ -129,8 +129,8 @@ class ValidModule:
         self._sections = sections.sections_of(data)
         _validate(data)
         self.outline = sections.outline(data)
-        # wasmtime also accepts a reference type in two bytes. Read as one, it would shift all that follows, and an
-        # author could make the translation see other functions than any engine does.
+        # wasmtime also accepts two-byte reference types. Parsing such a type as one byte would shift everything after
+        # it, so an attacker could make the translation see different functions than an engine does.
         if self.outline.imports != sections.outline(data, SECOND_ENGINE).imports:
             raise _unreadable("an import whose type has the long encoding")
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
@@ -140,7 +140,7 @@ class ValidModule:
         return _parts(Reader(self.data, len(sections.MAGIC), len(self.data)))
 
     def _items(self, section: int) -> Iterator[Reader]:
-        """The reader of a section, once for each of its items."""
+        """Yield the section's reader once per item. The caller must read exactly one item each time."""
         if section in self._sections:
             reader = Reader(self.data, *self._sections[section])
             for _ in range(reader.count()):
@@ -229,7 +229,7 @@ class ValidModule:
             yield address, self.data[start : reader.at]
 
     def _names(self, wanted: int) -> Reader:
-        """One part of the first name section. Reading it raises MalformedModule if there is none."""
+        """Return a reader for a subsection of the first name section. If it is missing, reads raise MalformedModule."""
         for section, names in self._all_sections():
             if section == 0 and names.text() == "name":
                 return next((reader for part, reader in _parts(names) if part == wanted), Reader(b"", 0, 0))
@@ -244,7 +244,7 @@ class ValidModule:
         return names | {index: name for name, (kind, index) in exports if kind == "func"}
 
     def name_of(self, function: int) -> str:
-        """What to call a function in a refusal."""
+        """Return a function's name for use in error messages."""
         return printable(self._function_names.get(function, f"function {function}"))
 
     def local_names(self, function: int) -> dict[int, str]:
@@ -260,5 +260,5 @@ class ValidModule:
 def too_large(
     what: str, limit: int, fix: str = "build it with optimisation, or prove a smaller function"
 ) -> NotProvable:
-    """The module is fine, but the bytecode has no room for it."""
+    """Return the error for a valid module that exceeds a limit of the bytecode."""
     return NotProvable(f"the module has too many {what} for a proof", field="module", limit=str(limit), fix=fix)

@@ -1,8 +1,7 @@
-"""The code of one function as it grows, and what is known about each cell of its operand stack.
+"""Builds the assembly of one function, and tracks the range of values of each 64-bit cell on its operand stack.
 
-An i32 is any cell with the right low 32 bits. Each operand has bounds, so the mask is applied only where the high bits
-would matter, and no ADD or MUL can overflow. Between blocks, in locals and across calls an i32 is unsigned.
-An i64 is a whole cell.
+An i64 is a whole cell. For an i32 only the low 32 bits count. With the known bounds, a mask is applied only where the
+high bits would matter, and no ADD or MUL can overflow. Between blocks, in locals and across calls an i32 is unsigned.
 """
 
 from __future__ import annotations
@@ -19,17 +18,17 @@ SIGN: Final = 1 << 31
 MASK: Final = (1 << 32) - 1
 CODE_BYTES_MAX: Final = 65_535
 TO_SIGNED: Final = (f"PUSH {SIGN}", "XOR", f"PUSH {SIGN}", "SUB")
-"""From an unsigned i32."""
+"""The code that converts an unsigned i32 to a signed one."""
 STOP: Final = "STOP "
-"""Begins a line that stands for something without a translation, and names it. It becomes an endless loop."""
+"""The prefix of a placeholder line, followed by the name of the untranslatable feature. It becomes an endless loop."""
 LINES_MAX: Final = 1 << 19
 """Bounds the work on one function of a hostile module."""
 
 
 @dataclass
 class BoundedCell:
-    """`lines` is the place in the code where this cell has just become the top of the stack. A conversion is added
-    there, so no cell ever has to be fetched from below. For a constant it is just the PUSH."""
+    """A stack cell with bounds on its value. `lines` is the code position right after the cell was pushed (for a
+    constant, the PUSH itself). Conversions are inserted there, so no cell has to be fetched from lower in the stack."""
 
     lines: list[str]
     low: int
@@ -42,7 +41,7 @@ class BoundedCell:
         return low <= self.low and self.high <= high
 
     def replace(self, value: int) -> None:
-        """Makes a constant another one."""
+        """Change the value of a constant."""
         self.lines[:] = [f"PUSH {value}"]
         self.low = self.high = value
 
@@ -67,7 +66,7 @@ class BoundedCell:
             self.keep_bits(MASK)
 
     def biased(self, bits: int = 32) -> None:
-        """The low `bits` as a signed number, plus half their range. Such numbers compare like the signed ones."""
+        """Convert to the signed value of the low `bits` plus half their range, which preserves the signed order."""
         sign = 1 << (bits - 1)
         if self.within(-sign, sign - 1):
             self.add(sign)
@@ -85,14 +84,13 @@ class BoundedCell:
             self.add(-sign)
 
     def testable(self) -> None:
-        """Makes the cell zero exactly if the i32 is."""
+        """Convert the cell so that it is zero exactly if the i32 is zero."""
         if not self.within(-MASK, MASK):
             self.unsigned()
 
 
 class GrowingCode:
-    """Lines of assembly, and the operand stack behind the last of them. Slots from `scratch` on are free for a
-    moment's use."""
+    """The assembly so far, and the operand stack after its last line. Local slots from `scratch` on are temporaries."""
 
     def __init__(self, scratch: int) -> None:
         self.parts: list[list[str]] = []
@@ -112,7 +110,7 @@ class GrowingCode:
         return f"l{self._labels}"
 
     def push(self, low: int = 0, high: int = MASK, *, wide: bool = False) -> BoundedCell:
-        """Notes the cell that the last line has left."""
+        """Record that the last line has pushed a cell with these bounds."""
         if len(self.stack) == HEIGHT_MAX:
             raise too_large("operands at once", HEIGHT_MAX)
         self.parts.append([])
@@ -131,19 +129,18 @@ class GrowingCode:
         return taken
 
     def settle(self, count: int) -> None:
-        """Makes the top `count` operands unsigned."""
+        """Convert the top `count` operands to unsigned."""
         for operand in self.stack[len(self.stack) - count :]:
             operand.unsigned()
 
     def spill(self, count: int) -> list[str]:
-        """Moves the top `count` cells to scratch slots. Returns the lines that bring them back."""
+        """Move the top `count` cells to scratch slots, and return the lines that load them again."""
         self.slots = max(self.slots, self.scratch + count)
         self.emit(*(f"STORE local {self.scratch + place}" for place in reversed(range(count))))
         return [f"LOAD local {self.scratch + place}" for place in range(count)]
 
     def arrive(self, kinds: Sequence[str]) -> None:
-        """Note settled cells of these types that are on the stack already. Each must be on top once, see
-        `BoundedCell`."""
+        """Record unsigned cells that are already on the stack. Reload them so that each has its `BoundedCell.lines`."""
         loads = self.spill(len(kinds) - 1) if len(kinds) > 1 else []
         for place, kind in enumerate(kinds):
             if place:
@@ -156,7 +153,7 @@ class GrowingCode:
         self.emit(*test, f"JNZ {passed}", *lines, f"{passed}:")
 
     def jump_if(self, condition: BoundedCell, label: str, *, holds: bool) -> None:
-        """A test for zero just before the jump becomes part of it."""
+        """Emit a jump for when the condition's truth equals `holds`. A preceding zero test is merged into it."""
         condition.testable()
         if self.parts[-1] is condition.lines and not condition.lines and self.parts[-2] == ["PUSH 0", "EQ"]:
             self.parts[-2].clear()

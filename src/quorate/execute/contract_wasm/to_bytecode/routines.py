@@ -1,4 +1,5 @@
-"""The instructions that become a function of their own. A contract gets only those that it calls."""
+"""Helper functions for WebAssembly instructions that are too long to inline. A contract includes only those it
+calls."""
 
 from __future__ import annotations
 
@@ -10,11 +11,11 @@ from quorate.language.opcodes import CELL_MIN
 WIDTHS: Final = (0, 1, 2, 4, 8)
 """If the memory can grow, the u32 at address 4 * width is the last address at which `width` bytes fit."""
 PAGES_ADDRESS: Final = 12
-"""Where the current number of pages is, if the memory can grow."""
+"""The address of the current number of pages, if the memory can grow."""
 
 
 def _lines(text: str) -> list[str]:
-    """Instructions are separated by commas. `get n` and `set n` are short for the local n."""
+    """Split comma-separated assembly into lines, expanding `get n` and `set n` to a load and a store of local n."""
     return [line.strip().replace("get", "LOAD local").replace("set", "STORE local") for line in text.split(",")]
 
 
@@ -23,7 +24,7 @@ def _move(local: int, by: int) -> str:
 
 
 def _while_left(label: str, size: int, step: str) -> str:
-    """Repeats `step` while local 2 counts at least `size` bytes. It counts them off first."""
+    """Return a loop that subtracts `size` from local 2 and runs `step`, while local 2 is at least `size`."""
     test = f"{label}:, get 2, PUSH {size}, LT, JNZ {label}_done"
     return f"{test}, {_move(2, -size)}, {step}, JMP {label}, {label}_done:"
 
@@ -35,7 +36,7 @@ def _in_range(local: int, end: str) -> str:
 def wrapping_lines(op: str, label: str) -> list[str]:
     """Return the lines of an ADD or SUB that wraps at 64 bits, with labels that begin with `label`.
 
-    If the signs allow an overflow, one of them is flipped first. That rules it out, and changes only the result's sign.
+    If the signs allow an overflow, one operand's sign bit is flipped to prevent it, and the result's is flipped back.
     """
     is_safe = "LT" if op == "ADD" else "GTE"
     flip = f"PUSH {CELL_MIN}, XOR"
@@ -46,13 +47,13 @@ def wrapping_lines(op: str, label: str) -> list[str]:
 
 
 def _split(local: int) -> str:
-    """Leave a signed lower half in `local`, and put the upper half that goes with it into local `local + 2`."""
+    """Return code that splits `local` into a signed lower half, kept there, and an upper half in `local + 2`."""
     lower = f"get {local}, PUSH {MASK}, AND, PUSH {SIGN}, XOR, PUSH {SIGN}, SUB"
     return f"get {local}, PUSH 32, SHR, {lower}, DUP, set {local}, PUSH 0, LT, ADD, set {local + 2}"
 
 
 def _bulk_routines(suffix: str, end: str) -> dict[str, list[str]]:
-    """Return `copy` and `fill` for a memory whose end the code `end` pushes."""
+    """Return the routines `copy` and `fill`. `end` is the code that pushes the end address of the memory."""
     copy = (
         f".func copy{suffix}/3 -> 0, {_in_range(0, end)}, {_in_range(1, end)}, get 0, get 1, GT, JNZ downwards,"
         f"{_UPWARDS}, RET, downwards:, {_DOWNWARDS}, RET, {_OUTSIDE}"
@@ -101,7 +102,7 @@ ROUTINES: Final = {
     ),
     **_bulk_routines("", "MSIZE"),
     **_bulk_routines("_growing", "PUSH 0, LOAD u32"),
-    # The parameters are the further pages, the module's maximum, and the most that the contract has room for.
+    # The parameters are the pages to add, the module's maximum, and the maximum that fits in the contract.
     "grow": _lines(
         f".func grow/3 -> 1 locals 4, PUSH {PAGES_ADDRESS}, LOAD u32, DUP, get 0, ADD, set 3,"
         f"get 3, get 1, LTE, JNZ allowed, POP, PUSH {MASK}, RET, allowed:,"
@@ -115,7 +116,7 @@ ROUTINES: Final = {
         f".func ctz64/1 -> 1, {_LOWER}, DUP, JZ upper, CALL ctz, RET, upper:, {_UPPER}, CALL ctz, ADD, PUSH 32, ADD,RET"
     ),
     "popcnt64": _lines(f".func popcnt64/1 -> 1, {_UPPER}, CALL popcnt, {_LOWER}, CALL popcnt, ADD, RET"),
-    # A signed lower half times an upper half always fits a cell, even with 32 more bits added to it.
+    # A signed lower half times an upper half always fits a cell, even after a 32-bit number is added.
     "multiply": [
         *_lines(
             f".func multiply/2 -> 1 locals 4, get 0, get 1, OR, PUSH {-SIGN}, AND, JNZ large, get 0, get 1, MUL, RET,"
@@ -125,8 +126,8 @@ ROUTINES: Final = {
         *wrapping_lines("ADD", "sum"),
         "RET",
     ],
-    # It returns the unsigned quotient and remainder. A divisor from 2^63 on fits at most once. A dividend from 2^63 on
-    # is halved, and its last bit is brought down as in long division.
+    # Returns the unsigned quotient and remainder. With a divisor of 2^63 or more, the quotient is 0 or 1. A dividend of
+    # 2^63 or more is halved, and its last bit is brought down as in long division.
     "divide": _lines(
         ".func divide/2 -> 2 locals 4, get 1, PUSH 0, LT, JNZ huge, get 0, PUSH 0, LT, JNZ halve,"
         "get 0, get 1, DIV, DUP, set 2, get 0, get 2, get 1, MUL, SUB, RET,"
