@@ -89,7 +89,7 @@ class MachineEngine:
     def _answer(self, request: bytes, area_bytes: int) -> bytes:
         sent = bytearray(_HEAD.pack(len(request), area_bytes) + request)
         area_at = self._base + len(sent) + -len(sent) % _ALIGNMENT
-        self._provide(area_at + area_bytes)
+        self._ensure_memory(area_at + area_bytes)
         self._seen[self._base : self._base + len(sent)] = sent
         try:
             at = self._enter()
@@ -115,7 +115,7 @@ class MachineEngine:
             raise wasmtime.Trap._from_ptr(trap)
         return int(result.of.i32) & 0xFFFF_FFFF
 
-    def _provide(self, size: int) -> None:
+    def _ensure_memory(self, size: int) -> None:
         missing = size - self.memory_bytes
         if missing <= 0:
             return

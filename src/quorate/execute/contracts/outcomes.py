@@ -41,9 +41,9 @@ def arguments_of(stdin: bytes) -> tuple[host.Argument, ...]:
     """Parse the arguments from the input of a call. Raise WrongArguments if the input is malformed."""
     try:
         values = decode(stdin, CallArguments).values
-    except PeerError as fault:
+    except PeerError as error:
         raise WrongArguments(
-            f"the input cannot be parsed as the arguments of a call: {fault.message}", field="input"
+            f"the input cannot be parsed as the arguments of a call: {error.message}", field="input"
         ) from None
     return tuple(
         argument.data if argument.number is None else argument.number  # type: ignore[misc]  # one of them is given
@@ -81,8 +81,8 @@ def state_of(world: CallWorld) -> ContractState:
     """Parse the contract's state. Raise InvalidField if it is malformed, or is not the state that the call names."""
     try:
         state = ContractState.decode(world.state)
-    except MalformedBytes as fault:
-        raise InvalidField(f"the contract's state cannot be parsed: {fault.message}", field="state") from None
+    except MalformedBytes as error:
+        raise InvalidField(f"the contract's state cannot be parsed: {error.message}", field="state") from None
     if state.key != world.call.state:
         raise InvalidField("the contract's state does not match the state key in the call", field="state")
     return state

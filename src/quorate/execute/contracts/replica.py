@@ -129,9 +129,13 @@ class Replica:
             UnknownFunction: The contract exports no such function.
             WrongArguments: The arguments do not match the function's parameters.
         """
-        balances = self._paid(sender, deposit)
+        balances = self._apply_deposit(sender, deposit)
         context = Context.of(self.self_id, sender, self.epoch, balances).with_deposit(deposit)
-        call = Call(function, tuple(int(one) if isinstance(one, bool) else one for one in arguments), CELL_MAX)
+        call = Call(
+            function,
+            tuple(int(argument) if isinstance(argument, bool) else argument for argument in arguments),
+            CELL_MAX,
+        )
         outcome = self._engine(CallRequest(self._compiled.binary, None, call, self.state, context))
         self.costs.append(Cost(function, outcome.cycles, outcome.trap.name))
         if outcome.status is not CallStatus.OK:
@@ -159,15 +163,15 @@ class Replica:
             AssertionError: The call succeeded, or failed in another way.
         """
         try:
-            answer = self.call(function, *arguments, sender=sender, deposit=deposit)
+            result = self.call(function, *arguments, sender=sender, deposit=deposit)
         except Refused as refused:
             is_expected = code in refused.reason if isinstance(code, str) else code == refused.code
             if refused.trap != "ABORTED" or not is_expected:
                 raise AssertionError(f"expected code {code!r}: {refused.message}") from None
             return refused
-        raise AssertionError(f"expected code {code!r}, and {function} returned {answer.results}")
+        raise AssertionError(f"expected code {code!r}, and {function} returned {result.results}")
 
-    def _paid(self, sender: bytes, deposit: int) -> dict[bytes, int]:
+    def _apply_deposit(self, sender: bytes, deposit: int) -> dict[bytes, int]:
         """Return a copy of the balances with the deposit moved from the sender to the contract."""
         balances = {self.self_id: 0, sender: 0, **self.balances}
         if not 0 <= deposit <= balances[sender]:
@@ -188,11 +192,11 @@ class Replica:
         trap = "UNRESOLVED" if unresolved else outcome.trap.name
         reason = abort_texts.text_of(self._compiled.binary, outcome.code)
         why = f', "{reason}"' if reason else f", code {outcome.code}" if outcome.code else ""
-        said = f"{function} ended as {trap}{why} at {line}"
+        message = f"{function} ended as {trap}{why} at {line}"
         if outcome.code in CODE_MEANINGS:
             reason = CODE_MEANINGS[outcome.code]
-            said += f" ({reason})"
-        refused = Refused(said, fix="call fund() for the account that it asks for" if unresolved else "")
+            message += f" ({reason})"
+        refused = Refused(message, fix="call fund() for the account that it asks for" if unresolved else "")
         refused.trap, refused.code, refused.line = trap, outcome.code, line
         refused.reason = reason
         return refused

@@ -62,14 +62,14 @@ class CallRunner:
     def load(self, program: bytes, artefact: bytes, *, wants_artefact: bool) -> LoadedContract:
         """Load a contract, or raise a UserError if it is invalid. Bytecode too large to translate is interpreted."""
         if not program.startswith(MAGIC):
-            return self._module(program, artefact, wants_artefact)
+            return self._load_module(program, artefact, wants_artefact)
         memory_bytes = declared_memory(program)
         if self._translated is not None:
             with contextlib.suppress(TooLarge):
                 return LoadedContract(memory_bytes, self._translated(program))
         return LoadedContract(memory_bytes, lambda *given: self._on_machine(program, *given))
 
-    def _module(self, module: bytes, artefact: bytes, wants_artefact: bool) -> LoadedContract:
+    def _load_module(self, module: bytes, artefact: bytes, wants_artefact: bool) -> LoadedContract:
         compiled = self._modules.load(module, artefact) if artefact else self._modules.compile(module)
         contract = compiled.interface.contract
 
@@ -89,8 +89,8 @@ class CallRunner:
             self._machine = MachineEngine(self._machine_code)
         try:
             return self._machine.run(binary, call, state, context, address)
-        except EngineFault as fault:
-            raise HostFault(str(fault)) from None
+        except EngineFault as error:
+            raise HostFault(str(error)) from None
 
     def run(self, ready: LoadedContract, task: Task, on_repeat: Callable[[], None] = lambda: None) -> RunEnd:
         """Run a call. Raise a UserError for an invalid contract, function or arguments, and HostFault if this machine
@@ -132,8 +132,8 @@ def _translator() -> Callable[[bytes], Calling]:
                 raise HostFault("the loaded contract does not have the requested address")
             try:
                 return engine.run(program, call, state, context)
-            except EngineFault as fault:
-                raise HostFault(str(fault)) from None
+            except EngineFault as error:
+                raise HostFault(str(error)) from None
 
         return run
 

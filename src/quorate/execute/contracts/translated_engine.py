@@ -84,8 +84,8 @@ class TranslationEngine:
         try:
             self._session = session
             outcome = self._run(store, program, session, call.function)
-        except wasmtime.WasmtimeError as fault:
-            raise EngineFault(f"wasmtime failed: {str(fault)[:200]}") from None
+        except wasmtime.WasmtimeError as error:
+            raise EngineFault(f"wasmtime failed: {str(error)[:200]}") from None
         finally:
             self._session = None
             store.close()

@@ -66,7 +66,7 @@ def expectation_of(outcome: CallEnd, state: ContractState | None) -> Json:
         "results": [str(cell) for cell in outcome.results],
         "logs": [record.hex() for record in outcome.logs],
         "emitted": outcome.emitted.hex(),
-        "transfers": [[one.to.hex(), str(one.amount)] for one in outcome.transfers],
+        "transfers": [[item.to.hex(), str(item.amount)] for item in outcome.transfers],
     }
     if outcome.status is CallStatus.OK and state is not None:
         form["state"] = entries_form(state.updated(outcome.changes).entries)
@@ -92,10 +92,10 @@ def differences(file: Json, engine: CallEngine) -> Iterator[Difference]:
             seen = observe(vector, binaries, engine)
             if seen != vector["expect"]:
                 yield Difference(vector["name"], vector["expect"], seen)
-    except (KeyError, TypeError, ValueError, AttributeError) as fault:
-        what = f"{type(fault).__name__}: {str(fault)[:100]}"
+    except (KeyError, TypeError, ValueError, AttributeError) as error:
+        detail = f"{type(error).__name__}: {str(error)[:100]}"
         raise InvalidField(
-            f"this is not a file of vectors for the conformance test: {what}",
+            f"this is not a file of vectors for the conformance test: {detail}",
             field="vectors",
             fix="see section 9 of docs/spec/bytecode.md",
         ) from None

@@ -47,13 +47,13 @@ def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
 
     The same command with the same seed draws the same random numbers. Each edition has its own shim.
     """
-    shim = _built(locate_shim(edition).name)
+    shim = _read_binary(locate_shim(edition).name)
     files = {SHIM: shim, "/etc/ld.so.preload": f"{SHIM}\n".encode(), SETTINGS: _settings(command, seed)}
     environment: tuple[str, ...] = ENVIRONMENT + (ONE_CORE_ENVIRONMENT if command.limits.cpu_cores == 1 else ())
     if command.image:
         environment += IMAGE_ENVIRONMENT
     else:
-        files[LOADER] = _built("loader.bin")
+        files[LOADER] = _read_binary("loader.bin")
     disk_bytes = command.limits.disk_bytes and command.limits.disk_bytes + STATE_BYTES
     return msgspec.structs.replace(
         command,
@@ -68,12 +68,12 @@ def pinned(command: JailCommand, seed: bytes, edition: int = 1) -> JailCommand:
 def pins_digest(edition: int = 1) -> bytes:
     """Return the digest of shim, loader and settings. It is in the runtime's name, since results depend on them."""
     environment = ENVIRONMENT + ONE_CORE_ENVIRONMENT + IMAGE_ENVIRONMENT
-    parts = [_built(locate_shim(edition).name), _built("loader.bin"), environment, _proc_files(1, KIB)]
+    parts = [_read_binary(locate_shim(edition).name), _read_binary("loader.bin"), environment, _proc_files(1, KIB)]
     return hashlib.sha256(msgspec.msgpack.encode(parts)).digest()
 
 
 @cache
-def _built(name: str) -> bytes:
+def _read_binary(name: str) -> bytes:
     return (FOLDER / name).read_bytes()
 
 

@@ -53,7 +53,7 @@ def printable(name: str) -> str:
     return "".join(letter if " " <= letter <= "~" else "?" for letter in name[:80])
 
 
-def _constant(reader: Reader) -> int | None:
+def _read_constant(reader: Reader) -> int | None:
     """Read a constant expression. Return its value if it is a single integer, function index or null reference."""
     values: list[int | None] = []
     while (code := reader.byte()) != _END:
@@ -84,19 +84,19 @@ def _name_map(reader: Reader) -> dict[int, str]:
     return {reader.number(): reader.text() for _ in range(reader.count())}
 
 
-def _unreadable(what: str) -> NotProvable:
+def _unsupported(feature: str) -> NotProvable:
     fix = JobAdvice("link it statically with rustc or clang")
-    return NotProvable(f"the module has {what}, which proofs do not support", field="module", fix=fix)
+    return NotProvable(f"the module has {feature}, which proofs do not support", field="module", fix=fix)
 
 
 def _validate(module: bytes) -> None:
     """Raise MalformedModule if the module is invalid, or uses features that the translation cannot decode."""
     try:
         validate(module, SETTINGS)
-    except MalformedModule as fault:
+    except MalformedModule as error:
         validate(module, SETTINGS | SECOND_FEATURES)
         raise MalformedModule(
-            f"the module is valid, but proofs cannot read one of its features: {fault.reason}",
+            f"the module is valid, but proofs cannot read one of its features: {error.reason}",
             field="module",
             limit="no atomic instructions, garbage collection, function references, or several or 64-bit memories",
             fix=JobAdvice("build it with the default features of rustc or clang"),
@@ -132,7 +132,7 @@ class ValidModule:
         # wasmtime also accepts two-byte reference types. Parsing such a type as one byte would shift everything after
         # it, so an attacker could make the translation see different functions than an engine does.
         if self.outline.imports != sections.outline(data, SECOND_ENGINE).imports:
-            raise _unreadable("an import whose type has the long encoding")
+            raise _unsupported("an import whose type has the long encoding")
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]
         self.memory_bytes = self.outline.memory_pages_min * PAGE_BYTES
 
@@ -146,7 +146,7 @@ class ValidModule:
             for _ in range(reader.count()):
                 yield reader
             if reader.at != reader.end:
-                raise _unreadable("a section in an unusual encoding")
+                raise _unsupported("a section in an unusual encoding")
 
     @cached_property
     def types(self) -> tuple[FunctionType, ...]:
@@ -173,7 +173,7 @@ class ValidModule:
             if kind is None:
                 raise MalformedModule("the module has a global of a type that is not allowed", field="module")
             is_mutable = bool(reader.byte())
-            value = _constant(reader)
+            value = _read_constant(reader)
             found.append(ModuleGlobal(kind, is_mutable, value if kind in ("i32", "i64") else None))
         return found
 
@@ -188,15 +188,15 @@ class ValidModule:
         for reader in self._items(_ELEMENT):
             mode = reader.number()
             index = reader.number() if mode & (_PASSIVE | _WITH_INDEX) == _WITH_INDEX else 0
-            offset = None if mode & _PASSIVE else _constant(reader)
+            offset = None if mode & _PASSIVE else _read_constant(reader)
             if mode & (_PASSIVE | _WITH_INDEX) and reader.byte() not in (_FUNCTION_INDEXES, *VALUE_TYPES):
-                raise _unreadable("an element segment whose type has the long encoding")
-            read = _constant if mode & _WITH_EXPRESSIONS else Reader.number
+                raise _unsupported("an element segment whose type has the long encoding")
+            read = _read_constant if mode & _WITH_EXPRESSIONS else Reader.number
             entries = [read(reader) for _ in range(reader.count())]
             if mode & _PASSIVE or index not in tables:
                 continue
             if offset is None or None in entries:
-                raise _unreadable("an element segment with computed values")
+                raise _unsupported("an element segment with computed values")
             if not 0 <= offset <= sizes[index] - len(entries):
                 raise MalformedModule("an element segment is outside the module's table", field="module")
             tables[index].update(enumerate(cast("list[int]", entries), offset))
@@ -213,7 +213,7 @@ class ValidModule:
             mode = reader.number()
             if mode == _WITH_INDEX:
                 reader.number()
-            address = 0 if mode == _PASSIVE else _constant(reader)
+            address = 0 if mode == _PASSIVE else _read_constant(reader)
             start = reader.skip(reader.number())
             if address is None:
                 raise NotProvable(
