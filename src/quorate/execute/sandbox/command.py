@@ -1,4 +1,7 @@
-"""A command to run in a jail, with its files, mounts and limits."""
+"""A command to run in a jail, with its files, mounts and limits.
+
+Some options need the determinism shim, a library that is preloaded into the jail's processes (`determinism/`).
+"""
 
 from __future__ import annotations
 
@@ -10,16 +13,16 @@ from quorate.execute.engine import Limits
 from quorate.model.runs.workspace import RunFiles
 
 LAYERS = ("unprivileged", "no_new_privs", "rlimits", "seccomp", "namespaces", "no_network", "read_only_root")
-"""The self-test observes each from inside a jail. A machine that lacks one runs no commands. `landlock` and
-`cgroup` are added where the machine has them."""
+"""The required protections. The self-test verifies each from inside a jail, and a machine that lacks one runs no
+commands. `landlock` and `cgroup` are added if the machine supports them."""
 PROCESSES_MAX = 128
-"""For one core. Threads count too."""
+"""The limit on processes and threads together, for a run with one core."""
 PROCESSES_PER_FURTHER_CORE = 32
 OPEN_FILES_MAX = 256
 PINNED_OPEN_FILES_MAX = 1024
-"""The usual limit of a shell. Other runs keep the lower one, because older members vote on them."""
+"""The usual limit of a shell, for runs with `is_pinned`. Others keep the lower limit, to agree with older providers."""
 GUEST_ID = 1000
-"""The user and the group that a command sees."""
+"""The uid and gid that a command sees."""
 
 
 class JailMount(msgspec.Struct, frozen=True):
@@ -31,7 +34,7 @@ class JailMount(msgspec.Struct, frozen=True):
 
 
 class JailHandles(NamedTuple):
-    """File descriptors for what a supervisor cannot reach by a path.
+    """File descriptors for directories that a supervisor cannot reach by a path.
 
     `results` is the directory for large results. `inputs` is a detached tree of mounts, which replaces the mount at
     `JailCommand.inputs_target`. `disk` is `JailCommand.disk_folder` as a detached mount.
@@ -46,10 +49,8 @@ NO_HANDLES = JailHandles()
 
 
 class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
-    """A command and its jail. `files` are put into the working directory `folder`, directly below the root.
-
-    Files that are new or changed there at the end are returned.
-    """
+    """A command and its jail. `files` are put into the working directory `folder`, directly below the root. The files
+    that are new or changed there at the end are returned."""
 
     argv: tuple[str, ...]
     limits: Limits
@@ -60,30 +61,30 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     folder: str = "/.job"
     started_ms: int = 0
     image: str = ""
-    """The source of a read-only root. Without it, the root is an empty folder in memory."""
+    """The directory to mount as a read-only root. If this is "", the root is an empty directory in memory."""
     image_folder: str = ""
-    """A folder of the image, by a path without links. The working directory is overlaid on it."""
+    """A directory in the image, as a path without symlinks. The working directory is overlaid on it."""
     scratch_folder: str = ""
-    """An empty folder of the image, by a path without links, that is writable like /tmp."""
+    """An empty directory in the image, as a path without symlinks, that is made writable like /tmp."""
     advises_on_writes: bool = False
-    """Whether the log of a run that fails after a write to the image says where it can write."""
+    """Whether to add a hint about writable paths to the log of a run that fails after writing to the image."""
     mounts: tuple[JailMount, ...] = ()
     links: dict[str, str] = {}
-    """Symbolic links in writable folders, with their targets."""
+    """Symbolic links to create in writable directories, with their targets."""
     system_files: dict[str, bytes] = {}
-    """Files that can be read and executed, and not changed. They may cover others."""
+    """Read-only, executable files by path. They may hide existing files."""
     is_pinned: bool = False
-    """Whether the kernel's randomisation of addresses is off."""
+    """Whether the run is deterministic. This turns off the kernel's address space randomisation."""
     returns_rewritten: bool = False
-    """Whether a file also comes back if it was written with the bytes that it had. It needs the shim."""
+    """Whether a file is also returned if it was rewritten with identical bytes. This needs the shim."""
     inputs_target: str = ""
     """The target of the mount with the large inputs."""
     local_sources: dict[str, str] = {}
-    """For the tracer, which needs no mounts: the user's file for each path of a large input in the jail."""
+    """For the tracer, which uses no mounts: maps each large input's path in the jail to the user's file."""
     disk_folder: str = ""
-    """The path of the folder for large results, if the writable tree should be stored in it. It needs the shim."""
+    """The directory for large results, if the writable tree should be stored there. This needs the shim."""
     is_observed: bool = False
-    """Whether the execution says what the command has read. It needs the shim."""
+    """Whether the execution reports which files the command read. This needs the shim."""
 
     @property
     def processes_max(self) -> int:

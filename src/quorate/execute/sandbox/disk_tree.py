@@ -1,6 +1,6 @@
-"""Puts the writable tree of a jail into the folder for its results, so that its files do not count as memory.
+"""Stores a jail's writable tree in its result directory on disk, so that its files do not count as memory.
 
-Only runs of the machine's own user get this, because nothing but the size of the disk bounds the tree.
+Only the local user's own runs use this, because only the size of the disk limits the tree.
 """
 
 from __future__ import annotations
@@ -14,24 +14,23 @@ from quorate.execute.sandbox import local_mounts
 from quorate.model.units import MIB
 
 NAME = "tmp"
-"""The tree's name in the folder. No file of a result can have it."""
+"""The tree's name in the result directory. No result file can have this name."""
 SPARE_BYTES = 128 * MIB
-"""A run is stopped before it takes the last of the disk, because a script might ignore a failed write."""
+"""A run is stopped when less space is free, because a script might ignore a failed write on a full disk."""
 AMPLE_BYTES = 1024 * MIB
-"""With less free space the tree stays in memory, where SPARE_BYTES cannot stop a run whose results would fit."""
+"""With less free space the tree stays in memory, so that SPARE_BYTES cannot stop a run whose results would fit."""
 FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
-"""By their numbers in statfs(2). Those of networks and of other systems treat locks and deleted files differently."""
+"""The supported types, by statfs(2) magic number. Network and foreign ones treat locks and deleted files
+differently."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
-"""The shim stores the times that a job sets in the far future (SHIFT_S in `determinism/c/status.c`)."""
+"""A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
+(SHIFT_S in `determinism/c/status.c`)."""
 _STATFS_WORDS = 15
 _TMPFS = 0x01021994
 
 
 def detach_folder(path: str) -> int | None:
-    """Return a file descriptor of a detached mount of the directory, which can be attached elsewhere later.
-
-    Return None if this process cannot reach the directory or may not mount.
-    """
+    """Return a descriptor of a detached mount of the directory, or None if this process cannot reach or mount it."""
     try:
         return local_mounts.clone_tree(os.fsencode(path))
     except OSError:
@@ -58,7 +57,7 @@ def mount_tree(detached: int, folder: Path, tree: Path) -> None:
 
 
 def can_replace_memory(tree: Path) -> bool:
-    """Return whether a jail without mounts can have its files in this empty directory. Raises OSError."""
+    """Return whether a jail without mounts can use this empty directory in place of a tmpfs. Raises OSError."""
     return (_is_local(tree) or is_in_memory(tree)) and has_free_space(tree) and _behaves_like_memory(tree)
 
 
@@ -75,7 +74,7 @@ def has_free_space(folder: Path, size_bytes: int = SPARE_BYTES) -> bool:
 def measure_tree(tree: Path) -> int:
     """Return the total size in bytes of the files below `tree`. No process may still be changing them."""
     total_bytes = 0
-    with contextlib.suppress(RecursionError):  # such deep files are no results
+    with contextlib.suppress(RecursionError):  # files this deep cannot be results
         for folder, _, names in os.walk(tree):
             for name in names:
                 with contextlib.suppress(OSError):
@@ -84,7 +83,6 @@ def measure_tree(tree: Path) -> int:
 
 
 def _is_local(folder: Path) -> bool:
-    """Return whether the directory is on one of the local `FILE_SYSTEMS`."""
     return _read_type(folder) in FILE_SYSTEMS.values()
 
 
@@ -110,8 +108,8 @@ def _behaves_like_memory(tree: Path) -> bool:
 
 
 def remove_tree(folder: int, name: str = NAME) -> None:
-    """Remove the jail's tree from the open `folder`, if that has one. A script may leave folders that are locked, or
-    nested too deeply for recursion, so this opens one at a time."""
+    """Remove the jail's tree, if any, from the directory descriptor `folder`. A script may leave directories that are
+    unreadable, or nested too deeply for recursion, so this opens one at a time."""
     with os.scandir(folder) as entries:
         waiting = [[one.name for one in entries if one.name == name and one.is_dir(follow_symlinks=False)]]
     entered: list[str] = []
@@ -138,7 +136,7 @@ def _enter(current: int, name: str) -> int:
 
 
 def _remove_files(folder: int) -> list[str]:
-    """Return the names of the folders that remain."""
+    """Delete the files in the directory, and return the names of its subdirectories."""
     with os.scandir(folder) as entries:
         is_folder = {entry.name: entry.is_dir(follow_symlinks=False) for entry in entries}
     for name in is_folder:

@@ -23,12 +23,12 @@ log = logging.getLogger("quorate.node")
 
 
 class SandboxEngine(ABC):
-    """Runs up to `slots` commands at once. After `start`, `lack` says why it cannot run any, or is empty."""
+    """Runs up to `slots` commands at once. After `start`, `lack` is the reason why it cannot run any, or ""."""
 
     field: str
-    """The option by which users ask for it."""
+    """The name of the option with which users select this engine."""
     logs_failures = True
-    """If not, the caller shows `Execution.failure` to the user."""
+    """Whether failures of the jail are logged. If not, the caller shows `Execution.failure` to the user."""
 
     def __init__(self, slots: int, cpu_per_mille: int, *, is_own: bool = False) -> None:
         """Allow `slots` concurrent runs, each limited to `cpu_per_mille` thousandths of each of its cores."""
@@ -37,7 +37,8 @@ class SandboxEngine(ABC):
         self.glimpses: dict[bytes, Glimpse] = {}
         """The latest progress of each command that has started, by task id."""
         self.cores = NO_CORE_LIMIT
-        """The limit that all engines of a provider share. A run takes its cores after its slot."""
+        """The limit on cores that all engines of a provider share. A run acquires its slot first, and then its
+        cores."""
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
         self._slots = asyncio.Semaphore(slots)
 
@@ -51,7 +52,7 @@ class SandboxEngine(ABC):
 
     @abstractmethod
     async def _run(self, task: Task) -> Execution:
-        """Prepare what the task needs, wait for a free slot, run it with `_run_command`, and return how it ended."""
+        """Prepare the task, wait for a free slot, run it with `_run_command`, and return how it ended."""
 
     async def run(self, task: Task) -> Execution:
         """Run a task, and return its execution. A cancellation or a failure of the jail is reported as its status.
@@ -119,7 +120,7 @@ class SandboxEngine(ABC):
 
 async def _stop(running: asyncio.Task[Execution]) -> None:
     """Cancel a run, and wait until it has ended."""
-    if not running.cancelling():  # a second time would interrupt the wait for its processes
+    if not running.cancelling():  # a second cancel would interrupt the wait for its processes
         running.cancel()
     await asyncio.wait([running])
 
@@ -132,20 +133,16 @@ class WithSandbox:
     sandbox: SandboxEngine
 
     async def start(self) -> None:
-        """Start both engines: the one for other tasks, then the sandbox."""
         await self.others.start()
         await self.sandbox.start()
 
     async def run(self, task: Task) -> Execution:
-        """Run a task in the sandbox if that accepts its kind, or else in the other engine, and return how it ended."""
         return await (self.sandbox if self.sandbox.takes(task) else self.others).run(task)
 
     def is_running(self, task_id: bytes) -> bool:
-        """Return whether either engine is running the task."""
         return self.sandbox.is_running(task_id) or self.others.is_running(task_id)
 
     def glimpse(self, task_id: bytes) -> Glimpse | None:
-        """Return the latest progress and output of a task in either engine, or None if there is none."""
         return self.sandbox.glimpse(task_id) or self.others.glimpse(task_id)
 
     async def cancel(self, task_id: bytes) -> bool:
@@ -153,6 +150,5 @@ class WithSandbox:
         return await self.sandbox.cancel(task_id) or await self.others.cancel(task_id)
 
     async def close(self) -> None:
-        """Stop both engines and their tasks."""
         await self.sandbox.close()
         await self.others.close()

@@ -19,7 +19,7 @@ from pathlib import Path
 from quorate.files.user_cache import forbids_execution
 
 REQUIRED_PROGRAM = "bubblewrap"
-"""The name of what the system must have to run containers, for text that users read."""
+"""The program that a system needs to run containers, as named in messages for users."""
 APPARMOR = "AppArmor refuses user namespaces to this Python; fix: add the profile that quorate doctor prints"
 REFUSED = (
     "user namespaces are refused here, as in most containers; "
@@ -27,7 +27,7 @@ REFUSED = (
 )
 PROFILE = "/etc/apparmor.d/quorate"
 SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
-"""Settings of the kernel that forbid user namespaces while they are 0, each with a value that allows them."""
+"""The sysctl settings that forbid user namespaces when they are 0, each with a value that allows them."""
 LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
 _MOUNT_FAILED = 32
 _PTRACE_CONT = 7
@@ -55,10 +55,7 @@ def diagnose_jail_support(folder: Path, variable: str) -> str:
 
 
 def diagnose_folder(folder: Path, variable: str) -> str:
-    """Return why programs cannot run from `folder`, with the fix, or an empty string.
-
-    `variable` is the environment variable that selects that directory.
-    """
+    """Return why programs cannot run from `folder`, or "". The fix names `variable`, which selects the directory."""
     existing = _find_existing(folder)
     if forbids_execution(existing):
         return f"{existing} is mounted noexec; fix: mount it with exec, or choose another {variable}"
@@ -71,7 +68,7 @@ def _find_existing(folder: Path) -> Path:
 
 @cache
 def diagnose_overlay(folder: Path) -> str:
-    """Return why the overlay of a jail cannot cover `folder`, or an empty string. Linux 4.18 allows users none."""
+    """Return why a jail cannot mount an overlay on `folder`, or "". For example, Linux 4.18 allows only root to."""
     if not (shutil.which(TRIAL[0]) and shutil.which("mount")):
         return ""
     options = "lowerdir=a:b,xino=on,userxattr"
@@ -86,7 +83,7 @@ def diagnose_overlay(folder: Path) -> str:
 
 @cache
 def can_trace() -> bool:
-    """Return whether a process may trace its children. A filter gives EPERM, and the kernel finds no such process."""
+    """Return whether ptrace is allowed. The test call gives ESRCH if so, and EPERM under a seccomp filter."""
     libc = ctypes.CDLL(None, use_errno=True)
     libc.ptrace(_PTRACE_CONT, 0, 0, 0)
     scope = _read_setting(Path("/proc/sys/kernel/yama/ptrace_scope"))

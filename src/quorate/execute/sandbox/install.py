@@ -1,4 +1,4 @@
-"""Installs a pinned back end as an entry of the native runtime's cache, on a system that has none that fits."""
+"""Installs a pinned (fixed by hash) bubblewrap into the native runtime's cache, if the system has no suitable one."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.units import MIB
 
 BACKEND_PACKAGES = PINNED_PACKAGES
-"""The files that `install_backend` may need. Machines keep them for their peers, too."""
+"""The files that `install_backend` may need. Machines also keep them to serve their peers."""
 OFFLINE_FIX = (
     f"install bubblewrap 0.8 or newer, or add {' and '.join(one.file_name for one in PINNED_PACKAGES)} "
     "from the directory linux-64 of conda-forge"
 )
-"""What a user can do if a folder of packages lacks those files."""
+"""The advice for a user whose directory of offline packages lacks these files."""
 _RECORD = CacheRecord(MIB, is_permanent=True)
 
 
@@ -32,10 +32,10 @@ async def install_backend(
     held: contextlib.ExitStack,
     elsewhere: PackageSource | None,
 ) -> None:
-    """Install or repair the pinned back end, unless a usable one is there. Raises a WorldError or OSError.
+    """Install or repair the pinned back end, unless a usable one exists. Raises a WorldError or OSError.
 
-    `unpack` writes downloaded packages into a new folder. The caller supplies it, because the unpacker of conda
-    packages belongs to the native runtime, which imports this package.
+    `unpack` extracts downloaded packages into a new directory. The caller supplies it, because the conda unpacker
+    belongs to the native runtime, which imports this package.
     """
     files = PackageFiles(store, is_permanent=True)
 

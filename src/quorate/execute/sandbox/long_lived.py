@@ -1,4 +1,4 @@
-"""Starts a jail that serves many requests. Its supervisor talks to it, and enforces its limits, in its own way."""
+"""Starts a jail that serves many requests. The calling supervisor implements the protocol and enforces the limits."""
 
 from __future__ import annotations
 

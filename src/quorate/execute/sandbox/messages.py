@@ -11,8 +11,8 @@ from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 
 
 class UnpackImage(Frame, frozen=True):
-    """The request to unpack a container image into at most `room_bytes` of disk. A large `archive` is empty,
-    and comes as the descriptor `inputs` of `handles`."""
+    """The request to unpack a container image into at most `room_bytes` of disk. If the archive is large, `archive` is
+    empty, and the file is passed as the descriptor `handles.inputs`."""
 
     archive: bytes
     room_bytes: int
@@ -44,7 +44,7 @@ class ImageUnpacked(Frame, frozen=True):
 
 
 class JailNews(Frame, frozen=True):
-    """A progress report. `was_held` says whether the CPU share has noticeably slowed the run."""
+    """A progress report. `was_held` is true if CPU throttling has noticeably slowed the run."""
 
     glimpse: Glimpse
     was_held: bool
@@ -57,7 +57,7 @@ class CommandEnded(Frame, frozen=True):
 
 
 class SupervisorBroke(Frame, frozen=True):
-    """This machine failed. `reason` names nothing of the job."""
+    """The response after a failure of this machine. `reason` contains no data from the job."""
 
     reason: str
 

@@ -1,7 +1,7 @@
-"""Gives a supervisor its own users, mounts and process numbers (namespaces(7)), before it reads its order.
+"""Moves a supervisor into its own user, mount and PID namespaces (namespaces(7)), before it reads its request.
 
-Bubblewrap makes a second set inside them. With the outer set, the supervisor sees exactly the processes of its jail,
-keeps the jail's files after its end, and takes every process with it when it dies.
+Bubblewrap creates a second set inside them. Because of the outer set, the supervisor sees exactly the processes of its
+jail, can still read the jail's files after it has ended, and kills all of those processes when it dies.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ def enter(line: int) -> None:
     group = os.getegid()
     if user == 0:
         raise UnsupportedMachine(f"jails never run as root, and root cannot become user {worker_jail.NOBODY} here")
-    _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a change of user, the files below would belong to root
+    _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a uid change, root would own the files below
     _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
         try:
             Path("/proc/self", name).write_text(text)
         except PermissionError:
             raise UnsupportedMachine("a security policy refuses user namespaces to this user") from None
-    Path("/proc/self/oom_score_adj").write_text("1000")  # if the machine runs out of memory, the jail goes first
+    Path("/proc/self/oom_score_adj").write_text("1000")  # if memory runs out, the jail is killed first
     worker_jail.forbid_dumps()
     if first := os.fork():
         _wait_and_kill_namespace(first, line)
@@ -57,10 +57,8 @@ def mount_memory(target: Path, size_bytes: int, entries: int) -> None:
 
 
 def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
-    """Mount `upper` over `lower` at `target`. Changes go to `upper`, and `spare` is the overlay's work directory.
-
-    Only the name of `lower` may be untrusted.
-    """
+    """Mount `upper` over `lower` at `target`. Changes go to `upper`, and `spare` is the overlay's work directory. Only
+    `lower` may have an untrusted name, because it is passed as a descriptor."""
     below = os.open(lower, os.O_PATH | os.O_DIRECTORY)
     options = f"lowerdir=/proc/self/fd/{below},upperdir={upper},workdir={spare},userxattr"
     _mount("overlay", target, "overlay", _NO_SETUID_OR_DEVICES, options)
@@ -68,11 +66,11 @@ def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
 
 
 def cover_with_overlay(folder: Path, empty: int) -> None:
-    """Give this namespace its own inodes for all that is in `folder`, read-only.
+    """Cover `folder` with a read-only overlay, which gives this namespace its own inodes for the contents.
 
-    The kernel attaches locks, leases and watches to inodes, so no other jail meets those of this one. An overlay
-    without a writable layer needs two others, and `empty` is a descriptor of the second. The options are explicit
-    because kernels have different defaults. Without `xino`, the inode number of a folder could change during a run.
+    The kernel attaches locks, leases and watches to inodes, so other jails cannot observe this jail's. A read-only
+    overlay needs two lower layers, and `empty` is a descriptor of the second. The options are explicit because kernels
+    have different defaults. Without `xino`, the inode number of a directory could change during a run.
     """
     below = os.open(folder, os.O_PATH | os.O_DIRECTORY)
     options = f"lowerdir=/proc/self/fd/{below}:/proc/self/fd/{empty},xino=on,userxattr"

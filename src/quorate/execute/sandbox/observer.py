@@ -1,7 +1,7 @@
-"""Observes which files a command reads, inside its supervisor.
+"""Records which files a command reads. This runs in the command's supervisor.
 
-inotify reports the reads, also those of static programs. The shim adds tests, updates in place and failed processes
-(`determinism/c/observations.c`). Another back end can fill the same `Observation` with a tracer.
+inotify reports reads, even by static programs. The determinism shim adds existence checks, in-place updates and failed
+processes (`determinism/c/observations.c`). Another back end could fill the same `Observation` with a tracer.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from quorate.execute.sandbox.result_files import find_inputs
 FAILURES_MAX = 100
 _ACCESS, _MODIFY, _CLOSE_NOWRITE, _DELETE_SELF, _OVERFLOW, _ONE_SHOT = 0x1, 0x2, 0x10, 0x400, 0x4000, 0x8000_0000
 _EVENT = struct.Struct("iIII")
-"""The notices about a file itself have no name."""
+"""`struct inotify_event`. Its size is fixed here, because events about a watched file itself carry no name."""
 _ORDINARY_ENDS = {128 + number for number in (signal.SIGPIPE, signal.SIGTERM)}
-"""`head` ends the writer of its pipe, and a pool ends its workers."""
+"""Exit codes that are not failures: `head` ends the writer of its pipe, and a pool terminates its workers."""
 _QUESTIONS = ("grep", "egrep", "fgrep", "test", "[", "which", "cmp", "diff", "expr")
-"""These programs answer "no" with exit code 1."""
+"""Programs for which exit code 1 means "false" and not a failure."""
 _SHELLS = ("bash", "sh", "dash", "make")
 
 
@@ -37,7 +37,7 @@ class Observer:
     """Watches the inputs of one command. Only the first event of a file counts: it was read, or it was replaced."""
 
     def __init__(self, command: JailCommand) -> None:
-        """Begin to watch, once the files are in the jail's tree. Raises WorldError."""
+        """Start watching. The files must already be in the jail's tree. Raises WorldError."""
         self._work = scratch.place(command.folder)
         self._read: set[str] = set()
         places = {file.path: self._work / file.path for file in command.files}
@@ -60,7 +60,7 @@ class Observer:
             raise WorldError(f"the kernel cannot watch the {len(places):,} files of the run", fix=fix) from None
 
     def poll(self) -> None:
-        """Take the waiting events, so that the kernel's queue has room. Raises WorldError if it has lost some."""
+        """Drain pending events, so that the kernel's queue does not overflow. Raises WorldError if it has."""
         with contextlib.suppress(BlockingIOError):
             while events := os.read(self._queue, READ_BYTES):
                 for watch, kinds, _, _ in _EVENT.iter_unpack(events):
@@ -72,7 +72,7 @@ class Observer:
                         self._read.update(paths)
 
     def finish(self) -> Observation:
-        """Return what was seen. Call it once all processes have ended, and before anything reads their files."""
+        """Return the observation. Call this after all processes have ended, and before their files are read."""
         self.poll()
         texts: dict[bytes, set[str]] = {b"P": set(), b"U": set(), b"X": set()}
         commands: dict[str, str] = {}
@@ -89,7 +89,7 @@ class Observer:
         return Observation(tuple(sorted(read)), tuple(sorted(texts[b"P"])), tuple(sorted(texts[b"U"])), tuple(failed))
 
     def _find_moved(self) -> Iterator[str]:
-        """Yield the inputs whose content is now a result under another name, without a read."""
+        """Yield the inputs that were renamed to a result without being read."""
         untouched = {self._inodes[path]: path for paths in self._paths.values() for path in paths}
         if self._work.is_symlink():
             return
@@ -101,7 +101,7 @@ class Observer:
 
 
 def _identify(place: Path) -> tuple[int, bool]:
-    """A large input is a link, and a disk may give the inode of a removed link to a new file."""
+    """Return the inode and whether it is a symlink, as large inputs are. A new file may reuse a link's inode."""
     with contextlib.suppress(OSError):
         return place.lstat().st_ino, place.is_symlink()
     return 0, False
@@ -114,14 +114,15 @@ def _read_entries() -> Iterator[tuple[bytes, str]]:
 
 
 def _describe_failure(kind: bytes, text: str, commands: Mapping[str, str], unstarted: set[str]) -> FailedCommand | None:
-    """`unstarted` are the processes whose program was missing. Their parent is told, and matplotlib expects that."""
+    """Parse a process's exit, and return None if it is no real failure. `unstarted` are the processes whose program was
+    missing. Their parent gets that error and may expect it, as matplotlib does."""
     code, process, rest = [*text.split(" ", 2), "", ""][:3]
     if not (code.isascii() and code.isdigit() and len(code) < 4) or int(code) in _ORDINARY_ENDS:
         return None
     command = rest if kind == b"F" else commands.get(process)
-    if command is None:  # a fork that has started no program; in a shell, that is a condition in parentheses
+    if command is None:  # a fork without exec; in a shell, that is a condition in parentheses
         is_ordinary = rest in _SHELLS or process in unstarted
         return None if is_ordinary else FailedCommand(f"a child process of {rest}", int(code))
     program = os.path.basename(command.partition(" ")[0])
-    is_answer = (code == "1" and program in _QUESTIONS) or program == "tput"  # R asks it whether there are colours
+    is_answer = (code == "1" and program in _QUESTIONS) or program == "tput"  # R uses tput to detect colours
     return None if is_answer else FailedCommand(command, int(code))

@@ -1,4 +1,4 @@
-"""Collects the files that a jail has made or changed, once no process of it is left to change them."""
+"""Collects the files that a jail has created or changed, after all of its processes have ended."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS
 from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_fault
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
-"""Half of SHIFT_S in `determinism/c/status.c`."""
+"""Later file times were set through the determinism shim. This is half of SHIFT_S in `determinism/c/status.c`."""
 
 
 class FilesLeft(NamedTuple):
@@ -80,7 +80,7 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
         moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None
         if entry.is_symlink() and f"{command.folder}/{path}" in command.links and moved in (None, before.get(path)):
             continue
-        if stat.S_ISCHR(status.st_mode):  # how an overlay notes a removed file
+        if stat.S_ISCHR(status.st_mode):  # an overlay's whiteout, which marks a removed file
             continue
         if path_fault(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
             left_out.append(path)
@@ -108,9 +108,8 @@ def _differs(path: Path, status: os.stat_result, given: bytes | Path | None) -> 
 def _is_written(command: JailCommand, status: os.stat_result) -> bool:
     """Return whether a file counts as an output because the program rewrote it, even with the same content.
 
-    This applies only if `command.returns_rewritten` is set. The modification time in `status` shows a write: it is then
-    neither the time that inputs start with, nor one in the far future, as which the shim stores times that a program
-    sets.
+    This applies only with `command.returns_rewritten`. A file was written if its modification time is neither the
+    initial time of inputs, nor in the far future, where the determinism shim stores times that a program sets itself.
     """
     is_set_by_kernel = status.st_mtime_ns != command.started_ms // 1000 * 10**9 and status.st_mtime_ns < _SET_BY_SHIM_NS
     return command.returns_rewritten and is_set_by_kernel

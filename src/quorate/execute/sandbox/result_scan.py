@@ -1,4 +1,4 @@
-"""Puts the large files of a result into the caller's folder, inside the supervisor (docs/adr/jobs.md)."""
+"""Stores a result's large files in the caller's directory. This runs in the supervisor (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -44,10 +44,7 @@ def build_disk_full_error(reserve_bytes: int = 0) -> WorldError:
 
 
 def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
-    """Store one file at `path` in the result directory, by moving it if possible, and return its size and digest.
-
-    `source` is a job's large output file, and `result_folder` the directory's file descriptor.
-    """
+    """Store the file `source` at `path` in the result directory, by moving it if possible, and describe it."""
     for parent in reversed(Path(path).parents[:-1]):
         with contextlib.suppress(FileExistsError):
             os.mkdir(parent, dir_fd=result_folder)
@@ -55,7 +52,7 @@ def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
         try:
             return _move_file(source, path, result_folder)
         except OSError as fault:
-            if fault.errno != errno.EXDEV:  # the temporary folder of the tracer may be on another disk
+            if fault.errno != errno.EXDEV:  # the tracer's temporary directory may be on another disk
                 raise
     return _copy_file(source, path, result_folder)
 
@@ -71,7 +68,7 @@ def _move_file(source: Path, path: str, result_folder: int) -> LargeFile:
     )
     with open(os.open(target, os.O_RDONLY | os.O_NOFOLLOW), "rb", buffering=0) as file:
         os.chmod(file.fileno(), FILE_MODE)
-        os.utime(file.fileno())  # the shim may have stored a time in the far future
+        os.utime(file.fileno())  # the determinism shim may have stored a time in the far future
         sha256 = hashlib.file_digest(file, "sha256").digest()
         return LargeFile(path, file.tell(), sha256)
 

@@ -36,15 +36,15 @@ POLL_S = 0.05
 NEWS_S = 0.5
 PROGRESS_BYTES = 32
 NOT_STARTED_CODE = 127
-"""As in a shell."""
+"""The exit code of a command that could not be started, as in a shell."""
 # The byte strings below become part of a job's log, so they must be the same on every provider.
 LEFT_OUT = b"left out of the result: %d links, pipes, or names that a result cannot have\n"
 KILLED_CODE = 128 + signal.SIGKILL
 SUPERVISOR_THREADS = 2
-"""They may count towards the kernel's limit, and a poll does not see them."""
+"""The supervisor's own threads. They may count towards the kernel's limit, but polling does not see them."""
 NO_PROCESS = re.compile(rb"(?s)fork.{,500}Resource temporarily unavailable|can't start new thread|Cannot fork")
 NO_SPACE = re.compile(rb"(?m)^OSError: \[Errno 28\] .*\n\Z")
-"""The end of a traceback. A script may also quote such words from its input."""
+"""Matches only the last line of the log, because a script may also quote such words from its input."""
 TOO_MANY_PROCESSES = b"quorate: the program wanted more than %d processes and threads; start fewer at once, in a pool\n"
 TOO_MANY_FILES = b"quorate: the program made more than %d files and folders; remove some, or write larger ones\n"
 TOO_MUCH_PRINTED = b"quorate: the program printed more than 64 MiB; write large results to a file\n"
@@ -58,7 +58,7 @@ UNCHANGEABLE_IMAGE = (
     b"/work or by a relative path, and temporary files to /tmp\n"
 )
 DEFIANCE_MS = 1_000
-"""A program can wake itself with a timer. It is ended once it has computed this long during one rest."""
+"""A paused program can resume itself with a timer. It is killed once it has computed this long during one pause."""
 HELD_ONE_IN = 10
 PASSES = 4
 REPAIR = "quorate runtime add native, which repairs a damaged copy"
@@ -100,11 +100,8 @@ class JailShare:
 
 
 def signal_all(number: signal.Signals) -> None:
-    """Send a signal to every process of the jail.
-
-    This takes several passes, because a process may fork before its signal arrives. Its child would keep computing, and
-    seem to defy the CPU share.
-    """
+    """Send a signal to every process of the jail. This takes several passes, because a process may fork before its
+    signal arrives. Its child would keep computing, and appear to evade the CPU limit."""
     reached: set[int] = set()
     for _ in range(PASSES):
         for pid in sorted(set(list_processes()) - reached):
@@ -148,7 +145,7 @@ def run(order: RunCommand, report: Callable[[JailNews], None], descriptors: Sequ
 
 
 def _has_uncounted_tree(command: JailCommand) -> bool:
-    """Return whether the working folder is on a disk, and does not count towards the limits."""
+    """Return whether the working directory is on a disk, and does not count towards the limits."""
     if scratch.is_traced:
         return bool(command.disk_folder) and not disk_tree.is_in_memory(scratch.TREE)
     return scratch.is_on_disk()
@@ -174,7 +171,6 @@ class CapturedStream:
     """The captured output of a stream. If it exceeds `size_max`, only its beginning and its end are kept."""
 
     def __init__(self, size_max: int) -> None:
-        """Start an empty capture of an output stream, which keeps at most `size_max` bytes."""
         self.size = 0
         self.kept = bytearray()
         self._first = size_max // 2
@@ -245,7 +241,7 @@ class _Jail:
             ready, _, _ = select.select([*ended, *self._streams], [], [], max(0, poll_at - time.monotonic()))
             for stream in self._streams.keys() & ready:
                 self._read(stream)
-            if not ended and self._status not in self._streams.values():  # only the tracer's end closes that pipe
+            if not ended and self._status not in self._streams.values():  # that pipe closes only when the tracer exits
                 self._process.wait()
             if time.monotonic() >= poll_at:
                 self.usage.poll()
@@ -261,7 +257,7 @@ class _Jail:
 
     def end(self) -> None:
         """Kill what is still running, and read the remaining output. New processes die with the jail's first one."""
-        if scratch.is_traced:  # the tracer ends the others, and collects their CPU time
+        if scratch.is_traced:  # the tracer reaps the other processes, and collects their CPU time
             self._end_traced()
         else:
             signal_all(signal.SIGKILL)
@@ -300,7 +296,7 @@ class _Jail:
             self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
         if left.left_out:
             self._log.add(LEFT_OUT % len(left.left_out))
-        if left.left_out and self._command.is_observed:  # elsewhere, the log must equal that of earlier releases
+        if left.left_out and self._command.is_observed:  # other runs must keep the log of earlier releases
             self._log.add(f"left out: {some(sorted(left.left_out))}\n".encode())
         return Execution(
             status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,

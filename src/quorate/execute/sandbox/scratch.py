@@ -1,6 +1,6 @@
 """The directories in which a jail can write. They are in memory, and exist only in the supervisor's namespace.
 
-`disk_tree` may back the largest with a disk. A supervisor without namespaces has them all in a temporary folder.
+`disk_tree` may put the largest on a disk. A supervisor without namespaces keeps them all in a temporary directory.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from quorate.model.units import KIB
 TOP = Path("/tmp")
 BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))
 RESULTS = SPARE
-"""Where the folder for large results is mounted if the tree is stored in it. Only an image needs SPARE."""
+"""Where the directory for large results is mounted if the tree is stored in it. Only runs of an image need SPARE."""
 PROGRESS = TOP / "progress"
 OBSERVATIONS = TOP / "observations"
 IMAGE_SCRATCH = "/scratch"
-"""The `place` of `JailCommand.scratch_folder`."""
+"""The path in the writable tree that backs `JailCommand.scratch_folder`."""
 ENTRIES_MAX = 4 * FILES_MAX
 ENTRY_BYTES = KIB
-"""About what the kernel needs for an empty file."""
+"""The approximate kernel memory of an empty file."""
 
 
 is_traced = False
 
 
 def move_to(top: Path) -> None:
-    """Use an ordinary folder, because this supervisor has no namespaces. It has the empty `TREE` already."""
+    """Use the ordinary directory `top`, for a supervisor without namespaces. It must contain an empty `TREE`."""
     global TOP, BASE, TREE, SHARED, PROGRESS, OBSERVATIONS, is_traced
     TOP, is_traced = top, True
     BASE, TREE, SHARED, PROGRESS, OBSERVATIONS = (
@@ -96,13 +96,13 @@ def _mount_overlays(command: JailCommand, unshared: set[str]) -> None:
     would count towards the limits of the job.
     """
     empty = os.open(MERGED, os.O_PATH | os.O_DIRECTORY)
-    if command.image_folder:  # first, because the kernel stacks at most two overlays, and the machine may use one
+    if command.image_folder:  # first: the kernel stacks at most two overlays, and the host may use one
         lower = BASE / command.image / command.image_folder.lstrip("/")
         namespaces.mount_overlay(MERGED, lower, place(command.folder), SPARE)
     shared = {command.image, *(mount.source for mount in command.mounts if not mount.is_writable)}
     writable = [BASE / mount.source for mount in command.mounts if mount.is_writable]
     for source in sorted(filter(None, shared - unshared)):
-        # A folder in which this jail writes is its own draft, and an overlay would make that place read-only.
+        # Skip a source that contains a writable mount. It is not shared, and an overlay would make it read-only.
         if not any(folder.is_relative_to(BASE / source) for folder in writable):
             namespaces.cover_with_overlay(BASE / source, empty)
     os.close(empty)
