@@ -69,10 +69,10 @@ class SandboxEngine(ABC):
             return Execution(status=RunStatus.CANCELLED) if running.cancelled() else running.result()
         except TimeoutError:
             return Execution(status=RunStatus.COMPILE_CLOCK)
-        except (WorldError, OSError) as fault:
+        except (WorldError, OSError) as error:
             if self.logs_failures:
-                log.error("the jail of %s failed: %s", task.id.hex()[:8], fault)
-            return Execution(status=RunStatus.WORKER_DEATH, failure=str(fault))
+                log.error("the jail of %s failed: %s", task.id.hex()[:8], error)
+            return Execution(status=RunStatus.WORKER_DEATH, failure=str(error))
         finally:
             await _stop(self._runs.pop(task.id))
 

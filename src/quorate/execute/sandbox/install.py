@@ -48,8 +48,8 @@ async def install_backend(
 
     if await in_thread(lambda: has_backend_lost_files(files.cache)):
         files.cache.discard(PINNED_ENTRY)
-    if fault := diagnose_backend(store):
-        note(f"{fault}, so Quorate takes the build of conda-forge")
+    if problem := diagnose_backend(store):
+        note(f"{problem}, so Quorate takes the build of conda-forge")
         await for_each(PINNED_PACKAGES, lambda package: files.hold(package, held, elsewhere), len(PINNED_PACKAGES))
         await files.cache.make(PINNED_ENTRY, held, fill)
 

@@ -19,15 +19,15 @@ class LongLivedJail:
 
         The supervisor must have called `namespaces.enter` and `scratch.fill`.
         """
-        self._status, theirs = os.pipe()
+        self._status, write_end = os.pipe()
         os.set_blocking(self._status, False)
         try:
-            self.process = bubblewrap.start(backend.program, command, theirs, stdin)
+            self.process = bubblewrap.start(backend.program, command, write_end, stdin)
         except BaseException:
             os.close(self._status)
             raise
         finally:
-            os.close(theirs)
+            os.close(write_end)
 
     def require_command_ran(self, log: bytes) -> None:
         """Raise WorldError, quoting `log`, if the jail could not be built. `process` must have ended by itself."""

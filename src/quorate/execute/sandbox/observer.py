@@ -28,7 +28,7 @@ _EVENT = struct.Struct("iIII")
 """`struct inotify_event`. Its size is fixed here, because events about a watched file itself carry no name."""
 _ORDINARY_ENDS = {128 + number for number in (signal.SIGPIPE, signal.SIGTERM)}
 """Exit codes that are not failures: `head` ends the writer of its pipe, and a pool terminates its workers."""
-_QUESTIONS = ("grep", "egrep", "fgrep", "test", "[", "which", "cmp", "diff", "expr")
+_PREDICATES = ("grep", "egrep", "fgrep", "test", "[", "which", "cmp", "diff", "expr")
 """Programs for which exit code 1 means "false" and not a failure."""
 _SHELLS = ("bash", "sh", "dash", "make")
 
@@ -53,8 +53,8 @@ class Observer:
             for path, place in places.items():
                 # Two names of one large file share a watch.
                 self._paths.setdefault(linux_calls.inotify_add_watch(self._queue, str(place), kinds), []).append(path)
-        except OSError as fault:
-            if fault.errno not in (errno.ENOSPC, errno.EMFILE):
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EMFILE):
                 raise
             fix = "close programs that watch many files, or raise the limits in /proc/sys/fs/inotify"
             raise WorldError(f"the kernel cannot watch the {len(places):,} files of the run", fix=fix) from None
@@ -124,5 +124,5 @@ def _describe_failure(kind: bytes, text: str, commands: Mapping[str, str], unsta
         is_ordinary = rest in _SHELLS or process in unstarted
         return None if is_ordinary else FailedCommand(f"a child process of {rest}", int(code))
     program = os.path.basename(command.partition(" ")[0])
-    is_answer = (code == "1" and program in _QUESTIONS) or program == "tput"  # R uses tput to detect colours
+    is_answer = (code == "1" and program in _PREDICATES) or program == "tput"  # R uses tput to detect colours
     return None if is_answer else FailedCommand(command, int(code))

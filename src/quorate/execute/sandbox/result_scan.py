@@ -29,8 +29,8 @@ def store_large_files(sources: Mapping[str, Path], result_folder: int) -> RunFil
     """
     try:
         files = tuple(_store_file(source, path, result_folder) for path, source in sorted(sources.items()))
-    except OSError as fault:
-        if fault.errno not in NO_ROOM:
+    except OSError as error:
+        if error.errno not in NO_ROOM:
             raise
         raise build_disk_full_error() from None
     return RunFile(LARGE_RESULTS_FILE, encode(LargeFiles(files=files)))
@@ -51,8 +51,8 @@ def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
     if scratch.is_on_disk() and source.is_relative_to(scratch.TREE) and source.lstat().st_nlink == 1:
         try:
             return _move_file(source, path, result_folder)
-        except OSError as fault:
-            if fault.errno != errno.EXDEV:  # the tracer's temporary directory may be on another disk
+        except OSError as error:
+            if error.errno != errno.EXDEV:  # the tracer's temporary directory may be on another disk
                 raise
     return _copy_file(source, path, result_folder)
 

@@ -73,13 +73,13 @@ class JailShare:
         self._account = CpuAccount(per_mille)
         self._stopped_at_ms = 0
         self._polls = 0
-        self._rests = 0
-        self._rests_in_a_row = 0
+        self._pauses = 0
+        self._pauses_in_a_row = 0
 
     @property
     def was_held(self) -> bool:
         """Whether the sandbox was paused to enforce its CPU limit for more than a tenth of the time."""
-        return self._rests * HELD_ONE_IN > self._polls
+        return self._pauses * HELD_ONE_IN > self._polls
 
     def poll(self, cpu_ms: int) -> None:
         """Pause the sandbox's processes if they are above their CPU share, and resume them once they are not.
@@ -88,14 +88,14 @@ class JailShare:
         """
         self._polls += 1
         if self._account.rest_s(cpu_ms / 1000):
-            self._rests += 1
-            self._rests_in_a_row += 1
-            if self._rests_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
+            self._pauses += 1
+            self._pauses_in_a_row += 1
+            if self._pauses_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
                 self._stopped_at_ms = cpu_ms
             self.is_defied = cpu_ms > self._stopped_at_ms + DEFIANCE_MS
             signal_all(signal.SIGSTOP)
-        elif self._rests_in_a_row:
-            self._rests_in_a_row = 0
+        elif self._pauses_in_a_row:
+            self._pauses_in_a_row = 0
             signal_all(signal.SIGCONT)
 
 
@@ -122,8 +122,8 @@ def run(order: RunCommand, report: Callable[[JailNews], None], descriptors: Sequ
     limits = order.command.limits
     try:
         scratch.fill(order.command, min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes), handles)
-    except OSError as fault:
-        if fault.errno != errno.ENOSPC:
+    except OSError as error:
+        if error.errno != errno.ENOSPC:
             raise
         if scratch.is_on_disk():
             raise build_disk_full_error() from None
@@ -201,18 +201,18 @@ class _Jail:
         if scratch.is_traced:
             self.usage = TracedUsage(self._limits.memory_bytes, counts_tree=not _has_uncounted_tree(order.command))
         self._share = JailShare(self._limits.cpu_cores * order.cpu_per_mille)
-        status, theirs = os.pipe()
+        status, write_end = os.pipe()
         try:
             start = tracer.start if scratch.is_traced else partial(bubblewrap.start, order.backend.program)
-            self._process = start(order.command, theirs)
-        except OSError as fault:
-            if scratch.is_traced or fault.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC):
+            self._process = start(order.command, write_end)
+        except OSError as error:
+            if scratch.is_traced or error.errno not in (errno.ENOENT, errno.EACCES, errno.ENOEXEC):
                 raise
             fix = "install it outside /tmp, where every user can run it"
             if order.backend.program == PINNED_PROGRAM:
                 fix = f"run {REPAIR}"
-            raise UnsupportedMachine(f"bubblewrap does not start: {fault.strerror}", fix=fix) from None
-        os.close(theirs)
+            raise UnsupportedMachine(f"bubblewrap does not start: {error.strerror}", fix=fix) from None
+        os.close(write_end)
         assert self._process.stdout is not None
         assert self._process.stderr is not None
         self._output = CapturedStream(self._printed_bytes_max)
@@ -231,7 +231,7 @@ class _Jail:
     def watch(self, report: Callable[[JailNews], None], observer: Observer | None = None) -> None:
         """Read the streams and report progress until the command exits or exceeds a limit."""
         ended = [] if scratch.is_traced else [linux_calls.pidfd_open(self._process.pid)]
-        poll_at = news_at = time.monotonic() + POLL_S
+        poll_at = report_at = time.monotonic() + POLL_S
         while (
             self._process.poll() is None
             and self._find_exceeded_limit() is None
@@ -250,10 +250,10 @@ class _Jail:
                 _require_free_space()
                 self._share.poll(self.usage.cpu_ms)
                 poll_at = time.monotonic() + POLL_S
-            if time.monotonic() >= news_at:
+            if time.monotonic() >= report_at:
                 seen = Glimpse(self.usage.cpu_ms, self._read_progress(), self._output.tail(), self._log.tail())
                 report(JailNews(seen._replace(memory_bytes=self.usage.memory_bytes), self._share.was_held))
-                news_at = time.monotonic() + NEWS_S
+                report_at = time.monotonic() + NEWS_S
 
     def end(self) -> None:
         """Kill what is still running, and read the remaining output. New processes die with the jail's first one."""
@@ -287,23 +287,23 @@ class _Jail:
             is_printed = limit is RunStatus.OUTPUT_LIMIT and self._limits.output_bytes > OUTPUT_BYTES_MAX
             return Execution(status=limit, log=TOO_MUCH_PRINTED if is_printed else b"")
         code = self._read_exit_code()
-        left = result_files.collect_files(self._command, self._output.size, self._handles.results)
-        if left is None:
+        collected = result_files.collect_files(self._command, self._output.size, self._handles.results)
+        if collected is None:
             return Execution(status=RunStatus.OUTPUT_LIMIT)
         if code and self._has_large_inputs() and READ_ONLY.search(self._log.kept):
             self._log.add(UNCHANGEABLE_INPUT)
         if code and self._command.advises_on_writes and READ_ONLY.search(self._log.kept):
             self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
-        if left.left_out:
-            self._log.add(LEFT_OUT % len(left.left_out))
-        if left.left_out and self._command.is_observed:  # other runs must keep the log of earlier releases
-            self._log.add(f"left out: {some(sorted(left.left_out))}\n".encode())
+        if collected.left_out:
+            self._log.add(LEFT_OUT % len(collected.left_out))
+        if collected.left_out and self._command.is_observed:  # other runs must keep the log of earlier releases
+            self._log.add(f"left out: {some(sorted(collected.left_out))}\n".encode())
         return Execution(
             status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
             exit_code=code,
             output=bytes(self._output.kept),
             log=bytes(self._log.kept),
-            files=left.files,
+            files=collected.files,
         )
 
     def _detect_exhausted_resource(self) -> Execution | None:
