@@ -1,6 +1,5 @@
-"""Describes the two runtimes ("lanes") of a script: the native sandbox and WebAssembly. Each needs its own programs,
-packages and startup code. A draft can pack either, and `drafting/lane_choice.py` chooses once it is known where it
-runs."""
+"""The two runtimes ("lanes") of a script: the native sandbox and WebAssembly. Each needs its own programs, packages and
+startup code. `drafting/lane_choice.py` chooses one when it is known where the job will run."""
 
 from __future__ import annotations
 

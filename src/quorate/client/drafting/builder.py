@@ -1,8 +1,8 @@
 """Builds a job from its parts: `Job.builder().wasm(...).private_input(...).with_ownership_proof().build()`.
 
 `build` returns a `Draft`, which is immutable and belongs to no network yet. `Client.submit` seals and signs it. The
-builder refuses every mistake that can be found without a network, and names the field. It never weakens a private job:
-without commitment, encryption and ownership proof there is no draft.
+builder rejects every mistake that can be found without a network, and names the field. It never weakens a private job:
+such a job must have an input commitment, encryption and an ownership proof.
 """
 
 from __future__ import annotations
@@ -71,11 +71,11 @@ if TYPE_CHECKING:
     from quorate.scripts.request import RunRequest
 
 DATA_BYTES_PER_MS = 1_000
-"""The transfer clock lets a member fetch data sets at 1 MB a second."""
+"""The transfer timeout assumes that a member downloads data sets at 1 MB a second."""
 PREPARE_MS_PER_MIB = 5_000
-"""It also covers compiling. Real programs need one to three seconds of one core for each MiB."""
+"""Transfer time that is added for compiling. Real programs need one to three seconds of one core for each MiB."""
 ARRAY_RUN_MS = 600_000
-"""How long all elements of an array may take unless `timeouts` says otherwise."""
+"""The total run time for all elements of an array, unless `timeouts` sets another."""
 EXPIRY_SLACK_MS = 600_000
 ROUNDS = 3
 REGIONS_MAX = 16
@@ -216,7 +216,7 @@ class Builder:
         from quorate.client.drafting.models import model_start
 
         memory_bytes = self._limits.memory_bytes if self._limits else 0
-        if one_in and not self._proof.place:  # the user has asked for a check
+        if one_in and not self._proof.place:  # a spot check needs a provider, so do not run on the user's node
             self.away()
         return self.started_model(model_start(model, given, one_in=one_in, memory_bytes=memory_bytes), public=public)
 
@@ -290,7 +290,7 @@ class Builder:
         lanes: ScriptLanes | None = None,
         request: RunRequest | None = None,
     ) -> Builder:
-        """Record where the job was drafted, how to handle missing files, and its execution modes. None of it is sent.
+        """Record the draft's origin, its handler for missing files, and its possible runtimes. None of this is sent.
 
         For internal use.
         """
@@ -868,7 +868,7 @@ class Builder:
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
-        # The members of a job on shares hold their slots while they wait for each other, and have no substitutes.
+        # Members of a job on secret shares wait for each other in their slots and have no substitutes: add no wait.
         if "transfer_ms" not in self._timeouts and not draft.tier.is_joint:
             draft = draft.with_slot_wait(extends_expiry="expires_in_ms" not in rest)
         return first_packed(draft)
@@ -893,7 +893,7 @@ class Builder:
         return program
 
     def _refuse_unused(self) -> None:
-        """Refuses parts that the job would lose, and a workspace that would be public by accident."""
+        """Reject settings that the job would ignore, and a workspace that would be public by accident."""
         if self._workspace is not None and self._input is None:
             raise InvalidField(
                 "the job has files, but no input that decides who may read them",
@@ -947,7 +947,7 @@ class Builder:
         timeouts, rest = self._clocks(parts.limits, 1), dict(self._rest)
         return Draft(
             program=parts.program,
-            module=b"",  # the node that returned the head has it
+            module=b"",  # the node already has the contract's code
             dependencies=(),
             input=parts.input,
             elements=1,
@@ -962,8 +962,7 @@ class Builder:
         )
 
     def _refuse_choice_of_members(self, parts: Called) -> None:
-        """A caller may not choose how a call is proved or who runs it, because the call moves what belongs to
-        others."""
+        """Reject any choice of proof or providers, because a contract call can move other people's money."""
         self._proof.require_met_by(parts.proof)
         if self._proof.place == "here":
             rule = f"{method_of(parts.proof).least} of {parts.proof.replicas} must agree, as its owner chose"
@@ -985,13 +984,12 @@ class Builder:
             )
 
     def _limited(self, elements: int) -> JobLimits:
-        """The limits of the job. A tier sets those that were not given. Those that were given may not exceed the
-        tier."""
+        """Return the job's limits. A tier supplies the missing limits, and is an upper bound for the given ones."""
         if self._applied:
             return self._applied.limits(self._named_limits(), is_proved=self._proof.is_proved)
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
-            if self._usual and self._limits and self._limits.fuel is None:  # a module's usual fuel lasts a model 2 s
+            if self._usual and self._limits and self._limits.fuel is None:  # default fuel would last a model 2 s
                 timed = AskedLimits(run_ms=self._limits.run_ms).of_model()
                 return msgspec.structs.replace(self._limits, fuel=timed.fuel).exact(elements)
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms

@@ -1,4 +1,4 @@
-"""Turns the words of a user into the way in which a job buys. Each term is honoured, or refused by its name."""
+"""Validates the options that specify how a job is bought. An option that does not apply is rejected, never ignored."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ MOST = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
 
 
 def buy_of(way: str, terms: BuyTerms) -> Buy | None:
-    """None buys at the standing prices. Raises a UserError."""
+    """Return the job's purchase terms, or None to buy at the standing prices. Raises a UserError."""
     if way not in WAYS:
         raise InvalidField(
             f"{repr(way)[:40]} is not a known way to buy compute for a job",
@@ -52,7 +52,7 @@ def buy_of(way: str, terms: BuyTerms) -> Buy | None:
 
 
 def is_of_one(buy: Buy | None) -> bool:
-    """Whether one provider runs the job unless the user names a proof. In a quorum, no save could go on."""
+    """Return whether this way of buying defaults to one provider, because a quorum could not resume a saved run."""
     return buy is not None and WAYS[buy.way].is_of_one
 
 

@@ -1,4 +1,4 @@
-"""Makes the parts of a job that runs one function of bytecode which is not deployed. Only such a job has proofs."""
+"""Builds the parts of a job that runs one function of undeployed bytecode. Only such a job can use proof `stark`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CallValues: TypeAlias = NamedValues | Sequence[int | bytes | str]
 
 
 class AppliedFunction(NamedTuple):
-    """A function with its arguments. `input` is the input of the job."""
+    """A function with its arguments, which are encoded in `input`, the job's input."""
 
     loaded: ProvableProgram
     contract: Contract
@@ -44,7 +44,7 @@ class AppliedFunction(NamedTuple):
         return self.contract.applied(self.function)
 
     def limits(self, named: Mapping[str, int], *, is_proved: bool) -> JobLimits:
-        """Those that the program declares, beside the `named` ones. No run gets more cycles than it declares."""
+        """Return the `named` limits, with defaults for the rest. Fuel never exceeds the program's declared cycles."""
         contract = self.contract
         fuel = named.get("fuel") or min(contract.cycles_by_default, CYCLES_MAX if is_proved else contract.max_cycles)
         return JobLimits(
@@ -55,8 +55,8 @@ class AppliedFunction(NamedTuple):
         )
 
     def require_provable(self, fuel: int | None) -> None:
-        """`fuel` is what the user has named. The compiler's default limit says nothing about the length of a run, so
-        only a limit that somebody has chosen is a reason to refuse. Raises NotProvable or TooLarge."""
+        """Raise NotProvable or TooLarge if the run cannot be proved. Only a cycle limit that the user (`fuel`) or the
+        program chose is checked, because the compiler's default limit is no indication of a run's length."""
         require_provable(self.loaded.contract, self.function, self.loaded.lines)
         declared = self.contract.max_cycles
         chosen = fuel or (0 if declared == LIMITS["cycles"] else declared)
@@ -79,9 +79,9 @@ class AppliedFunction(NamedTuple):
 
 
 def applied(source: FileOrBytes, function: str, given: CallValues, *, public: bool = False) -> AppliedFunction:
-    """An empty `function` means the only one of a contract. Raises a UserError.
+    """Load a function and bind its arguments. An empty `function` means the contract's only one. Raises a UserError.
 
-    Unless the arguments are `public`, the program does not depend on them, because it is not encrypted with them.
+    The program is not encrypted, so it is specialised for the arguments only if they are `public`.
     """
     loaded = program_of(source, function)
     contract = contract_of(loaded.binary)
@@ -108,7 +108,7 @@ def _arguments(function: FunctionSignature, given: CallValues) -> tuple[Argument
 
 
 def require_kind_with_proofs(path: Path, function: str) -> None:
-    """Raises NotProvable, which says what the file is instead, or UnreadableFile."""
+    """Raise NotProvable, naming the file's kind, unless it is a contract or a module with a function to prove."""
     if path.is_dir() or path.suffix.lower() in (".go", ".rs"):
         raise unprovable("source code in Go or Rust", "build a WebAssembly module from it, or choose --proof quorum")
     if is_contract(path):

@@ -1,5 +1,4 @@
-"""Makes a program of a saved container image. What every provider would refuse is refused here, before anything is
-sent."""
+"""Builds a job's program from a saved container image. An image that all providers would reject fails before upload."""
 
 from __future__ import annotations
 
@@ -58,21 +57,21 @@ SCRIPT_SUFFIXES = ("", ".sh", ".bash")
 ARCHIVE_SUFFIXES = (".tar", ".gz", ".tgz", ".zst", ".oci")
 REAL = "sees the real clock and real random numbers"
 PIECES_MAX = 128
-"""Only so much of a program is searched, because it is held in memory."""
+"""Only this many pieces of an executable are inspected, because they are held in memory."""
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
 
 HIDDEN_FILES_SHOWN = 5
 IMAGES_KEPT = 32
 SLOW_CHECK_S = 1.5
 TICK_S = 0.02
-"""The dates of files advance in steps of less than this."""
+"""An upper bound for the resolution of file timestamps."""
 SAVE_TO_FILE = "save the image to a file, and pass that"
 _loading = threading.Lock()
 
 
 class ContainerStart(NamedTuple):
-    """`request` has the whole command as its arguments, and the whole environment. `choices` has the programs with
-    their bytes, the best first. A large image is in `local_files`."""
+    """How to start a container. `request` has the complete command as its arguments, and the complete environment.
+    `choices` lists the programs with their bytes, best first. A large image is in `local_files`."""
 
     choices: tuple[tuple[Program, bytes], ...]
     request: RunRequest
@@ -109,7 +108,7 @@ def container_start(request: RunRequest) -> ContainerStart:
             field="command",
             fix="pass the command after --, as in: -- tool in.svg",
         )
-    environment.pop(START_VARIABLE, None)  # the sandbox sets it in any case
+    environment.pop(START_VARIABLE, None)  # the sandbox always overwrites this variable
     if folder:
         environment[START_VARIABLE] = folder
     path = _program_path(image.tree, command[0], environment["PATH"], folder)
@@ -134,7 +133,7 @@ def _describe_hidden_files(paths: Sequence[str]) -> str:
 def _list_choices(
     image: CheckedImage, *, repeatable: bool, is_pinned: bool, in_workdir: bool
 ) -> tuple[tuple[Program, bytes], ...]:
-    """Return the programs that can run the image, the best first. Only a small one has those of release 0.5.0."""
+    """Return the programs that can run the image, best first. Only a small image can also run at release 0.5.0."""
     module, digest = image.content, image.digest
     if image.is_large:
         module = msgspec.json.encode(LargeImage(image.digest, image.tree.disk_bytes))
@@ -161,7 +160,7 @@ def _list_choices(
 
 
 def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: str) -> bool:
-    """Return whether the arguments follow the image's entry point. If they skip it, say so in a note."""
+    """Return whether the arguments are passed to the image's entry point. Notify the user if it is skipped."""
     entrypoint, given, tree = image.settings.entrypoint, request.arguments, image.tree
     if request.use_entrypoint and not entrypoint:
         raise InvalidField("the image has no entry point", field="use-entrypoint", fix="omit this option")
@@ -181,8 +180,8 @@ def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: s
 
 
 def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> bool:
-    """Return whether one of the `places` is a program among the job's files. A script may lack `#!`, so only the
-    suffix of a file that is not executable can say that it is data."""
+    """Return whether one of the `places` is a program among the job's files. A script may lack `#!`, so a file counts
+    as data only if it has no script suffix, no execute permission, and no `#!` or ELF header."""
     paths = {os.path.relpath(place, top) for place in places for top in (f"/{WORK}", start or f"/{WORK}")}
     for file in listed(request.files, request.folders, Sieve(keeps_packages=True)):
         if file.path in paths:
@@ -193,8 +192,8 @@ def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> 
 
 
 def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note: Callable[[str], None]) -> str:
-    """The folder of the image in which the command starts. A `given` command that names nothing there starts among the
-    job's files alone, as it does at providers of release 0.2.0."""
+    """Return the image's directory in which the command starts, or "" for the directory of the job's files. A `given`
+    command that refers to nothing in the image's directory starts in the latter, as in release 0.2.0."""
     words = [word for part in given or image.command for word in part.split() if word[0] != "/" and word.strip("./")]
     named = [word for word in words if tree.has(f"{tree.folder}/{word}") or tree.has(f"{tree.folder}/{word}.py")]
     if tree.folder and (named or not given or tree.folder == f"/{WORK}"):
@@ -226,7 +225,7 @@ def _list_places(name: str, search_path: str, start: str) -> list[str]:
 
 
 def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> str:
-    """Empty if the program can only be among the files that are sent."""
+    """Return the program's path in the image, or "" if it can only be one of the job's own files."""
     paths = _list_places(name, search_path, start)
     found = next(filter(tree.can_execute, paths), "")
     if not found and not any(path.startswith((f"/{WORK}/", f"{start or WORK}/")) for path in paths):
@@ -236,7 +235,8 @@ def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> st
 
 
 def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> bool:
-    """`program` is the path of the command in the image, or empty. What the pins miss is said in a note."""
+    """Return whether the image supports the determinism shim, which fixes the clock and random numbers. Notify the user
+    if the shim cannot affect the image or `program`, the command's path in the image (which may be empty)."""
     if why := image.recall("pins", lambda stream: _unfit_image(read_image(stream), image.tree), note):
         note(f"the image {why}, so it {REAL}")
         return False
@@ -263,7 +263,7 @@ def _unfit_image(image: SavedImage, tree: RootTree) -> str:
 
 
 def _unfit_program(content: bytes) -> str:
-    """Source: elf(5)."""
+    """Return why the determinism shim cannot affect this executable, or "". See elf(5) for the header's layout."""
     if not content.startswith(b"\x7fELF"):
         return ""
     if b"\xff Go buildinf:" in content:
@@ -282,14 +282,12 @@ def _content(image: SavedImage, file: LayerFile) -> bytes:
     return b"".join(islice(iter(lambda: stream.read(PIECE_BYTES), b""), PIECES_MAX))
 
 
-# Checks a saved image once. What was found stays in the user's cache for as long as the file is unchanged.
+# An image is checked once. The results stay in the user's cache for as long as the file is unchanged.
 
 
 class CheckedImage:
-    """A saved image that providers accept. `stamp` changes with the file; a pipe has none, and must be small.
-
-    `content` is empty if the file is too large to be sent inline, and `settings` has no layers.
-    """
+    """A saved image that providers accept. `stamp` changes with the file; a pipe has none, and must be small. `content`
+    is empty if the file is too large to be sent inline. `settings` omits the layers."""
 
     def __init__(self, path: Path, stamp: str, note: Callable[[str], None]) -> None:
         self.path = path
@@ -308,7 +306,7 @@ class CheckedImage:
             raise TooLarge("the image unpacks to too much to be read from a pipe", field=FIELD, fix=SAVE_TO_FILE)
 
     def recall(self, question: str, compute: Callable[[IO[bytes]], Any], note: Callable[[str], None]) -> Any:
-        """Return what `compute` finds in the file, in its JSON form. Of many processes, only one computes it."""
+        """Return the result of `compute` on the file, cached as JSON under `question`. One process computes it."""
         saved = self._folder / blob_digest(f"{__version__} {question}".encode(errors="replace")).hex()
         with lock_folder(self._folder, is_required=False):
             with contextlib.suppress(OSError, ValueError):
@@ -335,7 +333,7 @@ _loaded: LRUCache[tuple[Path, str], CheckedImage] = LRUCache(2)
 
 
 def check_image(path: Path, note: Callable[[str], None]) -> CheckedImage:
-    """Return the image at `path`. The drafts of one process share it. Raises a UserError."""
+    """Return the checked image at `path`, which is cached for all drafts of this process. Raises a UserError."""
     try:
         key = (path.absolute(), _stamp_file(path))
         with _loading:
@@ -347,11 +345,11 @@ def check_image(path: Path, note: Callable[[str], None]) -> CheckedImage:
 
 
 def _stamp_file(path: Path) -> str:
-    """Return a text that changes with each write to the file, or an empty one if it is no regular file."""
+    """Return a string that changes with each write to the file, or "" if it is not a regular file."""
     facts = path.stat()
     if not stat.S_ISREG(facts.st_mode):
         return ""
-    if abs(time.time() - facts.st_ctime) < TICK_S:  # another write could still get the same date
+    if abs(time.time() - facts.st_ctime) < TICK_S:  # another write could still get the same timestamp
         time.sleep(TICK_S)
     return f"{facts.st_dev} {facts.st_ino} {facts.st_size} {facts.st_mtime_ns} {facts.st_ctime_ns}"
 

@@ -1,5 +1,4 @@
-"""Makes the parts of a job that calls a contract, and checks a contract before it is deployed. Nothing is sent here;
-mistakes that can be found without the network are refused."""
+"""Builds a job that calls a contract, and validates a contract before deployment. Both work without the network."""
 
 from __future__ import annotations
 
@@ -22,13 +21,13 @@ from quorate.model.units import AMOUNT_MAX, KIB, Fuel, MicroCredits, Millis
 MEMORY_BYTES_MIN = 64 * KIB
 """The smallest memory limit that a provider accepts."""
 OUTPUT_BYTES = 256 * KIB
-"""The largest outcome that the ledger accepts, with room for its frame."""
+"""The largest call outcome that the ledger accepts, with room for its framing."""
 CYCLES_MAX = 10**10
 """The most cycles that a network allows, unless its caps are lower."""
 
 
 class Called(NamedTuple):
-    """The parts of a job that make it a call."""
+    """The parts of a job that are specific to a contract call."""
 
     program: Program
     call: ContractCall
@@ -38,7 +37,7 @@ class Called(NamedTuple):
 
 
 def function_named(functions: Sequence[FunctionSignature], name: str) -> FunctionSignature:
-    """The function called `name`. Raises UnknownFunction, which lists the functions of the contract."""
+    """Return the function called `name`. Raises UnknownFunction, which lists the contract's functions."""
     for function in functions:
         if function.name == name:
             return function
@@ -47,13 +46,13 @@ def function_named(functions: Sequence[FunctionSignature], name: str) -> Functio
 
 
 def usage(function: FunctionSignature) -> str:
-    """The arguments of a function, as a sentence for errors."""
+    """Describe a function's arguments, for error messages."""
     wanted = " ".join(f"--arg {parameter.name}=..." for parameter in function.parameters)
     return f"{function.name} takes {wanted}" if wanted else f"{function.name} takes no argument"
 
 
 def require_parameters(function: FunctionSignature, given: Collection[str]) -> None:
-    """Raises WrongArguments unless `given` has the names of all parameters, and no other."""
+    """Raise WrongArguments unless `given` has exactly the names of the function's parameters."""
     wanted = [parameter.name for parameter in function.parameters]
     if unknown := [name for name in given if name not in wanted]:
         raise WrongArguments(f"{function.name} has no parameter {unknown[0][:80]!r}", field="arg", fix=usage(function))
@@ -64,11 +63,8 @@ def require_parameters(function: FunctionSignature, given: Collection[str]) -> N
 def called(
     head: ContractHead, function: str, arguments: tuple[Argument, ...], deposit_micro: int, cycles: int
 ) -> Called:
-    """A call on the head that the ledger reported. `cycles` 0 means as many as the contract declares, up to the
-    default.
-
-    Raises UnknownFunction, WrongArguments, InvalidField.
-    """
+    """Build a call on the contract's current `head`. If `cycles` is 0, use the contract's declared limit, capped at the
+    default. Raises UnknownFunction, WrongArguments or InvalidField."""
     assert head.head is not None
     contract = head.head.deployment.contract
     signature = function_named(contract.functions, function)
@@ -135,8 +131,7 @@ def _check_kinds(function: FunctionSignature, arguments: tuple[Argument, ...]) -
 
 
 def check_born_with(contract: Contract, state: bytes) -> ContractState:
-    """The first state of a contract, decoded. Raises MalformedBytes, TooLarge, or InvalidField if the contract declares
-    another first state."""
+    """Decode a contract's initial state. Raises MalformedBytes, TooLarge, or InvalidField if it declares another."""
     if len(state) > CONTRACT_STATE_MAX:
         raise TooLarge(
             f"the contract's initial state has {len(state)} bytes, which is too large",
