@@ -503,13 +503,13 @@ class Builder:
 
     def here(self) -> Builder:
         """Run the job on your own node, free and unchecked. If it cannot, `submit` raises CannotRunHere."""
-        return self._placed("here")
+        return self._set_place("here")
 
     def away(self) -> Builder:
         """Buy the job from providers, even if your own node could run it."""
-        return self._placed("away")
+        return self._set_place("away")
 
-    def _placed(self, place: Literal["here", "away"]) -> Builder:
+    def _set_place(self, place: Literal["here", "away"]) -> Builder:
         if self._proof.place not in ("", place):
             raise ContradictoryOptions(
                 "the option away cannot be used together with here: away buys from providers, and here runs the "
@@ -828,7 +828,7 @@ class Builder:
         self._refuse_unused()
         self._require_provable()
         given = self._input or Given(False, b"", 1, False)
-        limits, rest = self._limited(given.elements), dict(self._rest)
+        limits, rest = self._resolve_limits(given.elements), dict(self._rest)
         _check_media(given.items, rest.get("input_media", ""), rest.get("output_media", ""))
         content = given.content
         if self._workspace is not None:
@@ -842,12 +842,12 @@ class Builder:
         resources = rest.pop("resources", PLAIN)
         stored_bytes = len(self._module) + len(content) + given.elements * limits.output_bytes
         kind_of(program).require_use(resources, stored_bytes)
-        timeouts = self._clocks(limits, given.elements)
+        timeouts = self._resolve_timeouts(limits, given.elements)
         if self._asked is not None:
             rest["hold"] = "named" if "budget_micro" in rest else "usual"
             rest.setdefault("budget_micro", self._asked.budget_micro(limits.fuel * given.elements))
-        wish = self._proof.for_way(rest.get("buy")).for_model(self._model.one_in if self._model else None)
-        proof, left_open = wish.decided(program, rest, is_everyday=self._asked is not None)
+        asked_proof = self._proof.for_way(rest.get("buy")).for_model(self._model.one_in if self._model else None)
+        proof, left_open = asked_proof.decided(program, rest, is_everyday=self._asked is not None)
         if rest.get("lanes") and ("transfer_ms" in self._timeouts or "expires_in_ms" in rest):
             rest["lanes"] = rest["lanes"]._replace(has_named_clock=True)
         draft = Draft(
@@ -862,7 +862,7 @@ class Builder:
             resources=resources,
             proof=proof,
             left_open=frozenset((*self._open_limits(), *left_open)),
-            usual_proof=proof if wish.leaves_place_open(rest) else None,
+            usual_proof=proof if asked_proof.leaves_place_open(rest) else None,
             vote=self._model_vote(proof),
             name=self._shown_name,
             timeouts=timeouts,
@@ -934,7 +934,7 @@ class Builder:
     def _named_limits(self) -> dict[str, int]:
         if self._limits is None:
             return self._asked.named if self._asked else {}
-        return {name: most for name, most in msgspec.structs.asdict(self._limits).items() if most is not None}
+        return {name: limit for name, limit in msgspec.structs.asdict(self._limits).items() if limit is not None}
 
     def _build_call(self, parts: Called) -> Draft:
         others = {"wasm": self._module, "input": self._input, "limits": self._limits, "files": self._workspace}
@@ -944,7 +944,7 @@ class Builder:
                     f"a contract call does not accept the setting {name}", field=name, fix="omit this setting"
                 )
         self._refuse_choice_of_members(parts)
-        timeouts, rest = self._clocks(parts.limits, 1), dict(self._rest)
+        timeouts, rest = self._resolve_timeouts(parts.limits, 1), dict(self._rest)
         return Draft(
             program=parts.program,
             module=b"",  # the node already has the contract's code
@@ -983,7 +983,7 @@ class Builder:
                 fix="omit this option",
             )
 
-    def _limited(self, elements: int) -> JobLimits:
+    def _resolve_limits(self, elements: int) -> JobLimits:
         """Return the job's limits. A tier supplies the missing limits, and is an upper bound for the given ones."""
         if self._applied:
             return self._applied.limits(self._named_limits(), is_proved=self._proof.is_proved)
@@ -997,22 +997,22 @@ class Builder:
             usual = asked.filled(elements) if asked and generous else self._usual or ResourceLimits(**named)
             return (self._limits or usual).exact(elements)
         memory, fuel, run = TIER_LIMITS[self._tier]
-        most = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)
-        given = self._limits or msgspec.structs.replace(most, **named)
+        maximum = ResourceLimits(memory_bytes=memory, fuel=fuel, run_ms=run)
+        given = self._limits or msgspec.structs.replace(maximum, **named)
         if given.fuel is None:
             given = msgspec.structs.replace(given, fuel=fuel)
         for name in ("memory_bytes", "fuel", "run_ms"):
-            if getattr(given, name) > getattr(most, name):
+            if getattr(given, name) > getattr(maximum, name):
                 raise ContradictoryOptions(
                     f"the requested limit of {getattr(given, name)} is above the maximum of the tier, the preset of "
                     "resource limits that this job uses",
                     field=name,
-                    limit=f"{getattr(most, name)} in tier {self._tier}",
+                    limit=f"{getattr(maximum, name)} in tier {self._tier}",
                     fix="lower the limit, or omit the tier",
                 )
         return given.exact(elements)
 
-    def _clocks(self, limits: JobLimits, elements: int) -> Timeouts:
+    def _resolve_timeouts(self, limits: JobLimits, elements: int) -> Timeouts:
         run_ms = max(limits.run_ms, min(elements * limits.run_ms, ARRAY_RUN_MS))
         clocks = {"match_ms": MATCH_MS, "transfer_ms": TRANSFER_MS, "run_ms": run_ms, "verify_ms": VERIFY_MS}
         clocks["prove_ms"] = PROVE_MS * self._proof.is_proved

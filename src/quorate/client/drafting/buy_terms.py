@@ -31,7 +31,7 @@ def buy_of(way: str, terms: BuyTerms) -> Buy | None:
             fix="choose one of these values",
         )
     given = {name: amount for name, amount in terms.items() if amount is not None}
-    amounts = {name: _checked(way, name, amount) for name, amount in given.items()}
+    amounts = {name: _validate_term(way, name, amount) for name, amount in given.items()}
     if missing := [name for name in WAYS[way].needed if name not in amounts]:
         raise InvalidField(
             f"buying with {way} needs this option, which is missing from the job",
@@ -56,19 +56,19 @@ def is_of_one(buy: Buy | None) -> bool:
     return buy is not None and WAYS[buy.way].is_of_one
 
 
-def _checked(way: str, name: str, amount: object) -> int:
+def _validate_term(way: str, name: str, amount: object) -> int:
     if name not in WAYS[way].terms:
         ways = [Options(buy=other) for other, traits in WAYS.items() if name in traits.terms]
         fix = Fix(Fix.join(" or ", ways), " accepts it; use that, or " if ways else "", "omit this option")
         raise ContradictoryOptions(
             f"this option cannot be used with buy {way}, the chosen way to pay for the job", field=name, fix=fix
         )
-    most = MOST.get(name, AMOUNT_MAX)
-    if type(amount) is not int or not 1 <= amount <= most:
+    maximum = MOST.get(name, AMOUNT_MAX)
+    if type(amount) is not int or not 1 <= amount <= maximum:
         raise InvalidField(
             f"{repr(amount)[:40]} is not a valid value for this option",
             field=name,
-            limit=f"1 to {most}",
+            limit=f"1 to {maximum}",
             fix="pass an integer within the limit",
         )
     return amount

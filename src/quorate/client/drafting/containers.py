@@ -173,9 +173,9 @@ def _goes_to_entrypoint(image: CheckedImage, request: RunRequest, search_path: s
     own = next(filter(tree.can_execute, _list_places(entrypoint[0], search_path, tree.folder)), "")
     is_typed_out = program and tree.file(program) == tree.file(own) and Path(program).name == Path(own).name
     if not (is_typed_out and list(given[1 : len(entrypoint)]) == list(entrypoint[1:])):
-        said = f"{given[0][:40]} is a program, so the image's entry point is skipped: {shlex.join(entrypoint)[:80]}"
+        message = f"{given[0][:40]} is a program, so the image's entry point is skipped: {shlex.join(entrypoint)[:80]}"
         option = "--use-entrypoint" if request.command_with else "use_entrypoint=True"
-        request.note(ImportantNote(f"{said}; pass {option} to run the command through it, as Docker does"))
+        request.note(ImportantNote(f"{message}; pass {option} to run the command through it, as Docker does"))
     return False
 
 
@@ -237,17 +237,19 @@ def _program_path(tree: RootTree, name: str, search_path: str, start: str) -> st
 def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> bool:
     """Return whether the image supports the determinism shim, which fixes the clock and random numbers. Notify the user
     if the shim cannot affect the image or `program`, the command's path in the image (which may be empty)."""
-    if why := image.recall("pins", lambda stream: _unfit_image(read_image(stream), image.tree), note):
+    if why := image.recall("pins", lambda stream: _find_image_obstacle(read_image(stream), image.tree), note):
         note(f"the image {why}, so it {REAL}")
         return False
     if file := image.tree.file(program):
-        why = image.recall(f"pins {file}", lambda stream: _unfit_program(_content(read_image(stream), file)), note)
+        why = image.recall(
+            f"pins {file}", lambda stream: _find_program_obstacle(_read_file(read_image(stream), file)), note
+        )
     if why:
         note(f"{program[:80]!r} {why}, so it {REAL}")
     return True
 
 
-def _unfit_image(image: SavedImage, tree: RootTree) -> str:
+def _find_image_obstacle(image: SavedImage, tree: RootTree) -> str:
     if image.processor != PINNED_PROCESSOR:
         return f"is for {image.processor}"
     if not tree.takes_preload():
@@ -258,11 +260,11 @@ def _unfit_image(image: SavedImage, tree: RootTree) -> str:
     found = {file for path in paths if path.endswith("/libc.so.6") and (file := tree.file(path))}
     if not found:
         return "has no glibc, as is usual for static and Go programs"
-    is_new = any(f"GLIBC_{GLIBC_MIN}\0".encode() in _content(image, file) for file in found)
+    is_new = any(f"GLIBC_{GLIBC_MIN}\0".encode() in _read_file(image, file) for file in found)
     return "" if is_new else f"has a glibc older than {GLIBC_MIN}"
 
 
-def _unfit_program(content: bytes) -> str:
+def _find_program_obstacle(content: bytes) -> str:
     """Return why the determinism shim cannot affect this executable, or "". See elf(5) for the header's layout."""
     if not content.startswith(b"\x7fELF"):
         return ""
@@ -275,7 +277,7 @@ def _unfit_program(content: bytes) -> str:
 
 
 @damage_named()
-def _content(image: SavedImage, file: LayerFile) -> bytes:
+def _read_file(image: SavedImage, file: LayerFile) -> bytes:
     header, tar = next(found for place, found in enumerate(entries(image.layers[file.layer])) if place == file.place)
     stream = tar.extractfile(header)
     assert stream is not None
@@ -311,8 +313,8 @@ class CheckedImage:
         with lock_folder(self._folder, is_required=False):
             with contextlib.suppress(OSError, ValueError):
                 return json.loads(saved.read_bytes())
-            said = ProgressNote(f"checking the image ({file_size(self.status.st_size)}), once")
-            slow = threading.Timer(SLOW_CHECK_S, note, [said])
+            message = ProgressNote(f"checking the image ({file_size(self.status.st_size)}), once")
+            slow = threading.Timer(SLOW_CHECK_S, note, [message])
             slow.start()
             try:
                 with self.path.open("rb") if self._stamp else io.BytesIO(self.content) as stream:
@@ -340,8 +342,8 @@ def check_image(path: Path, note: Callable[[str], None]) -> CheckedImage:
             if key not in _loaded or not key[1]:
                 _loaded[key] = CheckedImage(*key, note)
             return _loaded[key]
-    except OSError as fault:
-        raise UnreadableFile(f"{path}: {fault.strerror}", field=FIELD, fix="pass a file that you can read") from None
+    except OSError as error:
+        raise UnreadableFile(f"{path}: {error.strerror}", field=FIELD, fix="pass a file that you can read") from None
 
 
 def _stamp_file(path: Path) -> str:
@@ -357,8 +359,8 @@ def _stamp_file(path: Path) -> str:
 def _read_inline(path: Path) -> bytes:
     try:
         return content_of(path, FIELD, INLINE_BYTES_MAX)
-    except TooLarge as fault:
-        raise TooLarge(f"{path}: {fault.message}", field=FIELD, limit=fault.limit, fix=SAVE_TO_FILE) from None
+    except TooLarge as error:
+        raise TooLarge(f"{path}: {error.message}", field=FIELD, limit=error.limit, fix=SAVE_TO_FILE) from None
 
 
 def _check(stream: IO[bytes]) -> tuple[str, SavedImage, dict[str, Any]]:

@@ -86,7 +86,7 @@ def called(
     _, _, run_ms = TIER_LIMITS.get(contract.wasm_tier, TIER_LIMITS["full"])
     return Called(
         program=contract.called(function),
-        call=_on_head(head, deposit_micro),
+        call=_build_call(head, deposit_micro),
         input=data,
         limits=JobLimits(
             memory_bytes=max(MEMORY_BYTES_MIN, contract.max_memory_bytes),
@@ -98,7 +98,7 @@ def called(
     )
 
 
-def _on_head(head: ContractHead, deposit_micro: int) -> ContractCall:
+def _build_call(head: ContractHead, deposit_micro: int) -> ContractCall:
     assert head.head is not None
     own = bytes(head.contract[:ID_BYTES])
     amounts = {balance.account: int(balance.amount_micro) for balance in head.balances}
