@@ -1,6 +1,7 @@
 """Fetches pages and files from package indexes, with the certificates, proxies and passwords of pip and uv.
 
-uv cannot download a file without unpacking it. pip runs a source archive, and refuses the metadata of old wheels."""
+Neither tool can do this itself: uv always unpacks a download, and pip runs source archives and rejects old metadata.
+"""
 
 from __future__ import annotations
 
@@ -61,12 +62,12 @@ def describe_status(address: str, status: int, detail: str = "") -> WorldError:
 
 
 def is_declared_open(index: str) -> bool:
-    """Return whether the user has stated that the status 403 of this index of pip only means "not found"."""
+    """Return whether the user has declared, in QUORATE_IGNORE_403, that this index's status 403 means "not found"."""
     return host_of(index) in os.environ.get(IGNORE_VARIABLE, "").replace(",", " ").split()
 
 
 def with_login(address: str, name: str) -> str:
-    """Add the user name and password that the variables of uv or Poetry have for the index of this name."""
+    """Return the address with the login that uv's or Poetry's environment variables define for the index `name`."""
     stem = re.sub(r"\W", "_", name).upper()
     for prefix in (f"UV_INDEX_{stem}", f"POETRY_HTTP_BASIC_{stem}"):
         user, password = (os.environ.get(f"{prefix}_{part}", "") for part in ("USERNAME", "PASSWORD"))
@@ -78,16 +79,16 @@ def with_login(address: str, name: str) -> str:
 def _has_unescaped_password(address: str) -> bool:
     """Return whether the address has a password with an unescaped `/`, `?` or `#`.
 
-    A part of such a password counts as the port, and an error about that port would show it.
+    Part of such a password is parsed as the port, so an error about the port would reveal it.
     """
     return "@" not in urlsplit(address).netloc and without_login(address) != address
 
 
 class Downloads:
-    """Fetches pages and files from package indexes.
+    """Fetches pages and files from package indexes. Methods raise WorldError when a request fails.
 
-    `variables` are the settings of uv. An address in them or in `indexes` may have the password for its host. `folder`
-    may have a uv.toml. All methods raise WorldError.
+    `variables` are uv's environment variables. A URL in them or in `indexes` may include the password for its host.
+    `folder` is the project directory, which may contain a uv.toml.
     """
 
     def __init__(self, variables: Mapping[str, str], indexes: list[str], folder: Path | None) -> None:
@@ -115,9 +116,9 @@ class Downloads:
             call_with_retries(lambda: send({"Accept": f"{_PAGE_TYPES}, */*;q=0.01"})).close()
 
     def ask_status(self, index: str, name: str) -> int:
-        """Return the status of a package's page. A known one is reused.
+        """Return the HTTP status of a package's page, which is cached.
 
-        The result is 0 if there is no connection, as behind a proxy that only uv can use.
+        The result is 0 if no connection could be made, for example behind a proxy that only uv can use.
         """
         address = f"{index.rstrip('/')}/{name}/"
         if address not in self._statuses:
@@ -134,11 +135,12 @@ class Downloads:
         return any(is_same_index(table["url"], index) for table in self._index_tables)
 
     def is_open(self, index: str) -> bool:
-        """Return whether the user, or a front page at the index's own address, suggests that it needs no password."""
+        """Return whether the index seems to need no password: the user declared so, or its front page is readable."""
         return is_declared_open(index) or self._list_front_page(index) is not None
 
     def require_skippable(self, index: str, names: list[str]) -> None:
-        """Raise WorldError if an index of pip that forbids these names lists one of them, or was sent a password."""
+        """Raise WorldError if a pip index's status 403 for `names` is a real denial: it lists one, or got a
+        password."""
         if self.has_password(index) and not is_declared_open(index):
             raise self.describe_forbidden(index, names)
         if listed := [name for name in names if normalised(name) in (self._list_front_page(index) or ())]:
@@ -146,7 +148,7 @@ class Downloads:
             raise WorldError(what, field="dependencies", fix="put a password with access in its URL or in ~/.netrc")
 
     def describe_forbidden(self, index: str, names: list[str], *, is_of_uv: bool = False) -> WorldError:
-        """Return the error for one of several indexes, whose status 403 may or may not hide a private package."""
+        """Return the error for status 403 from one of several indexes, which may or may not hide a private package."""
         detail = f"status 403 for {some(names) or 'a package'}"
         if self.has_password(index):
             return self.describe_status(index, HTTPStatus.FORBIDDEN, detail)
@@ -160,7 +162,7 @@ class Downloads:
         return WorldError(what, field="dependencies", fix=fix)
 
     def describe_status(self, address: str, status: int, detail: str = "") -> WorldError:
-        """Return the error for a status. If the index may have rejected a password, the error names its source."""
+        """Return the error for a status. If a password may have been rejected, the error names where it came from."""
         if status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) or not self.has_password(address):
             return describe_status(address, status, detail)
         what = f"responds with {detail or 'status 403'}, and may have rejected your password"
@@ -237,7 +239,8 @@ class Downloads:
 
     @contextmanager
     def _requesting(self, address: str) -> Iterator[Opener]:
-        """Yield a function that requests the address, and record the status. "Not found" ends the block quietly."""
+        """Yield a function that requests the address, and record the status. Status 404 or 410 ends the block
+        silently."""
         from http.client import HTTPException, HTTPResponse
 
         from quorate.execute.packages.connections import connection_settings, open_address  # slow to import
@@ -271,7 +274,7 @@ class Downloads:
 
     @cached_property
     def _index_tables(self) -> list[dict[str, Any]]:
-        """The indexes in the project's and the user's settings of uv, which itself reports a damaged file."""
+        """The index tables in the project's and the user's uv settings. A damaged file is skipped: uv reports it."""
         user = Path(os.path.expanduser(os.environ.get("XDG_CONFIG_HOME") or "~/.config"), "uv", "uv.toml")
         tables: list[Any] = []
         with suppress(UserError, TypeError):

@@ -41,8 +41,11 @@ if TYPE_CHECKING:
 
 
 class PostView(msgspec.Struct, frozen=True):
-    """A post whose signature this client has checked. `subject` is who got a share, or the copy of `job`. `text` is
-    None for a comment that the user's keys do not open. Ending the `grant` ends a share."""
+    """A share, comment or copy record whose signature this client has verified.
+
+    `subject` is the recipient of a share, or the id of the copy of `job`. `text` is None for a comment that the user's
+    keys cannot decrypt. A share ends when its `grant` ends.
+    """
 
     kind: PostKind
     author: str
@@ -56,8 +59,8 @@ class PostView(msgspec.Struct, frozen=True):
 class ThreadView(msgspec.Struct, frozen=True):
     """The verified posts about a job.
 
-    `unproven` posts were left out, because nothing shows that their authors have signed them for this job. `colleagues`
-    is the word of the node.
+    `unproven` counts the posts that were left out because they lack a valid signature for this job. `colleagues` lists
+    the tenant's other people as the node reports them, unverified.
     """
 
     posts: tuple[PostView, ...]
@@ -66,7 +69,7 @@ class ThreadView(msgspec.Struct, frozen=True):
 
 
 class JobSender(Protocol):
-    """What a team needs of `Client`."""
+    """The part of `Client` that `TeamClient` uses."""
 
     parties: Parties
     proposer: ClientParts
@@ -168,10 +171,7 @@ class TeamClient:
         return await self.open_job(job, require_copyable)
 
     async def open_job(self, job: str, require_fit: Callable[[JobCore], None]) -> OriginalJob:
-        """Return a job with its input. `require_fit` may reject it before anything large is downloaded.
-
-        For internal use.
-        """
+        """Return a job with its input (internal). `require_fit` may reject it before any large download."""
         from quorate.client.teams.job_copies import OriginalJob
 
         job_id = await self._id(job)
@@ -210,9 +210,9 @@ class TeamClient:
         return job
 
     async def _input_keys(self, job: JobId, thread: JobThread) -> JobKeys:
-        """Return the keys that open the job's input, from the user's vault or from a share.
+        """Return the keys that decrypt the job's input, from the user's vault or from a share.
 
-        The job commits to the key of its input, so a false one opens nothing.
+        The job contains a commitment to its input key, so a forged key is useless.
         """
         with contextlib.suppress(errors.MissingKey):
             keys = await self._keys.of(job)
@@ -274,7 +274,7 @@ def _share_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
 def _comment_key(keys: JobKeys, author: NodeId, nonce: bytes) -> bytes:
     """Derive the key of a comment from the result seed, because providers know the job's other secrets.
 
-    The key depends on the author, so nobody can sign another's sealed comment as their own.
+    The key depends on the author, so nobody can sign another person's encrypted comment as their own.
     """
     return digest("job comment key", keys.result_seed, author, nonce)
 

@@ -1,4 +1,4 @@
-"""Joins a tenant of a node. The person needs no node of their own."""
+"""Joins a tenant at another person's node, so that the user needs no node of their own."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def _require_free(site: Path, folder: Path, line: InvitationLine) -> None:
             field="key",
             fix=OTHER_KEY,
         )
-    # An invitation must not move a key to a node of the inviter's choice.
+    # An invitation must not redirect a key that already uses one node to a node of the inviter's choice.
     if (known := address_in(folder)) and known != line.address:
         fix = f"{OTHER_KEY}; if that node has moved, delete {folder / ADDRESS_FILE}"
         raise AlreadyJoined(f"this key has already joined a tenant at {known.url}", field="key", fix=fix)

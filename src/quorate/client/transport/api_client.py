@@ -1,7 +1,7 @@
-"""Sends requests to the node, and turns its problem answers back into exceptions.
+"""Sends requests to the node's API, and turns its error responses back into exceptions.
 
-Every request is idempotent, so it is sent once more if the connection breaks. The client of a tenant
-signs in whenever it has no session, and slows down when the node says so.
+Every request is idempotent, so it is retried once if the connection breaks. A tenant's client signs in whenever it has
+no session, and waits when the node rate-limits it.
 """
 
 from __future__ import annotations
@@ -44,20 +44,19 @@ from quorate.model.units import Digest
 from quorate.model.users.access import DoorAddress, SignIn, SignInOrder
 
 ANSWER_S = 60.0
-"""How long the node may take to answer, beyond the time that it was asked to wait."""
+"""The timeout for a response, in addition to the time that the request asks the node to wait."""
 CONNECTIONS_MAX = 16
 TRIES = 8
-"""How often a request is asked that the node refuses for its rate, or because the session has ended."""
+"""The most attempts at a request that the node refuses because of its rate limit or an expired session."""
 RETURN_S, RETURN_STEP_S = 30.0, 0.2
-"""How long to wait for a node that went away, and how often to ask. A supervisor starts it again within seconds."""
+"""How long and how often to poll a node that stopped responding. A supervisor restarts it within seconds."""
 
 Q = TypeVar("Q")
 A = TypeVar("A")
 
 
 class SignInKey(NamedTuple):
-    """The keys that sign in, and where. `node` is hexadecimal, or empty for any node of the network. `url` is
-    the address that the client dials."""
+    """An identity for signing in at the node at `url`. `node` is a hexadecimal id, or empty for any node."""
 
     identity: Identity
     network: Digest
@@ -65,7 +64,7 @@ class SignInKey(NamedTuple):
     url: str
 
     def answer(self, challenge: SignIn) -> SignInOrder:
-        """A node must not get a signature with which it could sign in at another one."""
+        """Sign a challenge of the expected node only. A node could otherwise relay another's and sign in as us."""
         if challenge.network != self.network or self.node not in ("", challenge.node.hex()):
             raise WrongNetwork(
                 "the node at this address is not the one that invited you",
@@ -76,10 +75,10 @@ class SignInKey(NamedTuple):
 
 
 class ApiClient:
-    """The connections of one client to one node."""
+    """An HTTP client for one node's API, with a pool of connections."""
 
     answer_bytes_max: int | None = None
-    """Set it for a node that is not your own."""
+    """The size limit for responses. Set it when talking to a node that is not your own."""
 
     def __init__(self, address: Path | DoorAddress, key: SignInKey | None = None) -> None:
         self._address = address
@@ -95,7 +94,7 @@ class ApiClient:
         self._places = asyncio.Semaphore(CONNECTIONS_MAX)
 
     def apart(self, key: SignInKey | None = None) -> ApiClient:
-        """A client of the same node that shares no connection and no session with this one."""
+        """Return a client for the same node that shares no connection and no session with this one."""
         return ApiClient(self._address, key)
 
     def copy(self) -> ApiClient:
@@ -105,11 +104,11 @@ class ApiClient:
         return copied
 
     def sign_in_with(self, identity: Identity) -> None:
-        """Asks with other keys from now on."""
+        """Drop the session, so that the next request signs in as `identity`."""
         self._key, self._authorization = self._key and self._key._replace(identity=identity), ""
 
     def allow_at_once(self, requests: int) -> None:
-        """Call it while no request is under way."""
+        """Set the limit on concurrent requests. Call this only while no request is in progress."""
         self._places = asyncio.Semaphore(requests)
 
     async def __aenter__(self) -> ApiClient:
@@ -122,7 +121,7 @@ class ApiClient:
         self._drop_idle()
 
     async def ask(self, endpoint: Endpoint[Q, A], request: Q, wait_ms: int = 0) -> A:
-        """The node's answer to an endpoint. `wait_ms` is how long the request asks the node to wait."""
+        """Call an endpoint and return its response. `wait_ms` is how long the request asks the node to wait."""
         assert endpoint.gives is not bool, "its answer has no body to read"
         path, body = request_of(endpoint, request)
         try:
@@ -139,7 +138,7 @@ class ApiClient:
         return answer
 
     async def changes(self, endpoint: Endpoint[Q, JobChanges], request: Q) -> AsyncGenerator[JobChange, None]:
-        """Yields the events that an endpoint sends, until the node ends the stream."""
+        """Yield the job changes that an endpoint streams, until the node ends the stream."""
         fields: dict[bytes, bytes] = {}
         async with contextlib.aclosing(self.events(request_of(endpoint, request)[0])) as lines:
             async for line in lines:
@@ -163,7 +162,7 @@ class ApiClient:
                 await self._mend(refusal, used, tries := tries + 1)
 
     async def _session(self) -> str:
-        """The header with which the next request goes."""
+        """Return the Authorization header for the next request, signing in first if necessary."""
         async with self._signing:
             if self._key and not self._authorization:
                 order = self._key.answer(await self._ask_unknown(access.challenge, None))
@@ -177,7 +176,7 @@ class ApiClient:
         return answer
 
     async def _mend(self, refusal: NotSignedIn | TooFast, used: str, tries: int) -> None:
-        """The node has done nothing, so the request can be asked again."""
+        """Prepare to retry a refused request: wait out the rate limit, or drop the session. Raise at the last try."""
         if self._key is None or tries == TRIES:
             raise refusal
         if isinstance(refusal, TooFast):
@@ -190,7 +189,7 @@ class ApiClient:
             try:
                 answer = await self._answer(method, path, body, patience_s, session)
             except Broken:
-                # The cause that ended this connection has most likely ended the idle ones too.
+                # Whatever broke this connection has probably broken the idle ones too.
                 self._drop_idle()
                 answer = await self._again(method, path, body, patience_s, session)
         if answer.status >= 400:
@@ -225,7 +224,7 @@ class ApiClient:
         return answer
 
     async def events(self, path: str) -> AsyncGenerator[bytes, None]:
-        """Yields the lines of server-sent events until the node ends the stream."""
+        """Yield the lines of server-sent events until the node ends the stream."""
         tries = 0
         while True:
             used = await self._session()
@@ -252,7 +251,7 @@ class ApiClient:
                 connection.close()
 
     async def wait_for_return(self) -> None:
-        """Waits until a node that went away answers again. Raises NoNetwork if it stays away."""
+        """Wait until a node that stopped responding is back. Raises NoNetwork after `RETURN_S`."""
         until = time.monotonic() + RETURN_S
         while True:
             await asyncio.sleep(RETURN_STEP_S)
@@ -289,7 +288,7 @@ class ApiClient:
 
 
 def request_of(endpoint: Endpoint[Q, Any], request: Q) -> tuple[str, bytes | None]:
-    """The path with its query, and the body if there is one."""
+    """Return the path with its query string, and the body or None, for a request to an endpoint."""
     if not isinstance(request, Parameters):
         return endpoint.path, None if request is None else form_of(endpoint.takes).write(request)
     fields = msgspec.structs.asdict(request)
@@ -303,7 +302,7 @@ def _read(kind: Any, body: bytes) -> Any:
     try:
         return form_of(kind).read(body)
     except MalformedBytes as fault:
-        # MalformedBytes would say that the node has refused the request, but it has carried it out.
+        # MalformedBytes would suggest that the node refused the request, although the node has carried it out.
         raise QuorateError(
             f"the node's response could not be parsed: {fault}",
             fix="use the same release of Quorate for the client and the node",
@@ -311,7 +310,7 @@ def _read(kind: Any, body: bytes) -> Any:
 
 
 async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
-    """Yields the lines of an answer as they arrive. Raises the error if the node answers with one."""
+    """Yield the lines of a response as they arrive. If it is an error response, raise the error."""
     status, rest = 0, b""
     async with contextlib.aclosing(connection.stream(path, ANSWER_S)) as parts:
         async for part in parts:

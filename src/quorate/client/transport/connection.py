@@ -1,7 +1,4 @@
-"""One HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, kept open between requests.
-
-The package h11 parses and writes the protocol.
-"""
+"""A persistent HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, built on the package h11."""
 
 from __future__ import annotations
 
@@ -21,11 +18,11 @@ from quorate.model.users.access import DoorAddress
 CONNECT_S = 5.0
 READ_BYTES = 1 << 18
 JOINED_BYTES_MAX = 1 << 16
-"""A body up to this size is sent together with its head."""
+"""A body up to this size is sent in one write together with the headers."""
 
 
 class Broken(Exception):
-    """The connection ended before the answer was complete, or the answer was not HTTP."""
+    """The connection ended before the response was complete, or the response was not valid HTTP."""
 
 
 class HttpAnswer(NamedTuple):
@@ -34,7 +31,7 @@ class HttpAnswer(NamedTuple):
 
 
 class ApiTarget(NamedTuple):
-    """`name` is what the header Host says."""
+    """A TCP or TLS address of a node's API. `name` is the value of the Host header."""
 
     host: str
     port: int
@@ -47,7 +44,7 @@ class ApiTarget(NamedTuple):
 
 
 def place_of(address: DoorAddress) -> Path | ApiTarget:
-    """Raises InvalidField, also for an address to which a session would travel unencrypted."""
+    """Parse the address of a node's API. Raises InvalidField if it is invalid, or is plain HTTP to another machine."""
     if address.url.startswith("unix:"):
         return Path(address.url.removeprefix("unix:"))
     try:
@@ -55,7 +52,7 @@ def place_of(address: DoorAddress) -> Path | ApiTarget:
         host = (url.hostname or "").encode("idna").decode()
         if url.scheme == "https" and host and url.netloc.isascii():
             tls = ssl.create_default_context(cadata=address.authority or None)
-            tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # the listener's own certificate may be all that is given
+            tls.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # also trust the server's own certificate as an authority
             return ApiTarget(host, url.port or 443, url.netloc, tls, address.server_name or host)
         if url.scheme == "http" and (host == "localhost" or ipaddress.ip_address(host).is_loopback):
             return ApiTarget(host, url.port or 80, url.netloc, None, None)
@@ -81,7 +78,7 @@ def _within(size: int, bytes_max: int | None) -> int:
 
 
 class Connection:
-    """Asks one question at a time. Close it after an exception, or when `goes_on` is false."""
+    """Sends one request at a time. Close it after an exception, or when `goes_on` (keep-alive) is false."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str = "door") -> None:
         self.authorization = ""
@@ -93,7 +90,7 @@ class Connection:
 
     @classmethod
     async def open(cls, place: Path | ApiTarget) -> Connection:
-        """Raises OSError, which includes TimeoutError."""
+        """Connect to a Unix socket or a TCP address. Raises OSError, which includes TimeoutError."""
         async with asyncio.timeout(CONNECT_S):
             if isinstance(place, Path):
                 return cls(*await asyncio.open_unix_connection(place, limit=READ_BYTES))
@@ -107,7 +104,7 @@ class Connection:
     async def ask(
         self, method: str, path: str, body: bytes | None, patience_s: float, bytes_max: int | None = None
     ) -> HttpAnswer:
-        """The whole answer. Raises Broken, or TimeoutError when nothing arrives for `patience_s`."""
+        """Send a request and return the response. Raises Broken, or TimeoutError after `patience_s` of silence."""
         try:
             async with asyncio.timeout(patience_s) as waiting:
                 await self._say(method, path, body)
@@ -125,13 +122,13 @@ class Connection:
             raise Broken(str(fault)) from None
 
     def _end_of_cycle(self) -> None:
-        """Notes whether the node closes the connection after this answer."""
+        """Record whether the connection stays open after this response, and if so, reset it for the next request."""
         self.goes_on = self._http.our_state is h11.DONE and self._http.their_state is h11.DONE
         if self.goes_on:
             self._http.start_next_cycle()
 
     async def stream(self, path: str, patience_s: float) -> AsyncGenerator[int | bytes, None]:
-        """Yields the status, then the body as it arrives. Raises the errors of `ask`."""
+        """Send a GET request, and yield the status and then the body as it arrives. Raises the errors of `ask`."""
         try:
             await self._say("GET", path, None)
             events = self._events()
@@ -161,7 +158,7 @@ class Connection:
         await self._writer.drain()
 
     async def _events(self) -> AsyncGenerator[h11.Event, None]:
-        """Yields the events of the node's answer until its end."""
+        """Yield the h11 events of one response."""
         while True:
             event = self._http.next_event()
             if event is h11.NEED_DATA:

@@ -1,4 +1,4 @@
-"""Opens what the members of a job report while they work: progress and the live log. Nobody has voted on any of it."""
+"""Reads and decrypts the progress and the live log that a job's members report. No vote has verified this data."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ LOOK_S = 0.5
 
 
 class LiveMember(NamedTuple):
-    """One member: its stage (see `MemberPulse`), the processor time of its guest, and the progress that the program
-    has reported there, from 0 to 1."""
+    """A running member: its stage (see `MemberPulse`), and its program's processor time and progress (0 to 1)."""
 
     node: str
     stage: str
@@ -33,8 +32,8 @@ class LiveMember(NamedTuple):
 
 @dataclass(frozen=True)
 class LiveText:
-    """Bytes that the program wrote to a stream, as one member says. The `skipped` bytes before them are missing. Do not
-    print `data` to a terminal as it is: it may hold control characters."""
+    """Bytes that the program wrote to a stream, as reported by one member. The `skipped` bytes before them are missing.
+    Escape `data` before printing it to a terminal, because it may contain control characters."""
 
     stream: StreamName
     skipped: int
@@ -42,18 +41,18 @@ class LiveText:
 
 
 class Live(NamedTuple):
-    """A job at one moment: its members at work, and the live log since the last reading."""
+    """A snapshot of a running job: the state of its members, and the log output since the previous snapshot."""
 
     members: tuple[LiveMember, ...]
     log: tuple[LiveText, ...]
     ended: bool
     fetched_bytes: int = 0
     fetching_bytes: int = 0
-    """The bytes of data sets that the fetching members need together. They have about `fetched_bytes` of these."""
+    """The total bytes of data sets that members are downloading. About `fetched_bytes` of these have arrived."""
 
     @property
     def progress(self) -> float | None:
-        """From 0 to 1: the middle of what the members report, so that one of them cannot bend it."""
+        """The median of the members' progress, from 0 to 1. A single member cannot distort a median."""
         reported = [member.progress for member in self.members if member.progress is not None]
         return median_low(reported) if reported else None
 
@@ -63,13 +62,13 @@ class Live(NamedTuple):
 
     @property
     def stages(self) -> str:
-        """Such as `3 running, 1 silent`."""
+        """A summary of the members' stages, such as `3 running, 1 silent`."""
         counted = Counter(member.stage for member in self.members)
         return ", ".join(f"{count} {stage}" for stage, count in counted.most_common())
 
 
 class LiveReader:
-    """Reads the live log of one job, each byte once. A public job has no `keys`."""
+    """Reads the live log of one job without repeating any bytes. `keys` is None for a public job."""
 
     def __init__(self, api: ApiClient, job: str, keys: JobKeys | None) -> None:
         self._api = api
@@ -85,7 +84,7 @@ class LiveReader:
         return Live(members, log, view.ended, view.fetched_bytes, view.fetching_bytes)
 
     async def follow(self) -> AsyncGenerator[Live, None]:
-        """Looks twice a second until the job has ended. Waits for a node that restarts."""
+        """Yield a snapshot twice a second until the job has ended. If the node restarts, wait for it."""
         while True:
             try:
                 seen = await self.read()
@@ -110,7 +109,7 @@ class LiveReader:
         return LiveMember(member.node, member.stage, member.cpu_ms, progress)
 
     def _opened(self, view: LiveView, member: str, data: bytes) -> bytes:
-        """Empty if it does not open: a member must not be able to end the watching."""
+        """Decrypt a member's report. Return b"" if it is invalid, so that a member cannot make the reader fail."""
         try:
             return self._open(Digest(bytes.fromhex(view.agreement)), NodeId(bytes.fromhex(member)), data)
         except PeerError:

@@ -1,4 +1,4 @@
-"""Gets a package of a runtime from other machines, through the node that runs on this one."""
+"""Downloads a runtime's package from other machines, through the local node."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.model.units import HOUR_MS
 
 
 async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:
-    """A `PackageSource`. False if no node runs here, or if none of its peers has the package."""
+    """Download a package to `target` (a `PackageSource`). Return False if no node runs here or no peer has it."""
     from quorate.api.endpoints.operations import PackageHash, runtime_package
     from quorate.client.transport.api_client import ApiClient
 

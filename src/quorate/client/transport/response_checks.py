@@ -1,4 +1,4 @@
-"""Checks that the node has answered about the thing that was asked. A tenant's node is somebody else's."""
+"""Checks that the node's responses match the requests. A tenant's user cannot trust the node, which is not theirs."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.model.units import NodeId, digest_named
 
 
 def require_job(answered: str, asked: str) -> None:
-    """`asked` may be the beginning of an id."""
+    """Raise BadCommitment unless the job id in a response starts with `asked`, the requested id or prefix."""
     if not answered.startswith(asked):
         raise BadCommitment(
             "the node responded with a different job than the one requested",
@@ -30,11 +30,11 @@ async def status_of(api: ApiClient, job: str) -> JobView:
 
 
 async def node_behind(api: ApiClient, genesis: Genesis) -> tuple[NodeId, bool]:
-    """The node that answers, and whether it runs jobs itself."""
+    """Return the id of the node behind `api`, and whether it runs jobs itself. Refuse a node of another network."""
     overview: NetworkView | NodeView
     try:
         overview = await api.ask(endpoints.network, None)
-    except PolicyRefused:  # a provider's node takes no jobs, but it moves money
+    except PolicyRefused:  # a provider-only node refuses that endpoint, but still serves payments
         overview = await api.ask(endpoints.node_state, None)
     if overview.network != value_digest(genesis).hex():
         raise PolicyRefused(

@@ -1,8 +1,8 @@
-"""Clauses, policies and orders on disk. The signatures of `flood.toml` lie beside it, in `flood.toml.signed`.
+"""Reads clauses, policies and orders from disk. The signatures of `flood.toml` are stored in `flood.toml.signed`.
 
-That file is the DSSE envelope, with a copy of the text. The signatures count only while the text is the same, apart
-from its encoding and line ends. What is checked and published is always that copy, byte for byte. Authorities on
-different machines pass both files on.
+That file is a DSSE envelope, which includes a copy of the text. The signatures are valid only while the text equals
+that copy, apart from encoding and line endings. The copy is what gets verified and published, byte for byte. Signers on
+different machines exchange both files.
 """
 
 from __future__ import annotations
@@ -29,28 +29,28 @@ def signatures_path(path: Path) -> Path:
 
 
 def text_to_sign(path: Path) -> bytes:
-    """The bytes that others have signed, or else the text in UTF-8 with LF."""
+    """Return the bytes that others have already signed, or else the text in UTF-8 with LF line endings."""
     return _forms_at(path)[0]
 
 
 def text_at(path: Path, field: str = "file") -> bytes:
-    """The bytes by whose digest others know this text."""
+    """Return the text in the form in which it is published, so that its digest matches the published one."""
     return _forms_at(path, field)[-1]
 
 
 def _forms_at(path: Path, field: str = "file") -> tuple[bytes, ...]:
-    """The bytes for which the file may stand. Its envelope settles that. Without one, a file with CRLF has two forms:
-    the plain one, and its own, which release 0.2.0 signed and published."""
+    """Return the possible signed forms of a file. If its envelope has the same text, that is the only form. Otherwise a
+    file with CRLF has two: the text with LF, and the raw bytes, which release 0.2.0 signed and published."""
     data = read_bytes(path, field, TEXT_BYTES_MAX, "shorten it, or split it into several documents")
     plain = decode_text(data, str(path), field, BadText).encode()
-    with suppress(UserError):  # whoever needs the signatures reports a damaged envelope
+    with suppress(UserError):  # callers that need the signatures report a damaged envelope
         if (kept := kept_signatures(Path(expanded(path)))) and plain_bytes(kept.payload) == plain:
             return (kept.payload,)
     return (plain, data) if data != plain and data.replace(b"\r\n", b"\n") == plain else (plain,)
 
 
 def kept_signatures(path: Path) -> SignedText | None:
-    """The envelope beside the file. It may be of an earlier text."""
+    """Return the envelope beside the file, or None. It may belong to an earlier version of the text."""
     beside = signatures_path(path)
     if not beside.exists():
         return None
@@ -58,14 +58,14 @@ def kept_signatures(path: Path) -> SignedText | None:
 
 
 def with_signatures(path: Path, payload_type: str, data: bytes) -> SignedText:
-    """`data` with those signatures beside `path` that are of exactly this text."""
+    """Return `data` with the signatures stored beside `path`, or with none if they are for a different text."""
     kept = kept_signatures(path)
     is_same = kept is not None and (kept.payload_type, kept.payload) == (payload_type, data)
     return kept if kept and is_same else SignedText(payload_type, data)
 
 
 def signed_at(path: Path, payload_type: str) -> SignedText:
-    """What is to be published. Raises TooFewSignatures if nobody has signed the file as it is now."""
+    """Return the signed text to publish. Raises TooFewSignatures if nobody has signed its current version."""
     text = with_signatures(path, payload_type, text_at(path))
     if not text.signatures:
         said = (
@@ -76,6 +76,6 @@ def signed_at(path: Path, payload_type: str) -> SignedText:
 
 
 def own_name(identity: Identity, dids: Iterable[str], resolve: Resolver) -> str:
-    """The one of `dids` for which the identity can sign, such as a did:web. Else its own did:quorate."""
+    """Return the first of `dids` that the identity can sign for, such as a did:web, or else its own did:quorate."""
     own = did_of(identity.node_id)
     return next((did for did in dids if did == own or identity.bundle in resolve(did)), own)

@@ -1,7 +1,7 @@
-"""Reads the numbers, sizes and spans of time that people type, on the command line and in the dashboard.
+"""Parses the numbers, sizes and durations that people type on the command line and in the dashboard.
 
-The name of an option says the unit of a bare number: `memory-mib`, `run-seconds`, `days`. Each function raises
-InvalidField.
+The name of an option determines the unit of a bare number: `memory-mib`, `run-seconds`, `days`. The parsers raise
+InvalidField for invalid text.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from quorate.errors import InvalidField
 
 CHARACTERS_MAX = 400
 ROUNDING_MAX = Fraction(1, 10)
-"""No round number of MB is a whole number of MiB, so a size may be rounded by this share of itself."""
+"""The largest relative change by which a size is rounded. A size in MB is rarely a whole number of MiB."""
 
 _MS_OF_UNIT = {
     word: ms
@@ -37,7 +37,7 @@ _BYTES_OF_UNIT: dict[str, int] = dict.fromkeys(("b", "byte", "bytes"), 1) | {
 _SPAN_UNITS = ("ms", "seconds", "minutes", "hours", "days")
 _SIZE_UNITS = {"bytes": "bytes", "kib": "KiB", "mib": "MiB", "gib": "GiB"}
 _UNIT_OF_NAME = {"wait": "seconds", "every": "seconds", "keep": "days", "upload-day": "bytes", "uptime": "percent"}
-"""For the options whose names do not end with their unit."""
+"""The units of the options whose names do not end with their unit."""
 
 _GROUPED = r"[+-]?[1-9]\d{0,2}([,'\u2019\s])\d{3}(\1\d{3})*(\.\d+)?"
 _PLAIN = r"[+-]?(\d+(\.\d*)?|\.\d+)([eE][+-]?0*\d{1,2})?"
@@ -46,13 +46,13 @@ _WITH_UNIT = r"([\d.][\d.,_'\u2019\s]*+(?:[eE][+-]?\d+)?+)\s*([A-Za-z]++)\s*"
 
 
 def unit_of(name: str) -> str:
-    """Empty for an option that takes a plain number."""
+    """Return the unit of the option `name`, or an empty string if it takes a plain number."""
     last = name.rpartition("-")[2]
     return last if last in (*_SPAN_UNITS, *_SIZE_UNITS, "percent") else _UNIT_OF_NAME.get(name, "")
 
 
 def whole_number(text: str, name: str, note: Callable[[str], object] | None = None) -> int:
-    """In the unit of the option `name`. `note` is told if a size is rounded."""
+    """Parse an integer in the unit of the option `name`. Call `note` with a message if a size is rounded."""
     unit = unit_of(name)
     _refuse_ambiguous(text, name, r"\.\d{3}")
     value = _quantity(text, name, "pass an integer, such as 5000, 5,000 or 5e3")
@@ -68,9 +68,9 @@ def whole_number(text: str, name: str, note: Callable[[str], object] | None = No
 
 
 def real_number(text: str, name: str) -> float:
-    """In the unit of the option `name`. It is finite."""
+    """Parse a finite number in the unit of the option `name`."""
     if unit_of(name) != "percent":
-        # 3,600 seconds are plainly an hour. An epsilon of 1,099 may be meant as 1.099, and would protect nothing.
+        # "3,600" seconds is clearly an hour. But an epsilon of "1,099" may mean 1.099, and 1099 would protect nothing.
         is_fine = unit_of(name) in ("ms", "seconds")
         _refuse_ambiguous(text, name, r"\.000" if is_fine else r"\.000|,\d{3}")
     try:
@@ -80,7 +80,7 @@ def real_number(text: str, name: str) -> float:
 
 
 def span_ms(text: str, name: str) -> Fraction | None:
-    """Reads 90m, 1.5h or 1h 30min. None if the text is no span with units."""
+    """Parse a duration such as 90m, 1.5h or 1h 30min. Return None if the text is not a duration with units."""
     text = text.strip().removeprefix("+")
     if len(text) > CHARACTERS_MAX or not re.fullmatch(f"(?:{_WITH_UNIT})+", text):
         return None
@@ -124,7 +124,7 @@ def _quantity(text: str, name: str, fix: str) -> Fraction:
 
 
 def _bare(text: str) -> Fraction | None:
-    """An exponent has at most two digits, so that no text is costly."""
+    """Parse a number without a unit, or return None. Exponents are limited to two digits to keep parsing cheap."""
     text = text.strip().replace("_", "")
     if len(text) > CHARACTERS_MAX:
         return None
@@ -136,7 +136,7 @@ def _bare(text: str) -> Fraction | None:
 
 
 def _refuse_ambiguous(text: str, name: str, ending: str) -> None:
-    """A mark before the last three digits is a decimal mark in some countries, and groups thousands in others."""
+    """Refuse a number such as 1.500, whose separator is a decimal mark or a thousands mark depending on the country."""
     if found := re.fullmatch(rf"([+-]?[1-9]\d{{0,2}})({ending})", text.strip()):
         head, digits = found[1], found[2][1:]
         small = f"{head}.{digits}".rstrip("0").rstrip(".") if digits.endswith("0") else f"{head}.{digits}0"

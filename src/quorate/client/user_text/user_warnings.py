@@ -1,4 +1,4 @@
-"""Warnings that the client prints, because a program that ignores them would be misled."""
+"""Warnings that the client prints itself, because a caller that overlooked them would be misled."""
 
 from __future__ import annotations
 
@@ -28,6 +28,5 @@ def build_refutation_field(jury: str) -> dict[str, str]:
 
 
 def warn_if_refuted(view: JobView) -> None:
-    """Print a warning if a jury has refuted the result of the job `view`."""
     if line := describe_refutation(view):
         print_warning(line)

@@ -17,7 +17,7 @@ def module_from_text(text: bytes, name: str) -> bytes:
 
 
 def _said(fault: Exception) -> str:
-    """The first line of the translator's error, with its place: `expected `)` at 2:22`."""
+    """Return the first line of the translator's error, with its line and column if the error gives them."""
     what, *more = str(fault).splitlines()
     place = next((line.rpartition("<anon>:")[2] for line in more if "<anon>:" in line), "")
     return f"{what} at line {place.replace(':', ', column ')}" if place else what
