@@ -47,18 +47,18 @@ def host_of(address: str) -> str:
 
 def describe_status(address: str, status: int, detail: str = "") -> WorldError:
     """Return the error for an index that has responded with this status."""
-    what = f"the index at {host_of(address)} responds with {detail or f'status {status}'}"
+    message = f"the index at {host_of(address)} responds with {detail or f'status {status}'}"
     fix = "try again later" if status == HTTPStatus.TOO_MANY_REQUESTS else INDEX_FIX
     if status == HTTPStatus.UNAUTHORIZED:
-        what = f"the index at {host_of(address)} needs a password, or rejects yours"
+        message = f"the index at {host_of(address)} needs a password, or rejects yours"
         fix = PASSWORD_FIX
     elif status == HTTPStatus.FORBIDDEN:
-        what += ": it lacks the package or its file, needs a password, or rejects yours"
+        message += ": it lacks the package or its file, needs a password, or rejects yours"
         fix = f"check the package's name and version; if the index is private, {PASSWORD_FIX}"
     elif status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
-        what = "the proxy needs a password, or rejects yours"
+        message = "the proxy needs a password, or rejects yours"
         fix = "put the user name and password into the proxy's URL"
-    return WorldError(what, field="dependencies", fix=fix)
+    return WorldError(message, field="dependencies", fix=fix)
 
 
 def is_declared_open(index: str) -> bool:
@@ -144,32 +144,32 @@ class Downloads:
         if self.has_password(index) and not is_declared_open(index):
             raise self.describe_forbidden(index, names)
         if listed := [name for name in names if normalised(name) in (self._list_front_page(index) or ())]:
-            what = f"the index at {host_of(index)} lists {some(listed)}, but refuses access with status 403"
-            raise WorldError(what, field="dependencies", fix="put a password with access in its URL or in ~/.netrc")
+            message = f"the index at {host_of(index)} lists {some(listed)}, but refuses access with status 403"
+            raise WorldError(message, field="dependencies", fix="put a password with access in its URL or in ~/.netrc")
 
     def describe_forbidden(self, index: str, names: list[str], *, is_of_uv: bool = False) -> WorldError:
         """Return the error for status 403 from one of several indexes, which may or may not hide a private package."""
         detail = f"status 403 for {some(names) or 'a package'}"
         if self.has_password(index):
             return self.describe_status(index, HTTPStatus.FORBIDDEN, detail)
-        what = f"the index at {host_of(index)} responds with {detail}, which may hide a private package"
+        message = f"the index at {host_of(index)} responds with {detail}, which may hide a private package"
         fix = "if that index needs a password, put it in its URL or in ~/.netrc; "
         fix += "if it responds so to names that it lacks, "
         if is_of_uv:
             fix += "give it an index table with `ignore-error-codes = [403]` in uv.toml or pyproject.toml"
         else:
             fix += f"set {IGNORE_VARIABLE}={host_of(index)}"
-        return WorldError(what, field="dependencies", fix=fix)
+        return WorldError(message, field="dependencies", fix=fix)
 
     def describe_status(self, address: str, status: int, detail: str = "") -> WorldError:
         """Return the error for a status. If a password may have been rejected, the error names where it came from."""
         if status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN) or not self.has_password(address):
             return describe_status(address, status, detail)
-        what = f"responds with {detail or 'status 403'}, and may have rejected your password"
+        message = f"responds with {detail or 'status 403'}, and may have rejected your password"
         if status == HTTPStatus.UNAUTHORIZED:
-            what = "needs a password, and rejects yours"
+            message = "needs a password, and rejects yours"
         fix = f"check the password in {self._name_password_source(address)}, and that its user may read the package"
-        return WorldError(f"the index at {host_of(address)} {what}", field="dependencies", fix=fix)
+        return WorldError(f"the index at {host_of(address)} {message}", field="dependencies", fix=fix)
 
     def fetch_file(self, address: str, name: str, sha256: str) -> Path:
         """Download a file unless it is local or cached, and return its path.
@@ -186,9 +186,9 @@ class Downloads:
                 return path
             self._download(address, path)
         if sha256 and (found := hash_of(path)) != sha256:
-            what = f"{name} has the SHA-256 {found[:16]}..., but it is listed with {sha256[:16]}..."
+            message = f"{name} has the SHA-256 {found[:16]}..., but it is listed with {sha256[:16]}..."
             raise InvalidField(
-                what, field="dependencies", fix="try again; if you trust the file, lock the project again"
+                message, field="dependencies", fix="try again; if you trust the file, lock the project again"
             )
         return path
 
@@ -234,8 +234,8 @@ class Downloads:
             with open_replacement(path, sync=None) as file:
                 write_file(send, file, WHEELS_BYTES_MAX)
         if self._statuses[address] != HTTPStatus.OK:
-            what = f"the package file {path.name} is no longer available at its URL"
-            raise WorldError(what, field="dependencies", fix=INDEX_FIX)
+            message = f"the package file {path.name} is no longer available at its URL"
+            raise WorldError(message, field="dependencies", fix=INDEX_FIX)
 
     @contextmanager
     def _requesting(self, address: str) -> Iterator[Opener]:
@@ -257,13 +257,13 @@ class Downloads:
         try:
             yield send
             self._statuses[address] = HTTPStatus.OK
-        except StatusError as fault:
-            self._statuses[address] = fault.status
-            if fault.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE):
-                raise self.describe_status(address, fault.status, fault.detail) from None
-        except (OSError, HTTPException, ValueError, EOFError, zlib.error) as fault:
+        except StatusError as error:
+            self._statuses[address] = error.status
+            if error.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.GONE):
+                raise self.describe_status(address, error.status, error.detail) from None
+        except (OSError, HTTPException, ValueError, EOFError, zlib.error) as error:
             self._statuses[address] = 0
-            raise _describe_failure(fault) from None
+            raise _describe_failure(error) from None
 
     @cached_property
     def _known_indexes(self) -> list[str]:
@@ -284,17 +284,17 @@ class Downloads:
         return [table for table in tables if isinstance(table, dict) and isinstance(table.get("url"), str)]
 
 
-def _describe_failure(fault: Exception) -> WorldError:
+def _describe_failure(error: Exception) -> WorldError:
     from quorate.execute.packages import index, pip  # slow to import
 
-    cause = index.name_cause(fault)
+    cause = index.name_cause(error)
     fix = CERTIFICATE_FIX if cause == pip.NOT_TRUSTED else INDEX_FIX
-    if getattr(fault, "errno", 0) in DISK_FULL_CODES or getattr(fault, "filename", None):
+    if getattr(error, "errno", 0) in DISK_FULL_CODES or getattr(error, "filename", None):
         cause = "the download cannot be stored"
         fix = f"check the free space and the permissions of {cache_folder()}"
     elif cause == pip.NO_ANSWER:
         cause = "the package index does not respond, or rejects this machine"
-    return WorldError(f"{cause}: {hide_logins(str(fault))[:120]}", field="dependencies", fix=fix)
+    return WorldError(f"{cause}: {hide_logins(str(error))[:120]}", field="dependencies", fix=fix)
 
 
 def hash_of(path: Path) -> str:
@@ -302,5 +302,5 @@ def hash_of(path: Path) -> str:
     try:
         with path.open("rb") as file:
             return hashlib.file_digest(file, "sha256").hexdigest()
-    except OSError as fault:
-        raise WorldError(f"{path}: {fault.strerror}", field="dependencies", fix="put the file there") from None
+    except OSError as error:
+        raise WorldError(f"{path}: {error.strerror}", field="dependencies", fix="put the file there") from None

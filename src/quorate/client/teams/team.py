@@ -126,12 +126,12 @@ class TeamClient:
             text: The comment.
         """
         if not text.strip() or len(text) > COMMENT_CHARACTERS_MAX:
-            said, fix = (
+            message, fix = (
                 ("the comment is too long", "split it into several comments")
                 if text.strip()
                 else ("the comment is empty", "write something")
             )
-            raise errors.InvalidField(said, field="comment", limit=f"{COMMENT_CHARACTERS_MAX:,} characters", fix=fix)
+            raise errors.InvalidField(message, field="comment", limit=f"{COMMENT_CHARACTERS_MAX:,} characters", fix=fix)
         job_id = await self._id(job)
         nonce = self._draw(DIGEST_BYTES)
         content = text.encode(errors="replace")
@@ -204,8 +204,8 @@ class TeamClient:
         try:
             if not any(one.post.jobs == (first, copy) for one in (await self._posts(copy)).posts):
                 await self._post("copy", first, copy, b"", self._draw(DIGEST_BYTES))
-        except errors.QuorateError as fault:
-            fault.message = f"job {job[:12]} was submitted, but not recorded as a copy: {fault.message}"
+        except errors.QuorateError as error:
+            error.message = f"job {job[:12]} was submitted, but not recorded as a copy: {error.message}"
             raise
         return job
 
@@ -257,9 +257,9 @@ class TeamClient:
     async def _id(self, job: str) -> JobId:
         view = await self._client.status(job)
         if not view.kind:
-            said = "the job or its node is from an earlier release"
+            message = "the job or its node is from an earlier release"
             fix = "upgrade the node, or run the job again"
-            raise errors.PolicyRefused(said, field="job", fix=fix)
+            raise errors.PolicyRefused(message, field="job", fix=fix)
         return _job_id(view.job)
 
 

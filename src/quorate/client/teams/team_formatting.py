@@ -21,9 +21,9 @@ def person(did: str, own: str = "") -> str:
 
 def deed(post: PostView, own: str) -> str:
     """Describe who did what in a post. `own` is the user's DID, which is shown as `you`."""
-    said = {
+    actions = {
         "share": f"shared it with {person(post.subject, own)}",
         "comment": "wrote",
         "copy": f"ran {short(post.subject)} as a copy of {short(post.job)}",
     }
-    return f"{person(post.author, own)} {said[post.kind]}"
+    return f"{person(post.author, own)} {actions[post.kind]}"

@@ -91,7 +91,7 @@ class ApiClient:
         self._authorization = ""
         self._signing = asyncio.Lock()
         self._idle: list[Connection] = []
-        self._places = asyncio.Semaphore(CONNECTIONS_MAX)
+        self._slots = asyncio.Semaphore(CONNECTIONS_MAX)
 
     def apart(self, key: SignInKey | None = None) -> ApiClient:
         """Return a client for the same node that shares no connection and no session with this one."""
@@ -109,7 +109,7 @@ class ApiClient:
 
     def allow_at_once(self, requests: int) -> None:
         """Set the limit on concurrent requests. Call this only while no request is in progress."""
-        self._places = asyncio.Semaphore(requests)
+        self._slots = asyncio.Semaphore(requests)
 
     async def __aenter__(self) -> ApiClient:
         return self
@@ -126,8 +126,8 @@ class ApiClient:
         path, body = request_of(endpoint, request)
         try:
             answer: A = _read(endpoint.gives, await self.send(endpoint.method, path, body, wait_ms))
-        except UserError as refusal:
-            if refusal.field == "path" and refusal.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
+        except UserError as error:
+            if error.field == "path" and error.message.startswith(f"{HTTPStatus.NOT_FOUND.phrase}: "):
                 fix = "on the node's machine, run quorate node stop, install this release, and run quorate node start"
                 raise OtherVersion(
                     f"the node runs an older release, which does not have the endpoint {endpoint.name}",
@@ -158,8 +158,8 @@ class ApiClient:
             used = await self._session()
             try:
                 return await self._send(method, path, body, used, ANSWER_S + wait_ms / 1000)
-            except (NotSignedIn, TooFast) as refusal:
-                await self._mend(refusal, used, tries := tries + 1)
+            except (NotSignedIn, TooFast) as error:
+                await self._prepare_retry(error, used, tries := tries + 1)
 
     async def _session(self) -> str:
         """Return the Authorization header for the next request, signing in first if necessary."""
@@ -175,45 +175,45 @@ class ApiClient:
         )
         return answer
 
-    async def _mend(self, refusal: NotSignedIn | TooFast, used: str, tries: int) -> None:
+    async def _prepare_retry(self, error: NotSignedIn | TooFast, used: str, tries: int) -> None:
         """Prepare to retry a refused request: wait out the rate limit, or drop the session. Raise at the last try."""
         if self._key is None or tries == TRIES:
-            raise refusal
-        if isinstance(refusal, TooFast):
-            await asyncio.sleep(min(refusal.retry_after_s, ANSWER_S))
+            raise error
+        if isinstance(error, TooFast):
+            await asyncio.sleep(min(error.retry_after_s, ANSWER_S))
         elif self._authorization == used:
             self._authorization = ""
 
-    async def _send(self, method: str, path: str, body: bytes | None, session: str, patience_s: float) -> bytes:
-        async with self._places:
+    async def _send(self, method: str, path: str, body: bytes | None, session: str, timeout_s: float) -> bytes:
+        async with self._slots:
             try:
-                answer = await self._answer(method, path, body, patience_s, session)
+                answer = await self._answer(method, path, body, timeout_s, session)
             except Broken:
                 # Whatever broke this connection has probably broken the idle ones too.
                 self._drop_idle()
-                answer = await self._again(method, path, body, patience_s, session)
+                answer = await self._resend(method, path, body, timeout_s, session)
         if answer.status >= 400:
             raise error_of(answer.body, answer.status)
         return answer.body
 
-    async def _again(
-        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+    async def _resend(
+        self, method: str, path: str, body: bytes | None, timeout_s: float, session: str = ""
     ) -> HttpAnswer:
         try:
-            return await self._answer(method, path, body, patience_s, session)
+            return await self._answer(method, path, body, timeout_s, session)
         except Broken:
-            raise self._nobody() from None
+            raise self._unreachable_error() from None
 
     async def _answer(
-        self, method: str, path: str, body: bytes | None, patience_s: float, session: str = ""
+        self, method: str, path: str, body: bytes | None, timeout_s: float, session: str = ""
     ) -> HttpAnswer:
         connection = self._idle.pop() if self._idle else await self._connect()
         connection.authorization = session
         try:
-            answer = await connection.ask(method, path, body, patience_s, self.answer_bytes_max)
+            answer = await connection.ask(method, path, body, timeout_s, self.answer_bytes_max)
         except TimeoutError:
             connection.close()
-            raise _too_slow() from None
+            raise _timeout_error() from None
         except BaseException:
             connection.close()
             raise
@@ -233,51 +233,51 @@ class ApiClient:
                     async for event in events:
                         yield event
                 return
-            except (NotSignedIn, TooFast) as refusal:
-                await self._mend(refusal, used, tries := tries + 1)
+            except (NotSignedIn, TooFast) as error:
+                await self._prepare_retry(error, used, tries := tries + 1)
 
     async def _events(self, path: str, session: str) -> AsyncGenerator[bytes, None]:
-        async with self._places:
+        async with self._slots:
             connection = await self._connect()
             connection.authorization = session
             try:
                 async for line in _lines(connection, path):
                     yield line
             except TimeoutError:
-                raise _too_slow() from None
+                raise _timeout_error() from None
             except Broken:
-                raise self._nobody() from None
+                raise self._unreachable_error() from None
             finally:
                 connection.close()
 
     async def wait_for_return(self) -> None:
         """Wait until a node that stopped responding is back. Raises NoNetwork after `RETURN_S`."""
-        until = time.monotonic() + RETURN_S
+        deadline = time.monotonic() + RETURN_S
         while True:
             await asyncio.sleep(RETURN_STEP_S)
             try:
                 await self.ask(endpoints.network, None)
                 return
             except NoNetwork:
-                if time.monotonic() >= until:
+                if time.monotonic() >= deadline:
                     raise
 
     async def _connect(self) -> Connection:
         try:
             return await Connection.open(self._target)
-        except ssl.SSLCertVerificationError as fault:
-            said = f"the TLS certificate of {self._target} was rejected: {fault.verify_message}"
+        except ssl.SSLCertVerificationError as error:
+            message = f"the TLS certificate of {self._target} was rejected: {error.verify_message}"
             raise WrongNetwork(
-                said, field="door", fix="ask the node's owner for its address and certificate, and correct door.json"
+                message, field="door", fix="ask the node's owner for its address and certificate, and correct door.json"
             ) from None
         except OSError:
-            raise self._nobody() from None
+            raise self._unreachable_error() from None
 
     def _drop_idle(self) -> None:
         while self._idle:
             self._idle.pop().close()
 
-    def _nobody(self) -> NoNetwork:
+    def _unreachable_error(self) -> NoNetwork:
         if not isinstance(self._target, Path):
             return NoNetwork(
                 f"no node responds on {self._target}", field="door", fix="try again, or contact the node's owner"
@@ -301,10 +301,10 @@ def request_of(endpoint: Endpoint[Q, Any], request: Q) -> tuple[str, bytes | Non
 def _read(kind: Any, body: bytes) -> Any:
     try:
         return form_of(kind).read(body)
-    except MalformedBytes as fault:
+    except MalformedBytes as error:
         # MalformedBytes would suggest that the node refused the request, although the node has carried it out.
         raise QuorateError(
-            f"the node's response could not be parsed: {fault}",
+            f"the node's response could not be parsed: {error}",
             fix="use the same release of Quorate for the client and the node",
         ) from None
 
@@ -326,7 +326,7 @@ async def _lines(connection: Connection, path: str) -> AsyncIterator[bytes]:
         raise error_of(rest, status)
 
 
-def _too_slow() -> WorldError:
+def _timeout_error() -> WorldError:
     return WorldError(
         "timed out waiting for your node to respond", field="door", fix="try again, or see the node's log"
     )

@@ -67,7 +67,7 @@ def place_of(address: DoorAddress) -> Path | ApiTarget:
     )
 
 
-def _within(size: int, bytes_max: int | None) -> int:
+def _check_size(size: int, bytes_max: int | None) -> int:
     if bytes_max is not None and size > bytes_max:
         raise TooLarge(
             f"the node's response has {size:,} bytes or more, which is too large",
@@ -114,12 +114,12 @@ class Connection:
                         status = event.status_code
                     elif isinstance(event, h11.Data):
                         pieces.append(bytes(event.data))
-                        size = _within(size + len(event.data), bytes_max)
+                        size = _check_size(size + len(event.data), bytes_max)
                         waiting.reschedule(asyncio.get_running_loop().time() + patience_s)
                 self._end_of_cycle()
                 return HttpAnswer(status, b"".join(pieces))
-        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as fault:
-            raise Broken(str(fault)) from None
+        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as error:
+            raise Broken(str(error)) from None
 
     def _end_of_cycle(self) -> None:
         """Record whether the connection stays open after this response, and if so, reset it for the next request."""
@@ -141,8 +141,8 @@ class Connection:
                     yield event.status_code
                 elif isinstance(event, h11.Data):
                     yield bytes(event.data)
-        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as fault:
-            raise Broken(str(fault)) from None
+        except (h11.ProtocolError, ConnectionError, ssl.SSLError) as error:
+            raise Broken(str(error)) from None
 
     async def _say(self, method: str, path: str, body: bytes | None) -> None:
         headers = [("host", self._host)]

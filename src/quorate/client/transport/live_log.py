@@ -77,8 +77,8 @@ class LiveReader:
         self._read = dict.fromkeys(STREAMS, 0)
 
     async def read(self) -> Live:
-        ask = endpoints.LogPlace(self._job, self._read["stdout"], self._read["stderr"])
-        view = await self._api.ask(endpoints.live, ask)
+        request = endpoints.LogPlace(self._job, self._read["stdout"], self._read["stderr"])
+        view = await self._api.ask(endpoints.live, request)
         log = tuple(text for part in view.parts if (text := self._text(view, part)))
         members = tuple(self._member(view, member) for member in view.members)
         return Live(members, log, view.ended, view.fetched_bytes, view.fetching_bytes)

@@ -44,5 +44,5 @@ async def node_behind(api: ApiClient, genesis: Genesis) -> tuple[NodeId, bool]:
 
 
 def error_without_result(view: JobView) -> QuorateError:
-    said, fix = cause_and_fix(view.detail)
-    return error_named(view.error or "JobFailed", said or f"the job is {view.state}", fix=fix)
+    message, fix = cause_and_fix(view.detail)
+    return error_named(view.error or "JobFailed", message or f"the job is {view.state}", fix=fix)

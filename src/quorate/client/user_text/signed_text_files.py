@@ -68,10 +68,10 @@ def signed_at(path: Path, payload_type: str) -> SignedText:
     """Return the signed text to publish. Raises TooFewSignatures if nobody has signed its current version."""
     text = with_signatures(path, payload_type, text_at(path))
     if not text.signatures:
-        said = (
+        message = (
             "the file has changed since it was signed" if signatures_path(path).exists() else "the file is not signed"
         )
-        raise TooFewSignatures(said, field=str(path), fix=f"run quorate clause sign {path} --as AUTHORITY")
+        raise TooFewSignatures(message, field=str(path), fix=f"run quorate clause sign {path} --as AUTHORITY")
     return text
 
 

@@ -59,12 +59,12 @@ def whole_number(text: str, name: str, note: Callable[[str], object] | None = No
     nearest = round(value)
     if value == nearest:
         return nearest
-    if unit in _SIZE_UNITS and _bare(text) is None and abs(nearest - value) <= ROUNDING_MAX * value:
+    if unit in _SIZE_UNITS and _parse_bare(text) is None and abs(nearest - value) <= ROUNDING_MAX * value:
         if note:
             note(f"{name}: {text.strip()} is rounded to {nearest:,} {_SIZE_UNITS[unit]}")
         return nearest
-    what = f"is not an integer number of {_SIZE_UNITS.get(unit, unit)}" if unit else "is not an integer"
-    raise _refusal(text, what, name, f"pass an integer, such as {value // 1 + 1}")
+    problem = f"is not an integer number of {_SIZE_UNITS.get(unit, unit)}" if unit else "is not an integer"
+    raise _invalid(text, problem, name, f"pass an integer, such as {value // 1 + 1}")
 
 
 def real_number(text: str, name: str) -> float:
@@ -76,7 +76,7 @@ def real_number(text: str, name: str) -> float:
     try:
         return float(_quantity(text, name, "pass a number, such as 2, 0.5 or 1e3"))
     except OverflowError:
-        raise _refusal(text, "is too large", name, "pass a smaller number") from None
+        raise _invalid(text, "is too large", name, "pass a smaller number") from None
 
 
 def span_ms(text: str, name: str) -> Fraction | None:
@@ -87,8 +87,8 @@ def span_ms(text: str, name: str) -> Fraction | None:
     total = Fraction()
     for digits, unit in re.findall(_WITH_UNIT, text):
         if unit == "M":
-            raise _refusal(text, "is ambiguous: minutes or months", name, "write m for minutes, or d for days")
-        if (count := _bare(digits)) is None or unit.lower() not in _MS_OF_UNIT:
+            raise _invalid(text, "is ambiguous: minutes or months", name, "write m for minutes, or d for days")
+        if (count := _parse_bare(digits)) is None or unit.lower() not in _MS_OF_UNIT:
             return None
         _refuse_ambiguous(digits, name, r"\.\d{3}")
         total += count * _MS_OF_UNIT[unit.lower()]
@@ -98,32 +98,32 @@ def span_ms(text: str, name: str) -> Fraction | None:
 def _size_bytes(text: str, name: str) -> Fraction | None:
     is_rate = name.startswith("bandwidth")
     found = re.fullmatch(_WITH_UNIT, text.strip().removesuffix("/s" if is_rate else ""))
-    if not found or (count := _bare(found[1])) is None or found[2].lower() not in _BYTES_OF_UNIT:
+    if not found or (count := _parse_bare(found[1])) is None or found[2].lower() not in _BYTES_OF_UNIT:
         return None
     if is_rate and re.fullmatch("[KMGT]b", found[2]):
-        raise _refusal(text, "is ambiguous: bits or bytes", name, "specify bytes, with a capital B")
+        raise _invalid(text, "is ambiguous: bits or bytes", name, "specify bytes, with a capital B")
     _refuse_ambiguous(found[1], name, r"\.\d{3}")
     return count * _BYTES_OF_UNIT[found[2].lower()]
 
 
 def _quantity(text: str, name: str, fix: str) -> Fraction:
     unit = unit_of(name)
-    if (value := _bare(text.strip().removesuffix("%") if unit == "percent" else text)) is not None:
+    if (value := _parse_bare(text.strip().removesuffix("%") if unit == "percent" else text)) is not None:
         return value
     if unit in _SPAN_UNITS:
         if (value := span_ms(text, name)) is None:
-            raise _refusal(text, "is not a valid duration", name, f"pass a number of {unit}, or write 90m, 1.5h or 2d")
+            raise _invalid(text, "is not a valid duration", name, f"pass a number of {unit}, or write 90m, 1.5h or 2d")
         return value / _MS_OF_UNIT[unit]
     if unit in _SIZE_UNITS:
         if (value := _size_bytes(text, name)) is None:
-            raise _refusal(
+            raise _invalid(
                 text, "is not a valid size", name, f"pass a number of {_SIZE_UNITS[unit]}, or write 2GB or 1.5GiB"
             )
         return value / _BYTES_OF_UNIT[unit]
-    raise _refusal(text, "is not a valid number", name, fix)
+    raise _invalid(text, "is not a valid number", name, fix)
 
 
-def _bare(text: str) -> Fraction | None:
+def _parse_bare(text: str) -> Fraction | None:
     """Parse a number without a unit, or return None. Exponents are limited to two digits to keep parsing cheap."""
     text = text.strip().replace("_", "")
     if len(text) > CHARACTERS_MAX:
@@ -140,8 +140,8 @@ def _refuse_ambiguous(text: str, name: str, ending: str) -> None:
     if found := re.fullmatch(rf"([+-]?[1-9]\d{{0,2}})({ending})", text.strip()):
         head, digits = found[1], found[2][1:]
         small = f"{head}.{digits}".rstrip("0").rstrip(".") if digits.endswith("0") else f"{head}.{digits}0"
-        raise _refusal(text, f"is ambiguous: {head}{digits} or {small}", name, "write the one that you mean")
+        raise _invalid(text, f"is ambiguous: {head}{digits} or {small}", name, "write the one that you mean")
 
 
-def _refusal(text: str, what: str, name: str, fix: str) -> InvalidField:
-    return InvalidField(f"{text[:40]!a} {what}", field=name, fix=fix)
+def _invalid(text: str, problem: str, name: str, fix: str) -> InvalidField:
+    return InvalidField(f"{text[:40]!a} {problem}", field=name, fix=fix)

@@ -10,14 +10,14 @@ def module_from_text(text: bytes, name: str) -> bytes:
 
     try:
         return bytes(wasmtime.wat2wasm(text.decode()))
-    except (wasmtime.WasmtimeError, UnicodeDecodeError) as fault:
+    except (wasmtime.WasmtimeError, UnicodeDecodeError) as error:
         raise MalformedModule(
-            f"the program is not valid WebAssembly text: {_said(fault)}", field=name, fix="correct the text"
+            f"the program is not valid WebAssembly text: {_summarize(error)}", field=name, fix="correct the text"
         ) from None
 
 
-def _said(fault: Exception) -> str:
+def _summarize(error: Exception) -> str:
     """Return the first line of the translator's error, with its line and column if the error gives them."""
-    what, *more = str(fault).splitlines()
+    what, *more = str(error).splitlines()
     place = next((line.rpartition("<anon>:")[2] for line in more if "<anon>:" in line), "")
     return f"{what} at line {place.replace(':', ', column ')}" if place else what
