@@ -1,7 +1,7 @@
-"""Reads a Jupyter notebook, and tells what it needs in a job. The only file that imports nbformat.
+"""Parses a Jupyter notebook, and finds what it needs in a job. This is the only module that imports nbformat.
 
-A native job runs the original cells on IPython, so their translation into plain Python only tells the client about
-imports and files. In WebAssembly it is what runs, and each magic that it cannot replace is an obstacle there.
+Cells are translated into plain Python. A native job runs the original cells on IPython, so the translation serves only
+to find imports and files. WebAssembly runs the translation, and cannot run a magic that has no translation.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _RUNNER_PACKAGES = {
     "matplotlib": r"(?m)^\s*%(matplotlib|pylab)\b|run_line_magic\(.matplotlib",
     "ipywidgets": r"tqdm[._](notebook|auto)|\btnrange\b|from tqdm import .*\bnotebook\b",
 }
-"""A native job needs each of these packages if a cell has its pattern."""
+"""A native job needs each of these packages if a cell matches its pattern."""
 _AUTOMAGICS = "cat|cd|cp|env|load_ext|ls|matplotlib|mkdir|mv|pylab|rm|run|time|timeit"
 """In a cell of one line, IPython accepts a magic without its `%`."""
 _MAGIC = re.compile(r"(\s*)([\w, ]+=\s*(?=[!%]))?([!%?].*|(?:pip|conda) install .*|[\w.]+\?\??)\s*")
@@ -53,12 +53,11 @@ _UNKNOWN_VALUE = "get_ipython()"
 
 
 class Notebook:
-    """A parsed Python notebook.
+    """A parsed Python notebook. The constructor raises BadScript for an invalid or unsupported notebook.
 
-    `text` is the notebook without outputs, and `source` the file that is sent. `cells` has the Python of each cell, and
-    `syntax` that of all, with continuous line numbers. `python_version` is that of the kernel that saved it, such as
-    "3.6", or empty. A native job needs the `runner_packages` to run it, and passes `shell_text` to a shell. Raises
-    BadScript.
+    `text` is the notebook without outputs, and `source` is the file to send. `cells` holds each cell's Python code, and
+    `syntax` the tree of all cells, with continuous line numbers. `python_version` is the version of the kernel that
+    saved it, such as "3.6", or "". A native job needs the `runner_packages`, and passes `shell_text` to a shell.
     """
 
     def __init__(self, path: str, content: bytes) -> None:
@@ -90,19 +89,19 @@ class Notebook:
 
     @property
     def declarations(self) -> bytes:
-        """The code, with the packages that it installs as a `# /// script` block unless it has one."""
+        """The code, preceded by a `# /// script` block of the packages that it installs, unless it has a block."""
         code = "\n".join(self.cells) + "\n"
         installs = self._translator.installs
         block = f"# /// script\n# dependencies = {json.dumps(installs)}\n# ///\n"
         return (block + code if installs and "# /// script" not in code else code).encode(errors="replace")
 
     def provides(self, module: str) -> bool:
-        """Return whether the job has this module in every runtime, without a package for the import."""
+        """Return whether the module needs no package, because the job emulates it or a cell writes it."""
         is_written = any(f"{module}.".startswith(f"{name}.") for name in self._translator.written_modules)
         return is_written or bool(_PROVIDED.fullmatch(module))
 
     def place(self, path: str, place: str) -> str:
-        """Convert a `place` that names a line of `syntax` into a cell and a line in it. Return any other unchanged."""
+        """Convert a location in `syntax`, given as "PATH, line N", into a cell and a line. Other text is unchanged."""
         if not (found := re.fullmatch(rf"{re.escape(path)}, line (\d+)", place)):
             return place
         cell = bisect_left(self._lines_before, int(found[1]))
@@ -110,7 +109,7 @@ class Notebook:
 
 
 def repair_notebook(path: str, content: bytes) -> bytes:
-    """Return the file that a job gets for a notebook of any kernel. Raises BadScript if it is not valid."""
+    """Return the file to send for a notebook of any kernel, repaired if needed. Raises BadScript if it is invalid."""
     notebook, is_repaired = _read(path, content)
     return json.dumps(notebook).encode() if is_repaired else content
 
@@ -118,7 +117,7 @@ def repair_notebook(path: str, content: bytes) -> bytes:
 def _read(path: str, content: bytes) -> tuple[Any, bool]:
     """Return the validated notebook in format 4 without outputs, and whether it was repaired.
 
-    A repair changes the format or the ids of the cells, which the job cannot do.
+    A repair converts the format or fixes the cell ids. It happens here because the job cannot do it.
     """
     fix = "open it in Jupyter and save it again; a script ends with .py"
     try:
@@ -133,7 +132,7 @@ def _read(path: str, content: bytes) -> tuple[Any, bool]:
             is_repaired = _repair_ids(notebook, is_converted=given["nbformat"] != 4)
             _clear(notebook)
             nbformat.validate(notebook)
-    except Exception as fault:  # nbformat raises what its code meets in a malformed file
+    except Exception as fault:  # nbformat raises arbitrary exceptions for a malformed file
         reason = str(fault).partition("\n")[0][:120]
         raise BadScript(f"the file is not a valid notebook: {reason}", field=path, fix=fix) from None
     return notebook, is_repaired
@@ -153,9 +152,9 @@ def _require_python(path: str, metadata: Any) -> None:
 
 
 def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:
-    """Give cells with missing or duplicate ids fixed ones, and return whether the notebook has changed.
+    """Assign deterministic ids to cells whose ids are missing or duplicated, and return whether anything changed.
 
-    Editors differ on ids, and nbformat makes up random ones.
+    Editors handle ids inconsistently, and nbformat would generate random ones.
     """
     before = notebook["nbformat_minor"], [cell.get("id") for cell in notebook["cells"]]
     ids = [None if is_converted else name for name in before[1]]
@@ -168,7 +167,7 @@ def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:
 
 
 def _clear(notebook: Any) -> None:
-    """Remove the traces of earlier runs."""
+    """Remove the outputs, execution counts and timings of earlier runs."""
     for cell in notebook["cells"]:
         cell.setdefault("metadata", {}).pop("execution", None)
         for name, empty in (("outputs", list[object]()), ("execution_count", None)):
@@ -199,8 +198,8 @@ def _python_version(path: str, metadata: Any) -> str:
 class CellTranslator:
     """Translates notebook cells into plain Python, and collects what they need.
 
-    `installs` has the requirements that the cells install, `shell_lines` what they pass to a shell, and
-    `written_modules` the modules that they write themselves. `obstacles` has what cannot run in WebAssembly.
+    `installs` lists the requirements that the cells install, `shell_lines` their shell commands, and `written_modules`
+    the modules that they write. `obstacles` lists the commands that cannot run in WebAssembly.
     """
 
     def __init__(self) -> None:
@@ -210,9 +209,10 @@ class CellTranslator:
         self.obstacles: list[ScriptFault] = []
 
     def translate(self, cell: str, source: str) -> tuple[str, Syntax]:
-        """Return the Python of the cell, in which each line keeps its number. Raises BadScript.
+        """Return the cell as Python with unchanged line numbers, and its syntax tree. Raises BadScript.
 
-        Only a line that is no Python can be a magic: a text or a formula may have lines that begin with % too."""
+        Only a line with a syntax error is treated as a magic, because lines of strings or formulas may begin with %.
+        """
         lines = textwrap.dedent(self._without_cell_magics(cell, source.replace("\r\n", "\n"))).split("\n")
         is_one_line = "\n" not in source.strip()
         while True:
@@ -264,12 +264,12 @@ class CellTranslator:
             return "pass"
         if not target and _NO_EFFECT.fullmatch(command):
             return "pass"
-        # Without its settings for figures, a notebook still computes the same.
+        # Settings for inline figures do not change what a notebook computes, so they only cause a warning.
         self._add_obstacle(command, place, Reach.PERHAPS if re.match(r"%config\s+Inline", command) else Reach.SURELY)
         return (f"{target}{_UNKNOWN_VALUE}; " if target else "") + self._visible_effect(command)
 
     def _visible_effect(self, command: str) -> str:
-        """Return Python with the imports and the files of a magic or a shell line."""
+        """Return Python code that imports the same modules and uses the same files as a magic or shell command."""
         if command.startswith("!"):
             self.shell_lines.append(command.lstrip("!"))
         if extension := re.fullmatch(r"%(?:re)?load_ext\s+([a-zA-Z_][\w.]*\w)\s*(#.*)?", command):
@@ -294,7 +294,7 @@ class CellTranslator:
 
 
 def _file_checks(text: str) -> str:
-    """Return Python that looks for the files that the text seems to name. The run records those that this misses."""
+    """Return Python code that opens the files that the text seems to name. The run records any that this misses."""
     names = dict.fromkeys(_FILE_NAME.findall(_WRITTEN_NAME.sub("", text)))
     checks = [f"os.path.isfile({name!r}) and open({name!r})" for name in names if not name.startswith("/")]
     return "; ".join(["import os", *checks])
@@ -321,13 +321,13 @@ def _pip_packages(text: str, place: str) -> list[str]:
 def _conda_packages(text: str, place: str) -> list[str]:
     """Translate the arguments of `conda install` into pip requirements, or raise BadScript.
 
-    Only well-known libraries are accepted, because only for them is the matching pip package certain.
+    Only well-known libraries are accepted, because the matching pip package of any other is uncertain.
     """
     requirements = []
     for word in _words(_CONDA_FLAGS.sub("", text)):
         found = re.fullmatch(r"(?:conda-forge::)?(\w[\w.-]*)(?:=([\d.]*\d)\.?\*?|([<>=!]=?\d[<>=!\d.*,]*))?", word)
         name = pypi_name(found[1]) if found else ""
-        if not found or name not in WELL_KNOWN or found[1] == "graphviz":  # that is the program, not its binding
+        if not found or name not in WELL_KNOWN or found[1] == "graphviz":  # conda's is not the Python binding
             fix = "move its packages to environment.yml, or write: %pip install NAME"
             raise BadScript(
                 f"a job cannot run conda install with {word[:40]}: a notebook may install only well-known Python "

@@ -1,6 +1,6 @@
-"""Gathers the packages of one job: from its block, from the user's Pythons, and from the list of its project.
+"""Collects a job's packages from its `# /// script` block, the user's environments and the project's requirements.
 
-A name is fetched only if the user has written it down. The name of an import is never taken for that of a package.
+A package is downloaded only if the user has declared its name. An import name is never assumed to be a package name.
 """
 
 from __future__ import annotations
@@ -34,12 +34,13 @@ from quorate.scripts.languages.python.preflight_checks import ImportedModule, Sc
 from quorate.scripts.languages.python.unsupported_calls import obstacle_named
 
 TRIES_MAX = 8
-"""How many of a project's packages are fetched in search of a module that has the name of none."""
+"""The most project packages to download when searching for the one that provides an imported module."""
 _Take = Callable[[PublishedRuntime], dict[str, Package]]
 
 
 def warn_of_namesakes(packages: Mapping[str, Package], note: Callable[[str], None]) -> None:
-    """Warn if another index has an unrelated package of the same name. pip itself has chosen, so nothing stops."""
+    """Warn if another index has an unrelated package of the same name. This is no error, because pip chose the
+    index."""
     fetched = {name: one for name, one in packages.items() if one.sha256 and name not in WELL_KNOWN}
     has_index_of_uv = bool(os.environ.get("UV_INDEX") or os.environ.get("UV_EXTRA_INDEX_URL"))
     if not fetched or not (has_index_of_uv or "extra-index-url" in read_pip_options()):
@@ -55,7 +56,7 @@ def warn_of_namesakes(packages: Mapping[str, Package], note: Callable[[str], Non
 
 
 class PackageGathering:
-    """Collects the packages of one job. `runtimes` has those that fit the packages so far, the smallest first."""
+    """Collects the packages of one job. `runtimes` lists the runtimes that fit the packages so far, smallest first."""
 
     def __init__(self, script: Importer, project: Project | None, runtimes: list[PublishedRuntime]) -> None:
         self._script = script
@@ -80,7 +81,7 @@ class PackageGathering:
         return {path: content for package in self._packages.values() for path, content in package.read().items()}
 
     def report(self, note: Callable[[str], None]) -> None:
-        """Report what is taken from this machine, and where the runtime's version of a package is not as asked."""
+        """Report the packages taken from this machine, and the first requirement that the runtime's version fails."""
         if taken := [package for package in self._packages.values() if package.origin]:
             note(ImportantNote(taken_line(taken)))
         warn_of_namesakes(self._packages, note)
@@ -92,7 +93,7 @@ class PackageGathering:
     def add_block(self, compiled: set[str]) -> None:
         """Add the dependencies of the script's `# /// script` block, and keep only the runtimes that it allows.
 
-        `compiled` has packages that the script surely imports, and that only a runtime can have.
+        `compiled` names the compiled packages that the script surely imports. Only a runtime can provide these.
         """
         needs, pythons = declared(self._script.path, self._script.source)
         folder = self._script.folder
@@ -119,10 +120,7 @@ class PackageGathering:
             raise
 
     def add_fetched(self, wanting: Package, reach: Reach = Reach.SURELY) -> None:
-        """Resolve the requirements of `wanting` with the index, and add the packages.
-
-        Raises MissingPackage or TooLarge.
-        """
+        """Resolve the requirements of `wanting` in the index, and add them. Raises MissingPackage or TooLarge."""
         try:
             self._add(partial(self._resolved, wanting), wanting)
         except MissingPackage:
@@ -153,7 +151,7 @@ class PackageGathering:
         self._add(lambda runtime: with_needs(wanting, environment, runtime, self._packages), wanting)
 
     def add_imports(self, lacking: Sequence[ImportedModule]) -> dict[str, ScriptFault]:
-        """Add a package for each lacking import, and return by module why a package that was found cannot be sent."""
+        """Add a package for each missing import. Return the errors, by module, for packages that cannot be sent."""
         refused = {}
         for one in sorted(lacking, key=lambda one: (-one.reach, one.name)):
             before = self._packages
@@ -162,19 +160,18 @@ class PackageGathering:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
             except (UserError, WorldError) as fault:
-                # For these, the usual advice is better.
+                # For unsupported modules and those of other runtimes, the standard error has better advice.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
                     error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.advice)
                     refused[one.name] = ScriptFault(one.reach, error)
-            if not one.reach:  # the script can do without it, so it must not cost a runtime
+            if not one.reach:  # an optional import must not rule out a runtime
                 self.runtimes = runtimes
         return refused
 
     def add_required(self, names: Sequence[str]) -> None:
-        """Add the packages that the project requires.
+        """Add the packages that the project requires, starting with the runtime's own, which need no index.
 
-        This stops at the first that cannot be sent, because the checks of the pins then refuse the job anyway. The
-        runtime's own packages come first, since they need no index.
+        Stop at the first package that cannot be sent, because the check of required versions then refuses the job.
         """
         for name in sorted(names, key=lambda name: name not in self.runtimes[-1].packages):
             wanting = self._wanting([name])
@@ -186,8 +183,7 @@ class PackageGathering:
     def _add_from_machine(self, one: ImportedModule) -> bool:
         """Add the installed package that provides the module, and return whether there is one.
 
-        An import that may fail is looked up only in the likeliest environment, where the user sees what the script
-        does.
+        An optional import is looked up only in the environment in which the user most likely runs the script.
         """
         for environment in self._environments[: None if one.reach else 1]:
             place = environment.place_of(one.name)
@@ -204,7 +200,7 @@ class PackageGathering:
     def _add_owners(self, owners: list[str], environment: Environment, reach: Reach) -> None:
         """Add the installed packages that provide a module, and raise only if none of them can be sent.
 
-        If the project lists the first one, another version may take its place.
+        If the project lists the first package, the version that the project requires may be downloaded instead.
         """
         is_listed = reach and self._project and owners[0] in self._project.lines
         fetch = partial(self.add_fetched, self._wanting(owners[:1]), Reach.PERHAPS)
@@ -215,7 +211,7 @@ class PackageGathering:
             raise faults[0]
 
     def _is_outdated(self, name: str, environment: Environment) -> bool:
-        """Return whether the project asks for another version than is installed."""
+        """Return whether the installed version of the package fails the project's requirement."""
         bounds = self._project.bounds(name) if self._project and name in self._project.lines else []
         bounds = [bound for bound in bounds if applies(bound, self.runtimes[0])]
         package = installed(name, environment) if bounds else None
@@ -252,15 +248,15 @@ class PackageGathering:
             raise MissingPackage(what, fix=f"correct {path}")
 
     def _is_own(self, module: str, project: Project) -> bool:
-        """Return whether the user has code of that name. A package of the same name would be a stranger's."""
+        """Return whether the user has code of that name. A namesake in the index would be someone else's code."""
         folders = (self._script.folder or project.folder, Path(), project.folder, project.folder / "src")
         has_code = (os.path.isfile(each / f"{module}.py") or any((each / module).glob("*.py")) for each in folders)
         return normalised(module) == project.name or any(has_code)
 
     def _wanting(self, names: Iterable[str]) -> Package:
-        """Return a Package that requires only these names, within the project's bounds.
+        """Return a placeholder Package that requires only these names, within the project's version bounds.
 
-        A name is required whatever its marker says, because the script imports it.
+        Each name is required regardless of its environment marker, because the script imports it.
         """
         project = self._project
         needs = []

@@ -1,5 +1,7 @@
-"""Finds what a script cannot do in a runtime, before it is sent. What a run surely reaches is refused. What it may
-reach gets a warning."""
+"""Finds the operations of a script that a runtime does not support, before the script is sent.
+
+An operation that a run surely reaches is an error. An operation that it only may reach causes a warning.
+"""
 
 from __future__ import annotations
 
@@ -22,6 +24,8 @@ _NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")
 
 
 class ScriptFault(NamedTuple):
+    """A problem in a script, and how surely a run reaches it."""
+
     reach: Reach
     error: UserError
 
@@ -43,10 +47,10 @@ class ImportedModule(NamedTuple):
 def problems_in(
     file: PythonFile, reach: Reach, sent: Iterable[str], lacks_starter: bool = False
 ) -> Iterator[ScriptFault]:
-    """Yield what the file cannot do, or does differently, in a WebAssembly runtime.
+    """Yield the operations of the file that fail or behave differently in a WebAssembly runtime.
 
-    `reach` says how surely the file is imported. `sent` has the paths of the job's files. `lacks_starter` is set for a
-    script that runs without the starter.
+    `reach` is how surely the file is imported, and `sent` lists the job's files. `lacks_starter` is set if the script
+    runs without Quorate's startup code, which emulates features such as threads.
     """
     obstacles = (
         (*unsupported_calls.OBSTACLES, *unsupported_calls.WITHOUT_STARTER)
@@ -71,7 +75,7 @@ def problems_in(
             elif has_jpeg and name.endswith("open") and not any(texts):
                 obstacle = unsupported_calls.JPEG
                 surely = min(surely, Reach.PERHAPS)
-        if obstacle is _PROCESSES and call in caught:  # the script would go on with its fallback
+        if obstacle is _PROCESSES and call in caught:  # the script would silently use its fallback
             surely = min(reach, Reach.PERHAPS)
         if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):
             what = f"this runtime is 32-bit, so {name}() returns other numbers than on your machine"
@@ -99,10 +103,7 @@ def _for_shares(file: PythonFile) -> Iterator[ScriptFault]:
 
 
 def _names_root_class(file: PythonFile) -> bool:
-    """Return whether a call uses `object`, `BaseException` or `Exception` as a value.
-
-    A base of a class, or what an `except` catches, does not count.
-    """
+    """Return whether a call uses `object`, `BaseException` or `Exception` as an argument or as its receiver."""
     calls = (node for node in file.reach if isinstance(node, ast.Call))
     values = (value for call in calls for value in (*call.args, getattr(call.func, "value", None)))
     return any(getattr(value, "id", "") in ("object", "BaseException", "Exception") for value in values)

@@ -1,7 +1,7 @@
-"""Decides which packages a script needs, and which runtimes are right with them.
+"""Decides which pure-Python packages are sent with a script, and which runtimes fit them.
 
-All that the script's block declares travels. Beyond that, a package travels if no runtime has it, and the script
-imports it or its project requires it.
+The dependencies in the script's `# /// script` block are always included. Any other package is sent if no runtime has
+it, and the script imports it or its project requires it.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 class ChosenPackages(NamedTuple):
     """The packages that were chosen for a script, and the runtimes that fit them.
 
-    `files` belong in the job's package folder. The best of `runtimes` is the last. `refused` says for a module why its
-    package cannot be sent.
+    `files` go into the job's package directory. `runtimes` ends with the best one. `refused` maps a module to the
+    reason why its package cannot be sent.
     """
 
     files: dict[str, bytes]
@@ -45,8 +45,8 @@ def packages_for(
 ) -> ChosenPackages:
     """Choose the packages to send with a script, and the runtimes that fit them.
 
-    `imported` has the imports that are not the user's own. `runtimes` has the smallest first. The `required` packages
-    are sent as far as possible. Raises a UserError if the script's block cannot be honoured.
+    `imported` lists the imports other than the user's own, and `runtimes` starts with the smallest. The `required`
+    packages are sent where possible. Raises a UserError if the script's `# /// script` block cannot be satisfied.
     """
     strongest = {one.name: one for one in sorted(imported, key=lambda one: -one.reach)[::-1]}
     foreign = [one for name, one in strongest.items() if _is_foreign(name)]
@@ -72,7 +72,7 @@ def packages_for(
 
 
 def editable_places(script: Importer, modules: Iterable[str]) -> list[Path]:
-    """Return where the user's own code lies for those of `modules` that no runtime has."""
+    """Return the locations of the user's editable installs that provide modules which no runtime has."""
     unknown = {name for name in modules if _is_foreign(name) and _is_in_none(name, published())}
     return list(own_places(sorted(unknown), script.environments())) if unknown else []
 
@@ -94,10 +94,7 @@ def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
 
 
 def may_be_found(one: ImportedModule, script: Importer) -> bool:
-    """Return whether it is worth searching for a package for this import.
-
-    Nothing is fetched for an import that may fail, so that one counts only if it is installed.
-    """
+    """Return whether to search for a package for this import. An optional import counts only if it is installed."""
     return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
 
 
@@ -117,5 +114,6 @@ def _is_in_none(module: str, runtimes: Iterable[PublishedRuntime]) -> bool:
 def _having_most(
     imported: list[ImportedModule], runtimes: list[PublishedRuntime], brought: set[str]
 ) -> list[PublishedRuntime]:
+    """Drop each runtime whose missing modules are a strict superset of another runtime's missing modules."""
     needed = {one.name for one in imported if one.reach} - brought
     return [each for each in runtimes if not any(needed - each.modules > needed - other.modules for other in runtimes)]

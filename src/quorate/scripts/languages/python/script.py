@@ -49,15 +49,15 @@ WARNINGS_MAX = 3
 _IN_EVERY_JOB = sys.stdlib_module_names | {"quorate", "__main__"}
 _ASKS_FOR_NEWER = re.compile(rb"requires-python.*[>=]=? *3\.(1[2-9]|[2-9]\d)")
 MODULE = "-m"
-"""The path of a script that is a module of the runtime. It is also Python's first argument while it looks for one."""
+"""The `path` of a script that is a module of the runtime. Python also has it in `argv[0]` while locating the module."""
 
 
 class Script(NamedTuple):
     """A Python program with its source and its location.
 
-    `path` is its place in the job. It lies in `folder` on this machine, and in `package`. `needs` has modules that its
-    source does not name. For a `function`, `whole` is the source of its module. If `is_alone` is set, it gets no
-    package from its project or from this machine.
+    `path` is its job path, `folder` its local directory, and `package` its Python package. `needs` lists required
+    modules that its source does not import. For a `function`, `whole` is the source of the function's module. If
+    `is_alone` is set, no package from the project or from this machine is sent.
     """
 
     path: str
@@ -69,11 +69,11 @@ class Script(NamedTuple):
     needs: tuple[str, ...] = ()
     is_alone: bool = False
     project: ImportFolders | None = None
-    """Without it, imports start from `folder` alone."""
+    """The import directories. If None, imports start only from `folder`."""
     module: str = ""
-    """Its name, if it runs as `python -m` runs it."""
+    """The module name, if the script runs as with `python -m`."""
     also: tuple[Path | str, ...] = ()
-    """Files and modules that it runs without an import, such as tests."""
+    """Files and modules that the script runs without importing them, such as tests."""
     notebook: Notebook | None = None
     is_uploaded: bool = False
     versions: VersionOptions = VersionOptions()
@@ -93,7 +93,7 @@ class Script(NamedTuple):
 
 
 class PackedScript(NamedTuple):
-    """The files to send, and the runtimes that can run them, the richest first. `own` has the parsed sources."""
+    """The files to send, the runtimes that can run them (largest first), and the user's parsed modules."""
 
     files: dict[str, bytes]
     runtimes: list[PublishedRuntime]
@@ -101,10 +101,7 @@ class PackedScript(NamedTuple):
 
 
 class ReadScript(NamedTuple):
-    """A script with the user's modules, before any runtime is chosen.
-
-    `foreign` has the imports that these do not serve.
-    """
+    """A script with the user's modules, before a runtime is chosen. `foreign` lists the imports of other modules."""
 
     script: Script
     importer: Importer
@@ -119,7 +116,7 @@ class ReadScript(NamedTuple):
 
     @property
     def recorded_python(self) -> PythonRequest | None:
-        """The version that the user has worked with: that of a notebook, or else that of the activated environment."""
+        """The Python version that the user has worked with: the notebook's, or else the activated environment's."""
         notebook = self.script.notebook
         importer = self.importer
         if notebook and notebook.python_version:
@@ -129,7 +126,7 @@ class ReadScript(NamedTuple):
         return PythonRequest(*activated) if activated else None
 
     def guest_files(self) -> dict[str, bytes]:
-        """Return the files of the package `quorate` as a job has it, if the script needs it."""
+        """Return the files of the in-job `quorate` package, if the script needs it."""
         if not (self.script.function or any(module.name == "quorate" for module in self.sources.imported)):
             return {}
         names = "*.py" if self.script.function else "__init__.py"
@@ -148,10 +145,9 @@ def script_at(named: Named) -> Script:
 
 
 def packed_script(script: Script, runtime: str, sent: Sequence[str], note: Callable[[str], None]) -> PackedScript:
-    """Read a script, and pack it for the WebAssembly runtimes.
+    """Read a script, and pack it for the WebAssembly runtimes. Raises BadScript or MissingPackage.
 
-    `runtime` is a name, or empty for any. `sent` has the paths of the job's other files. Raises BadScript or
-    MissingPackage.
+    `runtime` is a name, or empty for any runtime. `sent` lists the paths of the job's other files.
     """
     return packed_for(read_script(script, sent, note), runtime, note)
 
@@ -161,9 +157,9 @@ def read_script(script: Script, sent: Sequence[str], note: Callable[[str], None]
     sources = _sources_of(script, importer, sent, note)
     importer = importer._replace(own=frozenset(sources.own.tops))
     own = {name for path in sent if path.endswith(".py") for name in path[:-3].split("/")}
-    own -= PACKAGE_OF.keys()  # a sent examples/polars.py is not what `import polars` finds
+    own -= PACKAGE_OF.keys()  # a sent examples/polars.py does not satisfy `import polars`
     own |= {path[:-3].removesuffix("/__init__") for path in sent if path.endswith(".py")}
-    own |= set() if script.lacks_starter else {"multiprocessing"}  # the starter has it
+    own |= set() if script.lacks_starter else {"multiprocessing"}  # the job's startup code emulates it
     return ReadScript(script, importer, sources, [module for module in sources.imported if module.name not in own])
 
 
@@ -176,7 +172,7 @@ def packed_for(read: ReadScript, runtime: str, note: Callable[[str], None]) -> P
     packages, runtimes, refused, chosen = packages_for(importer, foreign, runtimes, required, note)
     packages |= read.guest_files()
     brought = {path.partition("/")[0].removesuffix(".py") for path in packages}
-    # The lists of the runtimes have only public modules.
+    # The runtimes list only their public modules, so names with a leading underscore cannot be checked.
     needed = [module for module in foreign if module.name not in brought and not module.name.startswith("_")]
     lacks = {each.name: [module for module in needed if module.name not in each.modules] for each in runtimes}
     worst = {name: sorted((each.reach for each in found if each.reach), reverse=True) for name, found in lacks.items()}
@@ -224,8 +220,8 @@ def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> N
 class ScriptSources:
     """The script and the user's modules that it imports.
 
-    `is_newer` says that the script asks for a newer Python, whose syntax this one may fail to parse.
-    `compiled` has the imported modules that the project's own `package` compiles.
+    `is_newer` means that the script requires a newer Python, whose syntax the running Python may fail to parse.
+    `compiled` holds the imported extension modules that the project's own `package` builds.
     """
 
     def __init__(self, script: Script, sent: Sequence[str], is_newer: bool) -> None:
@@ -241,7 +237,7 @@ class ScriptSources:
         for name, place, reach, _, relative in self.own.foreign:
             if name in self.compiled or name.rpartition(".")[0] in self.compiled:
                 continue
-            if relative:  # no package can bring it
+            if relative:  # no installed package can satisfy a relative import
                 if not any(relative.stem in path.removesuffix(".py").split("/") for path in sent):
                     self._lost.append(ScriptFault(min(reach, most), _failed_relative_import(relative, place)))
             elif not (script.notebook and script.notebook.provides(name)):
@@ -252,7 +248,10 @@ class ScriptSources:
         self._magics = script.notebook.webassembly_obstacles if script.notebook else ()
 
     def _find_compiled(self, importer: Importer, sent: Sequence[str]) -> dict[str, Reach]:
-        """A module does not count if the user passes its binary, or has its package from an index or a wheel."""
+        """Return the imported extension modules of the project's own package, each with its reach.
+
+        A module is omitted if the user sends its binary or source, or gets its package from an index or a wheel.
+        """
         modules = self.package.list_compiled_modules() if self.package else set()
         binaries = {PurePosixPath(path).name.partition(".")[0] for path in sent if path.endswith(".so")}
         project = nearest_project(self.package.folder) if self.package and modules else None
@@ -313,7 +312,7 @@ def own_modules(script: Script) -> OwnModules:
 
 
 def _sources_of(script: Script, importer: Importer, sent: Sequence[str], note: Callable[[str], None]) -> ScriptSources:
-    """Collect the script's sources, including editable installs, which are the user's own code wherever they lie."""
+    """Collect the script's sources, including editable installs, which count as the user's own code."""
     is_newer = importer.has_block and bool(_ASKS_FOR_NEWER.search(importer.source))
     sources = ScriptSources(script, sent, is_newer)
     layout = script.layout

@@ -1,4 +1,4 @@
-"""Reads a Python file without running it: what it imports and calls, and how surely a run gets there."""
+"""Analyses a Python file without running it: what it imports and calls, and how surely a run reaches each node."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ _Branch = ast.If | ast.IfExp | ast.BoolOp | ast.Match | ast.ExceptHandler
 
 
 class PythonFile:
-    """One parsed Python file, with how surely a run reaches each node.
+    """One parsed Python file. `reach` records how surely a run reaches each node.
 
-    `is_main` says whether it runs as the script. `called` names a function that is called from outside.
+    `is_main` is true if the file runs as the main script. `called` names a function that is called from outside.
     """
 
     def __init__(self, path: str, tree: ast.Module, *, is_main: bool = True, called: str = "") -> None:
@@ -31,7 +31,7 @@ class PythonFile:
         self._follow(called)
 
     def dotted(self, node: ast.AST) -> str:
-        """Return the full name behind an expression: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
+        """Return an expression's qualified name: `numpy.arange` for `np.arange`, and `.sum` for `(a + b).sum`."""
         tail = ""
         while isinstance(node, ast.Attribute):
             tail = f".{node.attr}{tail}"

@@ -1,4 +1,7 @@
-"""Makes the starter for the jobs that carry it: those in WebAssembly, and those of the first native edition."""
+"""Builds the starter, Quorate's startup code that sets up Python inside a job and then runs the script.
+
+Only WebAssembly jobs and jobs of the first native edition carry the starter among their files.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +17,16 @@ from quorate.model.runs.workspace import PACKAGES, RunFile
 _PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
 _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
-"""A script gets the values of numpy and pandas from others too. Of `sys`, only one name is adapted."""
+"""Patterns for code that may use a module. Other libraries also return numpy and pandas objects. In `sys`, the starter
+patches only `maxsize`."""
 
 
 class Start(NamedTuple):
     """How a script starts.
 
-    `script` is its first argument, and imports are looked for in `folders`. `main` names a module, whose `main` is
-    called with the other words; without it, the script is run. `needs` has modules that no source names.
+    `script` becomes `argv[0]`, and `folders` are searched for imports. If `main` is empty, the script runs. Otherwise
+    the `main` function of the module `main[0]` is called with the other items. `needs` lists modules that no source
+    imports.
     """
 
     script: str
@@ -40,8 +45,8 @@ def starter_file(
 ) -> RunFile:
     """Build the starter file of a job, with its settings.
 
-    `place` has the settings of the working folder, and `parts` a plain value for the `begin` of each part, in their
-    order. `files` are those of the job.
+    `place` holds the settings of the working directory. `parts` maps each starter module, in order, to the literal that
+    its `begin` function receives. `files` are the job's files.
     """
     core, sources, adapted = packed_sources(is_native)
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]
@@ -62,23 +67,22 @@ def starter_file(
 
 
 def describe_current_starter() -> KnownStarter:
-    """Return the starter that jobs in WebAssembly carry, in the form in which `scripts/known_starter.py` stores it."""
+    """Return the starter of WebAssembly jobs, in the form in which `scripts/known_starter.py` stores it."""
     core, sources, adapted = packed_sources(False)
     head = join_starter(core, {}).content.decode().removesuffix("{})")
     return KnownStarter(head, ascii(prefer_stored(sources)), adapted)
 
 
 def starter_settings(starter: bytes, bytes_max: int | None = None) -> Any:
-    """Return what `starter_file` has written into the last line of `starter`.
+    """Parse the settings that `starter_file` wrote into the last line of `starter`, without running any code.
 
-    Nothing is run. For other bytes, or if the settings are longer than `bytes_max`, it raises what `ast.literal_eval`
-    raises.
+    Raises the errors of `ast.literal_eval` if `starter` is no starter, or its settings are longer than `bytes_max`.
     """
     return ast.literal_eval(starter.rpartition(b"\n")[2].partition(b".start")[2][:bytes_max].decode())
 
 
 def file_patterns(texts: Iterable[bytes]) -> list[str]:
-    """Return the quoted texts with wildcards in these sources."""
+    """Return the string literals with wildcards in these sources."""
     return sorted({found.decode() for text in texts for found in re.findall(_PATTERN, text)})
 
 

@@ -14,10 +14,10 @@ from quorate.execute.runtimes.published import published
 
 
 class Obstacle(NamedTuple):
-    """Something that a script cannot do in a runtime, and what works instead.
+    """An operation that a script cannot perform in a runtime, and what works instead.
 
-    `names` matches the full names of calls and of modules. `logged` matches an error, which is followed by the place
-    that raised it.
+    `names` is a pattern for the qualified names of calls and modules. `logged` is a pattern for the error message in
+    the log, followed by the traceback frame that raised it. The pattern `(?!)` never matches.
     """
 
     what: str
@@ -157,7 +157,7 @@ WITHOUT_STARTER = (
     ),
     Obstacle("asyncio needs a socket, and a step has none", "call plain functions instead", r"asyncio\.run", r"(?!)"),
 )
-"""The starter removes these, or records them. A step of a clause runs without it."""
+"""Obstacles that the starter, Quorate's startup code in a job, removes or records. A clause's step runs without it."""
 
 
 def obstacle_named(name: str, among: tuple[Obstacle, ...] = OBSTACLES) -> Obstacle | None:
@@ -181,12 +181,12 @@ def advice_for(log: bytes, *, is_native: bool = False) -> str:
     _, traced, end = log[-16_000:].decode(errors="replace").rpartition("Traceback (most recent call last)")
     if not traced:
         return ""
-    # Frames and their lines of source are indented, and the error is not. Its text may go on, indented or not.
-    lines = re.sub(r"(?m)^ +\| ", "", end).split("\n")[1:]  # a group of errors has a margin
+    # Traceback frames are indented, and the error's first line is not. Its further lines may be indented.
+    lines = re.sub(r"(?m)^ +\| ", "", end).split("\n")[1:]  # strip the margin of an exception group
     first = next((place for place, line in enumerate(lines) if line[:1].strip() and line != "..."), len(lines))
     places = [line for line in lines[:first] if line.startswith("  File ")]
     end = "\n".join(["\n".join(lines[first:])[:1500], *places[-1:]])
-    if end.startswith("FileNotFoundError"):  # the rest is a name that the user chose
+    if end.startswith("FileNotFoundError"):  # the rest is the user's file name, which could match any pattern
         return ""
     for obstacle in NATIVE_OBSTACLES if is_native else OBSTACLES:
         if re.search(obstacle.logged, end):
