@@ -80,8 +80,8 @@ class Notebook:
             if re.search(r"(?m)^[^#\n]*\bget_ipython\(\)\.", source):
                 what = "WebAssembly has no IPython for get_ipython()"
                 fix = "use the runtime native"
-                fault = BadScript(what, field=f"{path}, cell {number}", fix=fix)
-                self._translator.obstacles.append(ScriptFault(Reach.PERHAPS, fault))
+                error = BadScript(what, field=f"{path}, cell {number}", fix=fix)
+                self._translator.obstacles.append(ScriptFault(Reach.PERHAPS, error))
         code = "\n".join(sources)
         self.runner_packages = tuple(name for name, pattern in _RUNNER_PACKAGES.items() if re.search(pattern, code))
         self.shell_text = "\n".join(self._translator.shell_lines)
@@ -122,18 +122,18 @@ def _read(path: str, content: bytes) -> tuple[Any, bool]:
     fix = "open it in Jupyter and save it again; a script ends with .py"
     try:
         given = json.loads(decode_text(content, "it", path, BadScript))
-    except (ValueError, RecursionError) as fault:
-        raise BadScript(f"the notebook is not valid JSON: {fault}", field=path, fix=fix) from None
+    except (ValueError, RecursionError) as error:
+        raise BadScript(f"the notebook is not valid JSON: {error}", field=path, fix=fix) from None
     if not isinstance(given, dict) or "nbformat" not in given:
         raise BadScript("the file is JSON, but not a notebook", field=path, fix=fix)
     try:
         with warnings.catch_warnings(action="ignore"):
             notebook = nbformat.convert(nbformat.reader.reads(json.dumps(given)), 4)  # type: ignore[no-untyped-call]
             is_repaired = _repair_ids(notebook, is_converted=given["nbformat"] != 4)
-            _clear(notebook)
+            _clear_outputs(notebook)
             nbformat.validate(notebook)
-    except Exception as fault:  # nbformat raises arbitrary exceptions for a malformed file
-        reason = str(fault).partition("\n")[0][:120]
+    except Exception as error:  # nbformat raises arbitrary exceptions for a malformed file
+        reason = str(error).partition("\n")[0][:120]
         raise BadScript(f"the file is not a valid notebook: {reason}", field=path, fix=fix) from None
     return notebook, is_repaired
 
@@ -166,7 +166,7 @@ def _repair_ids(notebook: Any, *, is_converted: bool) -> bool:
     return is_converted or before != (notebook["nbformat_minor"], [cell.get("id") for cell in notebook["cells"]])
 
 
-def _clear(notebook: Any) -> None:
+def _clear_outputs(notebook: Any) -> None:
     """Remove the outputs, execution counts and timings of earlier runs."""
     for cell in notebook["cells"]:
         cell.setdefault("metadata", {}).pop("execution", None)
@@ -218,8 +218,8 @@ class CellTranslator:
         while True:
             try:
                 return "\n".join(lines), syntax_of(cell, "\n".join(lines), ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
-            except BadScript as fault:
-                number = fault.field.removeprefix(f"{cell}, line ")
+            except BadScript as error:
+                number = error.field.removeprefix(f"{cell}, line ")
                 at = min(int(number), len(lines)) - 1 if number.isdecimal() else 0
                 found = _MAGIC.fullmatch(lines[at]) or (_AUTOMAGIC.fullmatch(lines[at]) if is_one_line else None)
                 if not found:
@@ -230,7 +230,7 @@ class CellTranslator:
                     command = command[:-1] + lines[following]
                     lines[following] = ""
                     following = following + 1
-                lines[at] = found[1] + self._statement(found[2] or "", command.strip(), fault.field)
+                lines[at] = found[1] + self._statement(found[2] or "", command.strip(), error.field)
 
     def _without_cell_magics(self, cell: str, source: str) -> str:
         while magic := _CELL_MAGIC.match(source):

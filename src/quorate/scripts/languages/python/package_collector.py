@@ -136,7 +136,7 @@ class PackageGathering:
         """
         before = self._packages
         for environment in self._environments:
-            if not self._fault_of(partial(self._add_installed, wanting, environment)):
+            if not self._catch_error(partial(self._add_installed, wanting, environment)):
                 runtime = self.runtimes[0]
                 versions = {**{name: each.version for name, each in self._packages.items()}, **runtime.packages}
                 needs = [need for each in (wanting, *self._packages.values()) for need in each.needs_in(runtime)]
@@ -159,11 +159,11 @@ class PackageGathering:
             try:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
-            except (UserError, WorldError) as fault:
+            except (UserError, WorldError) as error:
                 # For unsupported modules and those of other runtimes, the standard error has better advice.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
-                    error = MissingPackage(fault.message, field=one.place, limit=fault.limit, fix=fault.advice)
-                    refused[one.name] = ScriptFault(one.reach, error)
+                    missing = MissingPackage(error.message, field=one.place, limit=error.limit, fix=error.advice)
+                    refused[one.name] = ScriptFault(one.reach, missing)
             if not one.reach:  # an optional import must not rule out a runtime
                 self.runtimes = runtimes
         return refused
@@ -174,10 +174,10 @@ class PackageGathering:
         Stop at the first package that cannot be sent, because the check of required versions then refuses the job.
         """
         for name in sorted(names, key=lambda name: name not in self.runtimes[-1].packages):
-            wanting = self._wanting([name])
+            wanting = self._require([name])
             if name in self._packages or (name not in self.runtimes[-1].packages and self.add_if_installed(wanting)):
                 continue
-            if self._fault_of(partial(self.add_fetched, wanting, Reach.PERHAPS)):
+            if self._catch_error(partial(self.add_fetched, wanting, Reach.PERHAPS)):
                 return
 
     def _add_from_machine(self, one: ImportedModule) -> bool:
@@ -203,12 +203,12 @@ class PackageGathering:
         If the project lists the first package, the version that the project requires may be downloaded instead.
         """
         is_listed = reach and self._project and owners[0] in self._project.lines
-        fetch = partial(self.add_fetched, self._wanting(owners[:1]), Reach.PERHAPS)
-        if is_listed and self._is_outdated(owners[0], environment) and not self._fault_of(fetch):
+        fetch = partial(self.add_fetched, self._require(owners[:1]), Reach.PERHAPS)
+        if is_listed and self._is_outdated(owners[0], environment) and not self._catch_error(fetch):
             return
-        faults = [self._fault_of(partial(self._add_installed, self._wanting([one]), environment)) for one in owners]
-        if faults[0] and all(faults) and not (is_listed and reach is Reach.SURELY and not self._fault_of(fetch)):
-            raise faults[0]
+        errors = [self._catch_error(partial(self._add_installed, self._require([one]), environment)) for one in owners]
+        if errors[0] and all(errors) and not (is_listed and reach is Reach.SURELY and not self._catch_error(fetch)):
+            raise errors[0]
 
     def _is_outdated(self, name: str, environment: Environment) -> bool:
         """Return whether the installed version of the package fails the project's requirement."""
@@ -233,12 +233,12 @@ class PackageGathering:
         for name in names[:TRIES_MAX]:
             is_likely = module in name
             reach = one.reach if is_likely else Reach.PERHAPS
-            fault = self._fault_of(partial(self.add_fetched, self._wanting([name]), reach))
+            error = self._catch_error(partial(self.add_fetched, self._require([name]), reach))
             if one.name in self.modules:
                 return
             self._packages = before
             self.runtimes = runtimes
-            first = first or (fault if is_likely else None)
+            first = first or (error if is_likely else None)
             if first and name == module:
                 break
         if first:
@@ -253,7 +253,7 @@ class PackageGathering:
         has_code = (os.path.isfile(each / f"{module}.py") or any((each / module).glob("*.py")) for each in folders)
         return normalised(module) == project.name or any(has_code)
 
-    def _wanting(self, names: Iterable[str]) -> Package:
+    def _require(self, names: Iterable[str]) -> Package:
         """Return a placeholder Package that requires only these names, within the project's version bounds.
 
         Each name is required regardless of its environment marker, because the script imports it.
@@ -295,11 +295,11 @@ class PackageGathering:
                 return
 
     @staticmethod
-    def _fault_of(step: Callable[[], None]) -> UserError | WorldError | None:
+    def _catch_error(step: Callable[[], None]) -> UserError | WorldError | None:
         try:
             step()
-        except (UserError, WorldError) as fault:
-            return fault
+        except (UserError, WorldError) as error:
+            return error
         return None
 
 

@@ -16,7 +16,7 @@ from quorate.scripts.languages.python import unsupported_calls
 from quorate.scripts.languages.python.source_analysis import PythonFile
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
-_OF_32_BITS = ("hash", "sys.getsizeof", "struct.calcsize")
+_WORD_SIZE_CALLS = ("hash", "sys.getsizeof", "struct.calcsize")
 _PROCESSES = unsupported_calls.obstacle_named("subprocess.run")
 _C_LONG = re.compile(r"ctypes\.c_(u?long|s?size_t)")
 _TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_from|_into)?)")
@@ -57,7 +57,7 @@ def problems_in(
         if lacks_starter
         else unsupported_calls.OBSTACLES
     )
-    yield from _for_shares(file)
+    yield from _find_shares_imports(file)
     has_jpeg = any(map(_JPEG_NAME.fullmatch, sent))
     has_pillow = any(name.startswith(("PIL", "matplotlib")) for name, _ in file.imports(""))
     methods = (node for node in file.reach if isinstance(node, ast.FunctionDef) and node.name == "__hash__")
@@ -77,7 +77,7 @@ def problems_in(
                 surely = min(surely, Reach.PERHAPS)
         if obstacle is _PROCESSES and call in caught:  # the script would silently use its fallback
             surely = min(reach, Reach.PERHAPS)
-        if (name in _OF_32_BITS and call not in unseen) or _has_c_long(file, name, call):
+        if (name in _WORD_SIZE_CALLS and call not in unseen) or _has_c_long(file, name, call):
             what = f"this runtime is 32-bit, so {name}() returns other numbers than on your machine"
             yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if getattr(call.func, "attr", "") == "__subclasses__" and _names_root_class(file):
@@ -89,10 +89,10 @@ def problems_in(
 
 
 def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptFault]:
-    yield from _for_shares(file)
+    yield from _find_shares_imports(file)
 
 
-def _for_shares(file: PythonFile) -> Iterator[ScriptFault]:
+def _find_shares_imports(file: PythonFile) -> Iterator[ScriptFault]:
     for module, statement in file.imports(""):
         if f"{module}.".startswith("quorate.shares."):
             what = (

@@ -60,7 +60,7 @@ def packages_for(
         if script.has_block:
             compiled = {package_of(one.name) for one in foreign if one.reach is Reach.SURELY} & COMPILED
             gathering.add_block(compiled)
-        gathering.runtimes = _having_most(foreign, gathering.runtimes, gathering.modules)
+        gathering.runtimes = _keep_most_complete(foreign, gathering.runtimes, gathering.modules)
         lacking = [one for one in foreign if _is_in_none(one.name, gathering.runtimes)]
         refused = gathering.add_imports(lacking) if script.folder else {}
         gathering.add_required(required)
@@ -111,7 +111,7 @@ def _is_in_none(module: str, runtimes: Iterable[PublishedRuntime]) -> bool:
     return not any(module in each.modules for each in runtimes)
 
 
-def _having_most(
+def _keep_most_complete(
     imported: list[ImportedModule], runtimes: list[PublishedRuntime], brought: set[str]
 ) -> list[PublishedRuntime]:
     """Drop each runtime whose missing modules are a strict superset of another runtime's missing modules."""

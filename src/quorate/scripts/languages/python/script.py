@@ -133,7 +133,7 @@ class ReadScript(NamedTuple):
         return {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
 
     def report(self, problems: Sequence[ScriptFault], note: Callable[[str], None]) -> None:
-        report_faults([_told(problem, self.script) for problem in problems], note)
+        report_faults([_locate_in_notebook(problem, self.script) for problem in problems], note)
 
 
 def script_at(named: Named) -> Script:
@@ -230,7 +230,7 @@ class ScriptSources:
         if script.function or script.path == MODULE:
             del self.files[script.path]
         self.imported = [ImportedModule(name, script.function or MODULE, Reach.SURELY) for name in script.needs]
-        most = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
+        reach_max = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
         self._lost: list[ScriptFault] = []
         self.package = None if script.is_alone or script.function else find_own_package(script.folder)
         self.compiled = self._find_compiled(script.importer, sent)
@@ -239,9 +239,9 @@ class ScriptSources:
                 continue
             if relative:  # no installed package can satisfy a relative import
                 if not any(relative.stem in path.removesuffix(".py").split("/") for path in sent):
-                    self._lost.append(ScriptFault(min(reach, most), _failed_relative_import(relative, place)))
+                    self._lost.append(ScriptFault(min(reach, reach_max), _failed_relative_import(relative, place)))
             elif not (script.notebook and script.notebook.provides(name)):
-                self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, most)))
+                self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, reach_max)))
         self._sent = sent
         self._is_newer = is_newer
         self._lacks_starter = script.lacks_starter
@@ -274,8 +274,8 @@ class ScriptSources:
     def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
         problems = [*self._lost, *(() if is_native else self._magics)]
         for name, reach in () if is_native else self.compiled.items():
-            fault = MissingPackage(f"{name} is compiled, so it cannot run in WebAssembly", fix="add --runtime native")
-            problems.append(ScriptFault(reach, fault))
+            error = MissingPackage(f"{name} is compiled, so it cannot run in WebAssembly", fix="add --runtime native")
+            problems.append(ScriptFault(reach, error))
         for _, _, reach, file in self.own.found.values():
             if isinstance(file, BadScript):
                 problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
@@ -298,8 +298,8 @@ def own_modules(script: Script) -> OwnModules:
     local = script.folder / PurePosixPath(script.path).name
     try:
         syntax = script.notebook.syntax if script.notebook else syntax_of(script.path, script.source)
-    except BadScript as fault:
-        own.found[script.path] = OwnModule(local, script.source, Reach.SURELY, fault)
+    except BadScript as error:
+        own.found[script.path] = OwnModule(local, script.source, Reach.SURELY, error)
         return own
     own.needs = syntax.needs
     own.start_at(PythonFile(script.path, syntax.tree, called=script.function), local, script.source, script.package)
@@ -334,7 +334,7 @@ def _new_enough(runtimes: list[PublishedRuntime], needs: tuple[int, ...], path: 
     raise BadScript(what, field=path, fix="allow a newer one with --runtime or requires-python")
 
 
-def _told(problem: ScriptFault, script: Script) -> ScriptFault:
+def _locate_in_notebook(problem: ScriptFault, script: Script) -> ScriptFault:
     if script.notebook:
         problem.error.field = script.notebook.place(script.path, problem.error.field)
     return problem

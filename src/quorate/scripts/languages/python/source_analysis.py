@@ -51,14 +51,14 @@ class PythonFile:
         """Record in `reach` how surely each node runs. The body of a function is surely reached if a call of it is."""
         named = [node for node in ast.walk(self.tree) if isinstance(node, ast.FunctionDef)]
         bodies = {node.name: node.body for node in named if node in self.tree.body or node.name == called}
-        due: list[tuple[ast.AST, Reach]] = [(node, Reach.SURELY) for node in (self.tree, *bodies.pop(called, ()))]
-        for node, reach in due:
+        pending: list[tuple[ast.AST, Reach]] = [(node, Reach.SURELY) for node in (self.tree, *bodies.pop(called, ()))]
+        for node, reach in pending:
             self.reach[node] = max(reach, self.reach.get(node, reach))
             if reach is Reach.SURELY and isinstance(node, ast.Call):
-                due += [(statement, reach) for statement in bodies.pop(self.dotted(node.func), ())]
-            due += [(child, min(reach, self._passed_on(node, child))) for child in ast.iter_child_nodes(node)]
+                pending += [(statement, reach) for statement in bodies.pop(self.dotted(node.func), ())]
+            pending += [(child, min(reach, self._child_reach(node, child))) for child in ast.iter_child_nodes(node)]
 
-    def _passed_on(self, node: ast.AST, child: ast.AST) -> Reach:
+    def _child_reach(self, node: ast.AST, child: ast.AST) -> Reach:
         if isinstance(node, ast.Try) and node.handlers and child in node.body + node.orelse:
             return Reach.HARMLESS
         if isinstance(node, ast.With) and "suppress(" in ast.unparse(node.items[0]):
