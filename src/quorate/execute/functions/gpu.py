@@ -1,4 +1,4 @@
-"""Asks NVIDIA's driver (NVML) about a GPU, which is known by its UUID. This code was never run on a GPU."""
+"""Queries NVIDIA's driver (NVML) about a GPU, identified by its UUID. This code has never been run on a real GPU."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def device_files(uuid: str) -> tuple[str, ...]:
 
 
 def require_on_gpu(name: str, pid: int, uuid: str) -> None:
-    """Shows that the process has a context on the device, not how much it computes there."""
+    """Raise UnsupportedMachine unless the process has a context on the GPU. That does not show how much it computes."""
     with _nvml() as nvml:
         running = nvml.nvmlDeviceGetComputeRunningProcesses(nvml.nvmlDeviceGetHandleByUUID(uuid))
     if all(process.pid != pid for process in running):

@@ -1,4 +1,4 @@
-"""Converts and loads the models of the catalogue, in the native lane."""
+"""Converts and loads the models of the catalogue inside the native sandbox."""
 
 from __future__ import annotations
 
@@ -29,7 +29,8 @@ CHECK = "import pathlib, sys, quorate_models.tied_weights as tied; tied.check_ti
 
 
 async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
-    """Fills `target` from the publisher's files. Both lie in the native store. Raises a UserError or a WorldError."""
+    """Convert the publisher's files in `source` into `target`, both in the native store. Raise a UserError or a
+    WorldError."""
     target.mkdir(exist_ok=True)
     normalise(target, 0o755)
     mounts = (JailMount(_in_store(source), SOURCE), JailMount(_in_store(target), MODEL, is_writable=True))
@@ -51,7 +52,7 @@ def note_digest(folder: Path) -> None:
 
 
 def is_intact(folder: Path) -> bool:
-    """Whether the files are as the conversion has left them. The example alone would not touch every weight."""
+    """Return whether the converted files match their stored digest. The self-test alone would not read every weight."""
     try:
         return (folder / NOTED_DIGEST).read_bytes() == _digest_of(folder)
     except OSError:

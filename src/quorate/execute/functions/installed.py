@@ -1,4 +1,4 @@
-"""Finds the functions of the installed packages. It imports none of them."""
+"""Finds the functions that installed packages declare as entry points, without importing the packages."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ GROUP = "quorate.functions"
 
 
 class InstalledFunction(NamedTuple):
-    """`target` is `module:Class`. `root` is the folder into which the package is installed."""
+    """A function's entry point. `target` is `module:Class`, and `root` is the directory that contains the package."""
 
     name: str
     package: str
@@ -20,7 +20,7 @@ class InstalledFunction(NamedTuple):
 
 
 def installed_functions() -> list[InstalledFunction]:
-    from importlib.metadata import entry_points  # slow, and only few commands need it
+    from importlib.metadata import entry_points  # slow to import, and few commands need it
 
     return sorted(
         InstalledFunction(one.name, f"{one.dist.name} {one.dist.version}", one.value, str(one.dist.locate_file("")))
@@ -30,7 +30,7 @@ def installed_functions() -> list[InstalledFunction]:
 
 
 def typo_fix(name: str) -> str:
-    """Empty unless `name` is nearly that of a model or a task."""
+    """Return a "did you mean" hint if `name` is a near miss of a model or task name, else ""."""
     import difflib
 
     from quorate.execute.functions.catalogue import catalogue
@@ -41,7 +41,7 @@ def typo_fix(name: str) -> str:
 
 
 def installed_function(name: str) -> InstalledFunction:
-    """Raises NoSuchFunction, or BrokenFunction if two packages claim the name."""
+    """Find a function by name. Raise NoSuchFunction, or BrokenFunction if two packages declare the name."""
     every = installed_functions()
     found = [one for one in every if one.name == name]
     if not found:

@@ -1,4 +1,4 @@
-"""The build of a model of the catalogue. A buyer computes it too, without the model and without the native lane."""
+"""Computes the build digest of a catalogue model. A buyer can do so too, without the model or the native runtime."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from quorate.execute.native.editions import FIRST_EDITION
 
 
 def catalogue_build(model: CatalogueModel) -> bytes:
-    """Covers the publisher's files, the wheels, the model's code, and the lane's root and pins."""
+    """Return a digest that covers the publisher's files, the wheels, the model's code, and the runtime's edition."""
     entry = FIRST_EDITION.entry()
     return digest("function build", model.target.encode(), conversion_name(model).encode(), entry.encode())

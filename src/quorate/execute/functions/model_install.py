@@ -1,4 +1,4 @@
-"""Puts a model of the catalogue on this machine, mends it, and deletes it."""
+"""Installs, repairs and deletes models of the catalogue on this machine."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from quorate.execute.sandbox.supervisors import JailSupervisors
 
 
 class ModelInstaller:
-    """`elsewhere` has the packages that this machine's indexes lack."""
+    """Installs one model. `note` gets progress messages; `elsewhere` supplies packages that the indexes lack."""
 
     def __init__(
         self, model: CatalogueModel, note: Callable[[str], None], elsewhere: PackageSource | None = None
@@ -39,8 +39,8 @@ class ModelInstaller:
         self._name = conversion_name(model)
 
     def install(self, folder: Path | None, progress: DownloadProgress) -> None:
-        """Takes the publisher's files from `folder`, or else from the hub. It blocks, so that Ctrl-C can end a
-        download. Raises a UserError or a WorldError."""
+        """Install the model from the publisher's files in `folder`, or else from the model hub. This blocks, so that
+        Ctrl-C can interrupt a download. Raise a UserError or a WorldError."""
         _require_lane(self._model)
         with self._store.cache.typed_faults(), self._alone(), contextlib.ExitStack() as held:
             if is_intact(converted_folder(self._model)):
@@ -61,7 +61,7 @@ class ModelInstaller:
         environment = asyncio.run(self._environment(held))
         sources.fetch(progress)
         asyncio.run(self._convert(sources, environment, held))
-        if _conversions(self._store, self._model).keys() - {self._name}:  # another installation may sell them
+        if _conversions(self._store, self._model).keys() - {self._name}:  # another installation may use them
             purge = f"quorate function remove {self._model.name} --purge"
             self._note(f"its conversions for other versions of Quorate stay; `{purge}` deletes all")
 
@@ -78,7 +78,7 @@ class ModelInstaller:
             yield
 
     async def _try_room(self) -> None:
-        """A disk that is too small shows before the download."""
+        """Check that the disk has room for the download and the conversion, so that a full disk is reported early."""
         async with self._store.cache.draft(self._name) as draft:
             await self._reserve(draft, self._model.download_bytes + self._model.converted_bytes)
 
@@ -87,7 +87,7 @@ class ModelInstaller:
         await self._store.cache.reserve(draft, record, f"converting {self._model.name}")
 
     async def _environment(self, held: contextlib.ExitStack) -> str:
-        """Installs the root and the wheels, and returns their entry. Strangers' scripts stay off."""
+        """Install the root file system and the wheels, without enabling native jobs. Return their cache entry."""
         try:
             await install_root(self._store, self._note, self._elsewhere)
             with JailSupervisors() as supervisors:
@@ -95,13 +95,13 @@ class ModelInstaller:
                     self._store.cache.hold(name := Path(mount.source).parts[0], held)
                     return name
         except NotFetched as fault:
-            # The usual advice names `runtime add --from` or a job's own lock.
+            # Replace the default fix, which mentions `runtime add --from` or a job's lock file and does not apply here.
             fix = f"check the network and `pip config list`, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
             raise WorldError(fault.message, field=self._model.name, fix=fix) from None
 
     async def _convert(self, sources: SourceFiles, environment: str, held: contextlib.ExitStack) -> None:
-        """A damaged conversion stays until the files for a new one are checked."""
-        await self._try_room()  # the download may have taken it
+        """Verify the source files and convert them. A damaged conversion is deleted only after the verification."""
+        await self._try_room()  # the download may have used up the space
         async with self._store.cache.draft(f"source-{self._name}") as source:
             self._note("checking the hash of each file")
             await in_thread(lambda: sources.copy_checked(source))
@@ -117,12 +117,12 @@ class ModelInstaller:
 
 
 def is_outdated(model: CatalogueModel) -> bool:
-    """Return whether the model is installed, but only for another release. One that the operator has deleted is not,
-    and neither is any model on a machine whose native runtime is turned off."""
+    """Return whether the model is installed, but only for another release. Return False if the operator has deleted it,
+    or if the native runtime is turned off on this machine."""
     store = NativeStore()
     model = recall_model(model)
     try:
-        # A release may also bring another root, and an added model has an answer only after its first run.
+        # A new release may also need a new root file system, and an added model needs its self-test answer recorded.
         if converted_folder(model).is_dir() and store.has_root() and model.answer:
             return False
         return bool(model.files and _conversions(store, model)) and not host_requirements.lack()
@@ -131,7 +131,7 @@ def is_outdated(model: CatalogueModel) -> bool:
 
 
 def delete_model(model: CatalogueModel) -> int | None:
-    """Deletes its converted files, and returns their size. None if a provider still has them loaded."""
+    """Delete the model's converted files and return their size, or None if a provider still has them loaded."""
     store = NativeStore()
     with store.cache.typed_faults():
         records = _conversions(store, model)
@@ -140,7 +140,7 @@ def delete_model(model: CatalogueModel) -> int | None:
 
 
 def _conversions(store: NativeStore, model: CatalogueModel) -> dict[str, CacheRecord]:
-    """Those of other versions of Quorate too."""
+    """Return the cache records of the model's conversions, including those for other versions of Quorate."""
     stem = conversion_name(model).rpartition("-")[0]
     records = store.cache.records().items()
     return {name: record for name, record in records if name.rpartition("-")[0] == stem and not name.endswith(DRAFT)}
@@ -149,6 +149,6 @@ def _conversions(store: NativeStore, model: CatalogueModel) -> dict[str, CacheRe
 def _require_lane(model: CatalogueModel) -> None:
     if lack := host_requirements.lack():
         why, fix = cause_and_fix(lack)
-        if diagnose_platform():  # the usual advice is the runtime python, which runs no models
+        if diagnose_platform():  # the default fix suggests the runtime `python`, which cannot run models
             fix = "sell models on Linux with a processor of level x86-64-v3; any machine can buy them"
         raise UnsupportedMachine(why, field=model.name, fix=fix)

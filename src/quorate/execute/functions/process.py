@@ -1,7 +1,7 @@
-"""The template in which one function is loaded, and its forks, in which it is called.
+"""The process that loads one function (the template), and whose forks handle the calls.
 
-`load` is the operator's own code, and runs before the jail stands. A buyer's bytes are read only inside the jail.
-In the native lane, the arguments are the class of a model and its folder.
+The function's `load` is the operator's own code, and runs before the jail is applied. A buyer's input is read only
+inside the jail. In the native sandbox, the command-line arguments are a model's class and directory.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ WALLED = "the program tried to open a file or a socket, or to start a process; i
 THREADED = "the program tried to start a thread, and the jail allows none; its function must compute in one thread"
 ADDRESS = re.compile(r" at 0x[0-9a-f]+(?=[>,;])")
 NO_MEMORY = re.compile("std::bad_alloc|Failed to allocate memory")
-"""onnxruntime raises no MemoryError."""
+"""Matches the out-of-memory errors of onnxruntime, which does not raise MemoryError."""
 
 
 def _said(fault: BaseException) -> str:
-    """Without the addresses of objects, because members vote on it."""
+    """Return the error's message on one line, without object addresses, because members must agree on the text."""
     return " ".join(ADDRESS.sub("", str(fault))[:SAID_MAX].encode(errors="replace").decode().split())
 
 
@@ -50,7 +50,7 @@ def _package_files(target: str) -> dict[str, Path]:
 
 
 def _api_of(function: Any) -> int:
-    api = inspect.getattr_static(function, "quorate_api", 1)  # a `__getattr__` may answer to any name
+    api = inspect.getattr_static(function, "quorate_api", 1)  # bypass any catch-all `__getattr__`
     if api not in (1, API):
         raise BrokenFunction(
             f"has quorate_api = {api!r:.40}, which this release does not support",
@@ -60,12 +60,12 @@ def _api_of(function: Any) -> int:
 
 
 def _member(function: Any, name: str) -> Any:
-    """An optional member, or None. A class of the first API may use the same name for anything."""
+    """Return an optional attribute, or None. It is ignored in API version 1, where the name had no special meaning."""
     return getattr(function, name, None) if _api_of(function) == API else None
 
 
 def _declared_files(function: Any) -> dict[str, Path]:
-    """Named by their order, because each provider keeps them elsewhere."""
+    """Return the files that the function declares, keyed by position, because their paths differ between providers."""
     declared = _member(function, "files") or ()
     try:
         paths = list(map(Path, declared if isinstance(declared, tuple | list) else [declared]))
@@ -75,7 +75,7 @@ def _declared_files(function: Any) -> dict[str, Path]:
 
 
 def _load_installed(order: LoadFunction) -> tuple[Any, FunctionLoaded]:
-    sys.path.append(order.root)  # this Python does not look into the user's folders
+    sys.path.append(order.root)  # the user's site directory is not on this process's path
     function = pkgutil.resolve_name(order.target.replace(" ", ""))()
     add_self_test(function, order.target)
     before = {path: stamp for path, stamp in stamps_of(_declared_files(function).values()).items() if stamp}
@@ -127,7 +127,7 @@ def _trap(status: RunStatus, remark: str) -> WarmWorkerEnded:
 
 def _is_confirmed(function: Any, order: CallFunction) -> bool:
     if order.expected is not None and _member(function, "check"):
-        with contextlib.suppress(Exception):  # a liar's output must not decide how the honest run ends
+        with contextlib.suppress(Exception):  # another provider's bad output must not make this run fail
             return function.check(order.data, order.arguments, order.files, order.expected) is True
     return False
 
@@ -146,7 +146,7 @@ def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
 
 
 def _ended(function: Any, order: CallFunction) -> WarmWorkerEnded:
-    """A MemoryError goes on, and ends the process."""
+    """Call the function and map its exceptions to a run status. A MemoryError propagates, and ends the process."""
     try:
         return _called(function, order)
     except MemoryError:
@@ -170,7 +170,7 @@ def _serve(function: Any, parent: ToParent) -> None:
     if setup.gpu_devices:
         worker_jail.die_with(setup.parent)
         try:
-            function.open_gpu()  # here, because CUDA does not survive a fork
+            function.open_gpu()  # only after the fork, because CUDA does not survive one
         except Exception as fault:
             said = f"`open_gpu` failed with {type(fault).__name__}: {_said(fault)}"
             return parent.send(frames.Unfit(f"{said}; fix: let the class start CUDA in that method, not in `load`"))
@@ -189,7 +189,7 @@ def main(arguments: list[str]) -> None:
         function, loaded = _load_model(*arguments) if arguments else _load_installed(parent.read())
     except BrokenFunction as fault:
         return parent.send(LoadFailed(fault.message, fault.fix))
-    except Exception as fault:  # it is anybody's code
+    except Exception as fault:  # third-party code may raise anything
         fix = "install what it needs" if isinstance(fault, ImportError) else "fix its package"
         return parent.send(LoadFailed(f"failed while it loaded: {type(fault).__name__}: {_said(fault)}", fix))
     (fork_on_demand if loaded.is_shared else become_worker)(loaded)

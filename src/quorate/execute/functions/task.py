@@ -1,4 +1,4 @@
-"""The name and the task of a function, and the messages between its worker and the process that has started it."""
+"""A function's program and task, and the messages between its worker and the worker's parent process."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from quorate.model.program import FUNCTION, Program
 NAME = re.compile(r"[a-z][a-z0-9_-]{0,39}")
 PROCESS = "quorate.execute.functions.process"
 API = 2
-"""With `quorate_api = 2`, a class agrees to be forked, and gives its optional members their meanings."""
+"""The current API version. A class with `quorate_api = 2` may be forked, and its optional attributes are used."""
 
 
 def function_program(name: str) -> Program:
-    """The program that calls a function. Its bytes are the name, so its digest is the function's id."""
+    """Return the program that calls a function. Its content is the name, so its digest is the function's id."""
     if not NAME.fullmatch(name):
         limit = "1 to 40 lower-case letters, digits, - and _, with a letter first"
         raise InvalidField(
@@ -41,8 +41,8 @@ def function_program(name: str) -> Program:
 
 
 class FunctionTask(Task, frozen=True, kw_only=True):
-    """`entry` is the name. If `engine` names a build, a worker with another one refuses the task.
-    `expected` is the output of another provider, which the function may confirm instead of computing it."""
+    """A call of the function named `entry`. If `engine` names a build, a worker with a different build refuses it.
+    `expected` is another provider's output, which the function may verify instead of recomputing it."""
 
     engine: str = ""
     needs_gpu: bool = False
@@ -50,14 +50,14 @@ class FunctionTask(Task, frozen=True, kw_only=True):
 
 
 class LoadFunction(Frame, frozen=True):
-    """The first message, before the jail stands. `target` is `module:Class`, and `root` the folder of its package."""
+    """The first message, sent before jailing. `target` is `module:Class`, and `root` the directory of its package."""
 
     target: str
     root: str
 
 
 class LoadFailed(Frame, frozen=True):
-    """`reason` continues "the function ..."."""
+    """Reports that loading failed. `reason` completes a sentence that begins with the function's name."""
 
     reason: str
     fix: str
@@ -73,8 +73,8 @@ class CallFunction(Frame, frozen=True):
 
 
 class FunctionLoaded(Frame, frozen=True):
-    """`answer` is what `example` must give. `stamps` are those of the files of the build.
-    Unless it `is_shared`, each worker needs a load of its own."""
+    """Describes a loaded function. `answer` is the expected output for `example`, and `stamps` detect changes to the
+    build's files. With `is_shared`, workers are forked from one load; otherwise each worker loads it again."""
 
     build: bytes
     exact: bool

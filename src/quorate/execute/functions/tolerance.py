@@ -1,4 +1,4 @@
-"""The comparison of two results of a function that is not exact. Honest machines differ in the last digits."""
+"""Compares two results of an inexact function, for which honest machines differ in the last digits."""
 
 from __future__ import annotations
 
@@ -8,20 +8,20 @@ import struct
 from collections.abc import Sequence
 
 TOLERANCE = 1e-3
-"""As a share of the largest number."""
+"""The allowed difference, as a fraction of the largest absolute value in the known result."""
 _FLOAT = re.compile(rb"(?<![\d.])(-?\d{1,20}(?:\.\d{1,20}(?:e[-+]?\d{1,3})?|e[-+]?\d{1,3}))")
 _NPY_OF_FLOATS = re.compile(rb"\x93NUMPY\x01\x00..\{'descr': '<f([248])'[^\n]*\n", re.DOTALL)
 _FORMS = {b"2": "<e", b"4": "<f", b"8": "<d"}
 
 
 def has_rule(output: bytes) -> bool:
-    """Whether it is a text or a .npy of floats. Of other bytes nobody knows how far honest runs may differ."""
+    """Return whether a tolerance is defined for the output's format: only for text and for a .npy of floats."""
     is_text = b"\0" not in output and output.decode(errors="ignore").encode() == output
     return is_text or bool(_NPY_OF_FLOATS.match(output))
 
 
 def are_alike(given: bytes, known: bytes) -> bool:
-    """Floats in a text or a .npy may differ a little, and nothing else in them. Other bytes must be equal."""
+    """Return whether the outputs are equal, except for small differences of floats in a text or a .npy file."""
     if given == known:
         return True
     if header := _NPY_OF_FLOATS.match(known):
@@ -40,7 +40,7 @@ def are_alike(given: bytes, known: bytes) -> bool:
 
 
 def _last_digit(number: bytes) -> float:
-    """What rounding for print can add. A single decimal is taken as written, because JSON prints 3 as 3.0."""
+    """Return the error that rounding to the printed digits can add. One decimal counts as exact: JSON has 3.0 for 3."""
     decimals = len(number.partition(b".")[2])
     return 10.0**-decimals if decimals > 1 and b"e" not in number else 0.0
 

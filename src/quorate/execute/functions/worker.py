@@ -1,4 +1,4 @@
-"""The template of a function, and its workers. The provider meters each call from outside the jail."""
+"""Manages a function's template process and the workers forked from it. Calls are metered from outside the jail."""
 
 from __future__ import annotations
 
@@ -41,15 +41,17 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import files_bytes
 
 COMMAND = (sys.executable, "-s", "-P", "-B", "-m", PROCESS)
-"""Not -I, which would ignore PYTHONHASHSEED. The order of a set may show in what members vote on."""
+"""This avoids -I, which would ignore PYTHONHASHSEED. The order of a set can affect the output that members vote on."""
 EXIT_S = 5.0
 ORDERLY = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT, RunStatus.OUTPUT_LIMIT)
-"""After any other end the state of the function is unknown, so its worker is not used again."""
+"""The statuses after which a worker can be reused. After any other, the function's state is unknown."""
 
 
 class FunctionTemplate(Template):
-    """It serves only after its self-test: the jail closes around a fork, and the example gives its answer there.
-    If the function is not shared, the test uses up the process. The template then only records that it has passed."""
+    """A process with a loaded function. It serves only after a self-test, which runs the example in a jailed fork.
+
+    If the function cannot be forked (not `is_shared`), the test consumes the process, and only the pass is recorded.
+    """
 
     function: FunctionLoaded
 
@@ -72,14 +74,15 @@ class FunctionTemplate(Template):
         super().retire()
 
     def has_changed(self) -> bool:
-        """Weights may be mapped or open, so a change can reach a function that is loaded."""
+        """Return whether the function's files have changed. That can affect even a loaded function with mapped
+        weights."""
         return stamps_of(self.function.stamps) != self.function.stamps
 
     def can_serve(self) -> bool:
         return self._has_passed and (not self.function.is_shared or super().can_serve()) and not self.has_changed()
 
     def require_gpu_use(self, worker: WarmWorker, ended: WarmWorkerEnded) -> None:
-        """Libraries fall back to the processor without an error, so the driver is asked after each answer."""
+        """Check with the driver that the worker uses the GPU, because libraries silently fall back to the processor."""
         if self.gpu and ended.status is RunStatus.SUCCESS:
             try:
                 require_on_gpu(self.source.name, worker.process.pid, self.gpu)
@@ -97,7 +100,7 @@ class FunctionTemplate(Template):
             if answer.example is None:
                 fix = f"add an `example` and quorate_api = {API} to its class"
                 raise self._broken("has no `example`, so it cannot be tested on the GPU", fix)
-            # Another build, so that a job that was agreed for the processor never runs here.
+            # Use a different build digest, so that a job that was agreed for the processor never runs on the GPU.
             answer = msgspec.structs.replace(answer, exact=False, build=digest("function build", answer.build, b"gpu"))
         self.function = answer
 
@@ -156,21 +159,21 @@ class FunctionTemplate(Template):
 
 
 class SingleUseTemplate(FunctionTemplate):
-    """A further load of a function that has passed its test, and is not shared. Its process becomes the worker."""
+    """Loads an already tested function that cannot be forked. This process itself becomes the worker."""
 
     def load(self) -> None:
         self._load()
 
 
 class FunctionWorker(WarmWorker):
-    """A fork of the function's template. That of a model of the catalogue serves one call."""
+    """A fork of a function's template. For a catalogue model, a worker serves only one call."""
 
     command = ()
     runs = FunctionTask
     is_alone = True
     _origin: FunctionTemplate
     _tested: FunctionTemplate
-    """The same as `_origin`, if the function is shared."""
+    """The template that passed the self-test. For a shared function it is `_origin`, which this worker came from."""
 
     def is_usable(self) -> bool:
         if not super().is_usable() or self._templates is None:
@@ -200,7 +203,8 @@ class FunctionWorker(WarmWorker):
             self._templates.drop(own_name)
 
     def _require_tested_files(self) -> None:
-        """A class of the first API may write into its package whenever another worker loads it."""
+        """Raise if the files differ from the tested ones. API version 1 is exempt: its `load` may write to its
+        package."""
         function = self._origin.function
         if function.api == API and (self._origin.has_changed() or function.build != self._tested.function.build):
             raise _changed(self._origin.source.name)
@@ -239,9 +243,9 @@ class FunctionWorker(WarmWorker):
 
 
 def probed(name: str, settings: PoolSettings, templates: Templates | None = None, gpu: str = "") -> FunctionLoaded:
-    """Loads and tests a function, unless `templates` has it unchanged. It then stays there, and serves.
+    """Load and self-test a function, and keep it in `templates`. An unchanged template there is reused.
 
-    It blocks. Raises NoSuchFunction, BrokenFunction, a WorldError or OSError.
+    This blocks. Raise NoSuchFunction, BrokenFunction, a WorldError or OSError.
     """
     with contextlib.closing(Templates()) as own:
         templates = templates or own
@@ -252,7 +256,7 @@ def probed(name: str, settings: PoolSettings, templates: Templates | None = None
 
 
 class _FirstRun(FunctionTemplate):
-    """The self-test of an added model that has no known answer yet. It never serves."""
+    """Runs the example of an added model to record its expected answer. It never serves jobs."""
 
     answer = ""
 

@@ -102,7 +102,7 @@ def _check_pooling(pooling: Config, width: int) -> None:
 
 
 def _check_tokenizer(files: ModelFiles) -> None:
-    """Refuse a tokenizer that the reference library would use differently from what tokenizer.json says."""
+    """Refuse a tokenizer that the reference library would use differently from what tokenizer.json specifies."""
     tokenizer = files.config("tokenizer.json")
     processor = tokenizer.section("post_processor")
     if processor.get("type") != "BertProcessing":
@@ -141,7 +141,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
 
 
 def needs(millions: int, variant: str) -> Needs:
-    """Scale the measurements of all-minilm-l6-v2."""
+    """Estimate the model's resource needs by scaling the measurements of all-minilm-l6-v2."""
     if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions

@@ -1,4 +1,4 @@
-"""The architectures of which a model can be added."""
+"""The model architectures that operators can add."""
 
 from __future__ import annotations
 

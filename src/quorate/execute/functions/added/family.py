@@ -1,4 +1,4 @@
-"""What a family of models must state, and the means to check a model's configuration before its weights are read."""
+"""Defines a model family (an architecture), with helpers that check a model's configuration before its weights load."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from quorate.execute.functions.catalogue import PublishedFile
 
 WEIGHTS = "model.safetensors"
 V2 = "v2"
-"""The variant of a model that its family's first class cannot run. A build covers the code of its class, so a change to
-that class would separate the buyers and providers of earlier releases from newer ones."""
+"""The variant for models that a family's original class cannot run. That class cannot be changed: its code is part of
+the build digest, so buyers and providers of earlier releases would no longer match newer ones."""
 OTHER_MODEL = "choose another model; docs/guides/models/adding.md lists what is supported"
 WITHOUT_EFFECT = (
     "_name_or_path",
@@ -28,11 +28,11 @@ WITHOUT_EFFECT = (
     "transformers.js_config",
     "use_cache",
 )
-"""These keys, and those that contain `dropout`, change no result of a trained model."""
+"""Configuration keys that do not affect a trained model's results. The same holds for keys that contain `dropout`."""
 
 
 def unsupported(cause: str, fix: str = OTHER_MODEL) -> InvalidField:
-    """Return the error for a model that cannot be run as its publisher meant it."""
+    """Return the error for a model that cannot be run as its publisher intended."""
     return InvalidField(cause, field="model", fix=fix)
 
 
@@ -47,7 +47,7 @@ class Config:
         self._checked = set(WITHOUT_EFFECT)
 
     def get(self, key: str, default: Any = None) -> Any:
-        """Return a value that the caller checks."""
+        """Return a value and mark its key as checked. The caller must validate the value."""
         self._checked.add(key)
         return self.values.get(key, default)
 
@@ -70,7 +70,7 @@ class Config:
         return float(value)
 
     def choice(self, key: str, *allowed: Any) -> Any:
-        """Return one of the allowed values. An absent key means the first, which must be the reference's default."""
+        """Return the key's value, which must be allowed. The first allowed value must be the library's default."""
         value = self.get(key, allowed[0])
         if value not in allowed:
             raise self.refused(key, " or ".join(map(repr, allowed)))
@@ -83,7 +83,7 @@ class Config:
             raise unsupported(f"{self.path} has the unsupported key {others[0]!a:.60}, which may change the result")
 
     def refused(self, key: str, supported: str, fix: str = OTHER_MODEL) -> InvalidField:
-        """Return the error for the value of a key."""
+        """Return the error for a key whose value is unsupported."""
         found = f"sets {key} to {self.values[key]!a:.60}" if key in self.values else f"does not set {key}"
         return unsupported(f"{self.path} {found}, but only {supported} is supported", fix)
 
@@ -105,18 +105,18 @@ class ModelFiles(Protocol):
 
 
 class Description(NamedTuple):
-    """What a family has found in a model's files."""
+    """The result of checking a model's files."""
 
     files: tuple[str | PublishedFile, ...]
-    """All that `convert` reads, apart from config.json and model.safetensors. A PublishedFile has another origin."""
+    """The files that `convert` reads besides config.json and model.safetensors. A PublishedFile has another origin."""
     parameters: int
     """The approximate number of weights, computed from the configuration."""
     variant: str = ""
-    """At most 7 lower-case letters and digits, which tell a buyer whatever else it needs to prepare a job."""
+    """At most 7 lower-case letters and digits that encode any other facts that a buyer needs to prepare a job."""
 
 
 class Needs(NamedTuple):
-    """The fields of the same names in an entry of the catalogue."""
+    """A model's resource needs. The fields have the same meaning as in `CatalogueModel`."""
 
     converted_bytes: int
     loaded_bytes: int
@@ -129,17 +129,17 @@ class Family(NamedTuple):
     """An architecture that `quorate_models` can run."""
 
     word: str
-    """The start of its models' names: at most 7 lower-case letters and digits."""
+    """The prefix of its models' names: at most 7 lower-case letters and digits."""
     like: str
     """The model of the catalogue whose task, class and wheels it shares."""
     recognises: Callable[[Config], bool]
-    """Takes config.json."""
+    """Returns whether a config.json belongs to this family."""
     describe: Callable[[Config, ModelFiles], Description]
-    """Takes config.json, and refuses whatever the class would not compute as the reference library does."""
+    """Checks config.json and the other files, and refuses what the class would compute unlike the reference library."""
     needs: Callable[[int, str], Needs]
-    """Takes the parameters, rounded up to millions, and the variant. A buyer has only these, from the model's name.
-    It raises ValueError for a variant that `describe` never gives."""
+    """Estimates resources from the parameter count in millions (rounded up) and the variant, which a buyer can read
+    from the model's name. It raises ValueError for a variant that `describe` never returns."""
     targets: Mapping[str, str] = {}
-    """The class of each variant for which it differs from the class of `like`."""
+    """The class for each variant that does not use the class of `like`."""
     reads_shards: bool = False
     """Whether its class also converts weights that are split into several files."""

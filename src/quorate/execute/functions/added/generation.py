@@ -1,4 +1,4 @@
-"""Checks what the families that write text have in common: the rules of generation and the tokenizer's options."""
+"""Checks that all text-generating model families share: the generation settings and the tokenizer's options."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from quorate.execute.functions.added.family import Config, ModelFiles, unsupport
 
 GENERATION = "generation_config.json"
 SET_BY_THE_CALL = ("do_sample", "temperature", "top_p", "top_k", "max_length", "max_new_tokens")
-"""The publisher's defaults for these give way to the arguments of a call."""
+"""Settings for which the arguments of a call override the publisher's defaults."""
 NEUTRAL = {
     **dict.fromkeys(("repetition_penalty", "encoder_repetition_penalty", "typical_p"), 1),
     **dict.fromkeys(("num_beams", "num_beam_groups", "num_return_sequences"), 1),
@@ -14,19 +14,19 @@ NEUTRAL = {
     **dict.fromkeys(("epsilon_cutoff", "eta_cutoff", "diversity_penalty"), 0),
     "remove_invalid_values": False,
 }
-"""The values that turn these rules off. The Seq2SeqTrainer of transformers 5 saves every one of them."""
+"""The values that disable these settings. The Seq2SeqTrainer of transformers 5 saves all of them."""
 UNUSED = (
     *("_from_model_config", "bos_token_id", "pad_token_id", "cache_implementation", "output_scores"),
     *("return_dict_in_generate", "early_stopping", "length_penalty", "num_assistant_tokens", "target_lookbehind"),
     *("num_assistant_tokens_schedule", "assistant_confidence_threshold", "assistant_lookbehind"),
 )
-"""These choose no token in a search with one beam and without an assistant model."""
+"""Settings that do not affect the chosen tokens in a search with one beam and without an assistant model."""
 PROMPT_TOKENS_MAX = 256
 """A sentence for T5 and a prompt for Whisper stay below this length."""
 
 
 def check_generation(generation: Config, *handled: str) -> None:
-    """Refuse a rule that would make the reference library choose other tokens."""
+    """Refuse any setting that would make the reference library choose different tokens."""
     for key, value in NEUTRAL.items():
         generation.choice(key, value, None)
     generation.refuse_others(*SET_BY_THE_CALL, *UNUSED, *handled)
@@ -45,7 +45,7 @@ def pads_or_truncates(files: ModelFiles) -> bool:
 
 
 def check_tokenizer_options(files: ModelFiles) -> Config:
-    """Return tokenizer_config.json, unless it needs code of its own or adds tokens that tokenizer.json lacks."""
+    """Return tokenizer_config.json. Refuse it if it needs custom code or adds tokens that tokenizer.json lacks."""
     options = files.config("tokenizer_config.json")
     options.choice("auto_map", None)
     options.choice("split_special_tokens", False)

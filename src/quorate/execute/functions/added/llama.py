@@ -15,12 +15,12 @@ TEMPLATE = "chat_template.jinja"
 OPTIONAL = (GENERATION, TEMPLATE, "special_tokens_map.json")
 TEMPLATE_TOKENS = {"bos_token", "eos_token", "unk_token", "sep_token", "pad_token", "cls_token", "mask_token"}
 CACHE_STEP_BYTES = 64 * MIB
-"""The variant counts the keys and values of a full context in this unit."""
+"""The unit in which the variant (`k` and a number) gives the size of the key-value cache for a full context."""
 PARSED = (*llama_config.Config._fields, "head_dim", "rope_theta", "rope_scaling", "rope_parameters")
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the network, the end of an answer and the tokenizer. The template is first parsed in the jail."""
+    """Check the architecture, end-of-sequence tokens and tokenizer. The chat template is parsed only in the jail."""
     config.choice("architectures", ["LlamaForCausalLM"])
     config.choice("hidden_act", "silu")
     config.choice("rope_interleaved", False)
@@ -50,7 +50,7 @@ def describe(config: Config, files: ModelFiles) -> Description:
 
 
 def _check_template(files: ModelFiles, options: Config) -> None:
-    """Refuse a template that uses a token with a name of the model's own, for which it would get an empty text."""
+    """Refuse a chat template that uses a model-specific token name, which would be rendered as an empty string."""
     template = files.text(TEMPLATE) if files.has(TEMPLATE) else options.get("chat_template")
     if not template:
         raise unsupported("this Llama model has no chat_template, so it does not state how to spell a conversation")
@@ -64,7 +64,7 @@ def _check_template(files: ModelFiles, options: Config) -> None:
 
 
 def _check_tokenizer(files: ModelFiles) -> None:
-    """Refuse a tokenizer that the reference library would use differently from what tokenizer.json says."""
+    """Refuse a tokenizer that the reference library would use differently from what tokenizer.json specifies."""
     options = check_tokenizer_options(files)
     _check_template(files, options)
     classes = ("PreTrainedTokenizerFast", "TokenizersBackend", "GPT2Tokenizer", "GPT2TokenizerFast")
@@ -82,7 +82,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
 
 
 def needs(millions: int, variant: str) -> Needs:
-    """Scale the measurements of the SmolLM2 models. A weight takes a byte, and one of the embeddings up to five."""
+    """Estimate resources from measurements of SmolLM2. A weight takes one byte, and an embedding weight up to five."""
     if not re.fullmatch(r"k[1-9]\d{0,2}", variant):
         raise ValueError(variant)
     weights_bytes = 1_000_000 * (millions + min(4 * millions, 300 + millions // 5))

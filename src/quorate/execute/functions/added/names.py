@@ -1,5 +1,5 @@
-"""The name of an added model, such as `bert-34m-DIGEST`. It follows from the contents of the model's files alone, so
-providers agree on it wherever they got the files. It also tells a buyer all that is needed to prepare a job."""
+"""Derives and parses the name of an added model, such as `bert-34m-DIGEST`. The name depends only on the content of the
+model's files, so all providers agree on it. It also encodes everything that a buyer needs to prepare a job."""
 
 from __future__ import annotations
 
@@ -21,14 +21,15 @@ _NAME = re.compile(r"([a-z][a-z0-9]{0,6})-([1-9][0-9]{0,3})m-(?:([a-z0-9]{1,7})-
 
 
 def derive_name(family: Family, millions: int, variant: str, files: Iterable[PublishedFile]) -> str:
-    """Return the name of the model with these files. Their digest fills what the other parts leave."""
+    """Return the name of the model with these files. Their digest is truncated to fill the name to NAME_LENGTH."""
     contents = msgspec.json.encode(sorted((file.path, file.sha256) for file in files))
     digest = base64.b32encode(hashlib.sha256(contents).digest()).decode().lower()
     return "-".join(filter(None, (family.word, f"{millions}m", variant, digest)))[:NAME_LENGTH]
 
 
 def find_model(name: str) -> CatalogueModel | None:
-    """Return the catalogue's entry, or what the name of an added model says: an entry without files and answer."""
+    """Return the catalogue's entry, or an entry without files and answer derived from an added model's name, or
+    None."""
     if name in catalogue():
         return catalogue()[name]
     parts = _NAME.fullmatch(name) if len(name) == NAME_LENGTH else None
@@ -62,5 +63,5 @@ def find_model(name: str) -> CatalogueModel | None:
 
 
 def names_one_model(name: str) -> bool:
-    """Return whether `name` stands for a model of the catalogue, an added model or a model of the hub."""
+    """Return whether `name` identifies a model of the catalogue, an added model or a model of the hub."""
     return name.startswith(HUB_PREFIX) or find_model(name) is not None

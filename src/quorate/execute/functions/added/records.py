@@ -1,4 +1,4 @@
-"""What was recorded when a model was added. It lies beside the conversions, which all homes of a user share."""
+"""Stores the origin and self-test answer of each added model, beside the conversions that a user's homes share."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ class _Record(msgspec.Struct, frozen=True):
     revision: str = ""
     files: tuple[PublishedFile, ...] = ()
     answers: dict[str, str] = {}
-    """By the name of the conversion, because other code may give another answer."""
+    """The expected self-test result by conversion name, because different code may give a different result."""
     directory: bytes = b""
-    """Where the operator had the files, for the conversion after an upgrade. A path need not be valid UTF-8."""
+    """The operator's source directory, for converting again after an upgrade. It is bytes, as it may not be UTF-8."""
 
 
 def recall_model(model: CatalogueModel) -> CatalogueModel:
-    """Return the entry with whatever it lacks from its record. An entry of the catalogue lacks nothing."""
+    """Return an added model's entry completed from its record. An entry of the catalogue is returned unchanged."""
     if not model.is_added:
         return model
     record = _read_record(model.name)
@@ -72,7 +72,7 @@ def recorded_names() -> list[str]:
 
 
 def _read_record(name: str) -> _Record:
-    """A damaged record counts as none, so the model must be added again."""
+    """Read a model's record. A damaged record is treated as missing, so the model must be added again."""
     try:
         return msgspec.json.decode(_path_of(name).read_bytes(), type=_Record)
     except (OSError, msgspec.MsgspecError, UnicodeDecodeError):
