@@ -48,6 +48,6 @@ def _nvml() -> Iterator[Any]:
             yield nvml
         finally:
             nvml.nvmlShutdown()
-    except nvml.NVMLError as fault:
+    except nvml.NVMLError as error:
         fix = "install NVIDIA's driver, and see that nvidia-smi -L lists the device"
-        raise UnsupportedMachine(f"no NVIDIA driver or device responds: {fault}", field="gpu", fix=fix) from None
+        raise UnsupportedMachine(f"no NVIDIA driver or device responds: {error}", field="gpu", fix=fix) from None

@@ -39,11 +39,11 @@ async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
         command = await lane_command(("-c", code, model.target, SOURCE, MODEL), model.wheels, mounts, held)
         ended = await supervisors.run(NativeStore().folder, command)
     if ended.status is not RunStatus.SUCCESS:
-        said = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status.replace("_", " ")
+        reason = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status.replace("_", " ")
         fix = "check that enough memory and disk space are free, and try again"
         if model.is_added:
             fix = f"check that its weights match its config.json; otherwise {fix}"
-        raise BrokenFunction(f"{model.name} could not be converted: {said}", field="function", fix=fix)
+        raise BrokenFunction(f"{model.name} could not be converted: {reason}", field="function", fix=fix)
     note_digest(target)
 
 
@@ -68,10 +68,10 @@ def load_model(template: Template, model: CatalogueModel) -> FunctionLoaded | Lo
         return LoadFailed("has files that have changed since its conversion", add)
     mounts = (JailMount(_in_store(folder), MODEL),)
     command = asyncio.run(lane_command(("-m", PROCESS, model.target, MODEL), model.wheels, mounts, template.held))
-    answer: FunctionLoaded | LoadFailed = start_in_lane(template, command, FunctionLoaded | LoadFailed)
-    if isinstance(answer, LoadFailed):
-        return LoadFailed(answer.reason, KILLED_FIX)
-    return msgspec.structs.replace(answer, build=catalogue_build(model), stamps=stamps)
+    loaded: FunctionLoaded | LoadFailed = start_in_lane(template, command, FunctionLoaded | LoadFailed)
+    if isinstance(loaded, LoadFailed):
+        return LoadFailed(loaded.reason, KILLED_FIX)
+    return msgspec.structs.replace(loaded, build=catalogue_build(model), stamps=stamps)
 
 
 def _digest_of(folder: Path) -> bytes:

@@ -23,9 +23,11 @@ def installed_functions() -> list[InstalledFunction]:
     from importlib.metadata import entry_points  # slow to import, and few commands need it
 
     return sorted(
-        InstalledFunction(one.name, f"{one.dist.name} {one.dist.version}", one.value, str(one.dist.locate_file("")))
-        for one in entry_points(group=GROUP)
-        if one.dist and NAME.fullmatch(one.name)
+        InstalledFunction(
+            entry.name, f"{entry.dist.name} {entry.dist.version}", entry.value, str(entry.dist.locate_file(""))
+        )
+        for entry in entry_points(group=GROUP)
+        if entry.dist and NAME.fullmatch(entry.name)
     )
 
 
@@ -43,9 +45,9 @@ def typo_fix(name: str) -> str:
 def installed_function(name: str) -> InstalledFunction:
     """Find a function by name. Raise NoSuchFunction, or BrokenFunction if two packages declare the name."""
     every = installed_functions()
-    found = [one for one in every if one.name == name]
+    found = [entry for entry in every if entry.name == name]
     if not found:
-        limit = ", ".join(sorted({one.name for one in every})[:8])
+        limit = ", ".join(sorted({entry.name for entry in every})[:8])
         fix = typo_fix(name) or f"pip install a package with this entry point in {GROUP}"
         raise NoSuchFunction(
             f"no installed package has {name} among the functions that it offers to Quorate",
@@ -54,6 +56,6 @@ def installed_function(name: str) -> InstalledFunction:
             fix=fix,
         )
     if len(found) > 1:
-        both = f"{found[0].package} and {found[1].package} both have {name}"
-        raise BrokenFunction(both, field="function", limit="one package", fix="uninstall one of the packages")
+        message = f"{found[0].package} and {found[1].package} both have {name}"
+        raise BrokenFunction(message, field="function", limit="one package", fix="uninstall one of the packages")
     return found[0]

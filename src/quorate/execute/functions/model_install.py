@@ -41,11 +41,11 @@ class ModelInstaller:
     def install(self, folder: Path | None, progress: DownloadProgress) -> None:
         """Install the model from the publisher's files in `folder`, or else from the model hub. This blocks, so that
         Ctrl-C can interrupt a download. Raise a UserError or a WorldError."""
-        _require_lane(self._model)
-        with self._store.cache.typed_faults(), self._alone(), contextlib.ExitStack() as held:
+        _require_native(self._model)
+        with self._store.cache.typed_faults(), self._lock(), contextlib.ExitStack() as held:
             if is_intact(converted_folder(self._model)):
                 self._note("it is on this machine already" + (f", so {folder} is not read" if folder else ""))
-                asyncio.run(self._environment(held))
+                asyncio.run(self._install_runtime(held))
             else:
                 self._fetch_and_convert(folder, progress, held)
             if self._model.is_added or folder:  # under the lock, because several providers may convert it at once
@@ -56,9 +56,9 @@ class ModelInstaller:
         if (self._store.folder / self._name).exists():
             self._note("its converted files are damaged, so they are being rebuilt")
         sources = SourceFiles(self._model, folder)
-        asyncio.run(self._try_room())
+        asyncio.run(self._check_space())
         self._note("preparing its engine")
-        environment = asyncio.run(self._environment(held))
+        environment = asyncio.run(self._install_runtime(held))
         sources.fetch(progress)
         asyncio.run(self._convert(sources, environment, held))
         if _conversions(self._store, self._model).keys() - {self._name}:  # another installation may use them
@@ -66,7 +66,7 @@ class ModelInstaller:
             self._note(f"its conversions for other versions of Quorate stay; `{purge}` deletes all")
 
     @contextlib.contextmanager
-    def _alone(self) -> Iterator[None]:
+    def _lock(self) -> Iterator[None]:
         self._store.folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         self._store.folder.mkdir(exist_ok=True)
         with (self._store.folder / f"{self._model.name}.lock").open("w") as lock:
@@ -77,7 +77,7 @@ class ModelInstaller:
                 fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
-    async def _try_room(self) -> None:
+    async def _check_space(self) -> None:
         """Check that the disk has room for the download and the conversion, so that a full disk is reported early."""
         async with self._store.cache.draft(self._name) as draft:
             await self._reserve(draft, self._model.download_bytes + self._model.converted_bytes)
@@ -86,7 +86,7 @@ class ModelInstaller:
         record = CacheRecord(size_bytes, is_permanent=True)
         await self._store.cache.reserve(draft, record, f"converting {self._model.name}")
 
-    async def _environment(self, held: contextlib.ExitStack) -> str:
+    async def _install_runtime(self, held: contextlib.ExitStack) -> str:
         """Install the root file system and the wheels, without enabling native jobs. Return their cache entry."""
         try:
             await install_root(self._store, self._note, self._elsewhere)
@@ -94,14 +94,14 @@ class ModelInstaller:
                 async with self._store.environment(self._model.wheels, supervisors, self._elsewhere) as (mount,):
                     self._store.cache.hold(name := Path(mount.source).parts[0], held)
                     return name
-        except NotFetched as fault:
+        except NotFetched as error:
             # Replace the default fix, which mentions `runtime add --from` or a job's lock file and does not apply here.
             fix = f"check the network and `pip config list`, or set {MIRROR_VARIABLE} to a mirror of conda-forge"
-            raise WorldError(fault.message, field=self._model.name, fix=fix) from None
+            raise WorldError(error.message, field=self._model.name, fix=fix) from None
 
     async def _convert(self, sources: SourceFiles, environment: str, held: contextlib.ExitStack) -> None:
         """Verify the source files and convert them. A damaged conversion is deleted only after the verification."""
-        await self._try_room()  # the download may have used up the space
+        await self._check_space()  # the download may have used up the space
         async with self._store.cache.draft(f"source-{self._name}") as source:
             self._note("checking the hash of each file")
             await in_thread(lambda: sources.copy_checked(source))
@@ -146,9 +146,9 @@ def _conversions(store: NativeStore, model: CatalogueModel) -> dict[str, CacheRe
     return {name: record for name, record in records if name.rpartition("-")[0] == stem and not name.endswith(DRAFT)}
 
 
-def _require_lane(model: CatalogueModel) -> None:
-    if lack := host_requirements.lack():
-        why, fix = cause_and_fix(lack)
+def _require_native(model: CatalogueModel) -> None:
+    if problem := host_requirements.lack():
+        cause, fix = cause_and_fix(problem)
         if diagnose_platform():  # the default fix suggests the runtime `python`, which cannot run models
             fix = "sell models on Linux with a processor of level x86-64-v3; any machine can buy them"
-        raise UnsupportedMachine(why, field=model.name, fix=fix)
+        raise UnsupportedMachine(cause, field=model.name, fix=fix)

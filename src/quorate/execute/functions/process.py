@@ -38,9 +38,9 @@ NO_MEMORY = re.compile("std::bad_alloc|Failed to allocate memory")
 """Matches the out-of-memory errors of onnxruntime, which does not raise MemoryError."""
 
 
-def _said(fault: BaseException) -> str:
+def _error_text(error: BaseException) -> str:
     """Return the error's message on one line, without object addresses, because members must agree on the text."""
-    return " ".join(ADDRESS.sub("", str(fault))[:SAID_MAX].encode(errors="replace").decode().split())
+    return " ".join(ADDRESS.sub("", str(error))[:SAID_MAX].encode(errors="replace").decode().split())
 
 
 def _package_files(target: str) -> dict[str, Path]:
@@ -59,14 +59,14 @@ def _api_of(function: Any) -> int:
     return int(api)
 
 
-def _member(function: Any, name: str) -> Any:
+def _optional_attr(function: Any, name: str) -> Any:
     """Return an optional attribute, or None. It is ignored in API version 1, where the name had no special meaning."""
     return getattr(function, name, None) if _api_of(function) == API else None
 
 
 def _declared_files(function: Any) -> dict[str, Path]:
     """Return the files that the function declares, keyed by position, because their paths differ between providers."""
-    declared = _member(function, "files") or ()
+    declared = _optional_attr(function, "files") or ()
     try:
         paths = list(map(Path, declared if isinstance(declared, tuple | list) else [declared]))
     except TypeError:
@@ -102,7 +102,7 @@ def _load(function: Any) -> FunctionLoaded:
             fix="give its class exact = True or False, load and call",
         )
     function.load()
-    example, answer = _example_of(function) if _member(function, "example") else (None, None)
+    example, answer = _example_of(function) if _optional_attr(function, "example") else (None, None)
     if (threads := len(os.listdir("/proc/self/task"))) > 1:
         reason = f"has {threads} threads after load, and the jail takes 1"
         raise BrokenFunction(reason, fix="start no thread in it, and set its libraries to one thread")
@@ -126,7 +126,7 @@ def _trap(status: RunStatus, remark: str) -> WarmWorkerEnded:
 
 
 def _is_confirmed(function: Any, order: CallFunction) -> bool:
-    if order.expected is not None and _member(function, "check"):
+    if order.expected is not None and _optional_attr(function, "check"):
         with contextlib.suppress(Exception):  # another provider's bad output must not make this run fail
             return function.check(order.data, order.arguments, order.files, order.expected) is True
     return False
@@ -139,8 +139,10 @@ def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
         return _trap(RunStatus.UNCAUGHT_EXCEPTION, f"the program returned {type(output).__name__}, not bytes")
     if len(output) > order.output_bytes:
         return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT)
-    billed_ms = min(int(function.billed_ms(order.data, output)), RUN_MS_MAX) if _member(function, "billed_ms") else None
-    if order.adds_fingerprint and _member(function, "fingerprint"):
+    billed_ms = (
+        min(int(function.billed_ms(order.data, output)), RUN_MS_MAX) if _optional_attr(function, "billed_ms") else None
+    )
+    if order.adds_fingerprint and _optional_attr(function, "fingerprint"):
         output += function.fingerprint()
     return WarmWorkerEnded(RunStatus.SUCCESS, output, billed_ms=billed_ms, is_confirmed=is_confirmed)
 
@@ -155,14 +157,14 @@ def _ended(function: Any, order: CallFunction) -> WarmWorkerEnded:
         return WarmWorkerEnded(RunStatus.NATIVE_STACK_OVERFLOW)
     except PermissionError:
         return _trap(RunStatus.NOT_GIVEN, WALLED)
-    except ValueError as fault:
-        return _trap(RunStatus.NONZERO_EXIT, f"the program cannot use its input: {_said(fault)}")
-    except (Exception, SystemExit) as fault:
-        if NO_MEMORY.search(str(fault)):
+    except ValueError as error:
+        return _trap(RunStatus.NONZERO_EXIT, f"the program cannot use its input: {_error_text(error)}")
+    except (Exception, SystemExit) as error:
+        if NO_MEMORY.search(str(error)):
             raise MemoryError from None
-        if str(fault) == "can't start new thread":
+        if str(error) == "can't start new thread":
             return _trap(RunStatus.NOT_GIVEN, THREADED)
-        return _trap(RunStatus.UNCAUGHT_EXCEPTION, f"the program raised {type(fault).__name__}: {_said(fault)}")
+        return _trap(RunStatus.UNCAUGHT_EXCEPTION, f"the program raised {type(error).__name__}: {_error_text(error)}")
 
 
 def _serve(function: Any, parent: ToParent) -> None:
@@ -171,13 +173,13 @@ def _serve(function: Any, parent: ToParent) -> None:
         worker_jail.die_with(setup.parent)
         try:
             function.open_gpu()  # only after the fork, because CUDA does not survive one
-        except Exception as fault:
-            said = f"`open_gpu` failed with {type(fault).__name__}: {_said(fault)}"
-            return parent.send(frames.Unfit(f"{said}; fix: let the class start CUDA in that method, not in `load`"))
+        except Exception as error:
+            message = f"`open_gpu` failed with {type(error).__name__}: {_error_text(error)}"
+            return parent.send(frames.Unfit(f"{message}; fix: let the class start CUDA in that method, not in `load`"))
     try:
         parent.send(frames.WorkerReady(locked_in(setup), "", ""))
-    except QuorateError as fault:
-        return parent.send(frames.Unfit(str(fault)))
+    except QuorateError as error:
+        return parent.send(frames.Unfit(str(error)))
     while True:
         parent.send(_ended(function, parent.read()))
 
@@ -187,11 +189,11 @@ def main(arguments: list[str]) -> None:
     parent = ToParent(LoadFunction)
     try:
         function, loaded = _load_model(*arguments) if arguments else _load_installed(parent.read())
-    except BrokenFunction as fault:
-        return parent.send(LoadFailed(fault.message, fault.fix))
-    except Exception as fault:  # third-party code may raise anything
-        fix = "install what it needs" if isinstance(fault, ImportError) else "fix its package"
-        return parent.send(LoadFailed(f"failed while it loaded: {type(fault).__name__}: {_said(fault)}", fix))
+    except BrokenFunction as error:
+        return parent.send(LoadFailed(error.message, error.fix))
+    except Exception as error:  # third-party code may raise anything
+        fix = "install what it needs" if isinstance(error, ImportError) else "fix its package"
+        return parent.send(LoadFailed(f"failed while it loaded: {type(error).__name__}: {_error_text(error)}", fix))
     (fork_on_demand if loaded.is_shared else become_worker)(loaded)
     return live(functools.partial(_serve, function), WarmWorkerSetup | CallFunction)
 

@@ -46,6 +46,6 @@ def _last_digit(number: bytes) -> float:
 
 
 def _are_near(given: Sequence[float], known: Sequence[float], slack: Sequence[float]) -> bool:
-    most = TOLERANCE * max((abs(value) for value in known if math.isfinite(value)), default=0.0)
+    limit = TOLERANCE * max((abs(value) for value in known if math.isfinite(value)), default=0.0)
     triples = zip(given, known, slack, strict=True)
-    return all(abs(one - other) <= most + more or repr(one) == repr(other) for one, other, more in triples)
+    return all(abs(one - other) <= limit + extra or repr(one) == repr(other) for one, other, extra in triples)

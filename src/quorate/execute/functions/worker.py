@@ -93,16 +93,16 @@ class FunctionTemplate(Template):
 
     def _load(self) -> None:
         source = self.source
-        answer = load_model(self, source) if isinstance(source, CatalogueModel) else self._load_installed(source)
-        if isinstance(answer, LoadFailed):
-            raise self._broken(answer.reason, answer.fix)
+        loaded = load_model(self, source) if isinstance(source, CatalogueModel) else self._load_installed(source)
+        if isinstance(loaded, LoadFailed):
+            raise self._broken(loaded.reason, loaded.fix)
         if self.gpu:
-            if answer.example is None:
+            if loaded.example is None:
                 fix = f"add an `example` and quorate_api = {API} to its class"
                 raise self._broken("has no `example`, so it cannot be tested on the GPU", fix)
             # Use a different build digest, so that a job that was agreed for the processor never runs on the GPU.
-            answer = msgspec.structs.replace(answer, exact=False, build=digest("function build", answer.build, b"gpu"))
-        self.function = answer
+            loaded = msgspec.structs.replace(loaded, exact=False, build=digest("function build", loaded.build, b"gpu"))
+        self.function = loaded
 
     def _load_installed(self, found: InstalledFunction) -> FunctionLoaded | LoadFailed:
         visible = {"CUDA_VISIBLE_DEVICES": self.gpu} if self.gpu else {}
@@ -110,15 +110,15 @@ class FunctionTemplate(Template):
         self._settings.govern(child.process.pid)
         order = LoadFunction(found.target, found.root)
         try:
-            answer: FunctionLoaded | LoadFailed = child.ask_blocking(order, FunctionLoaded | LoadFailed, LOAD_S)
-        except OSError as fault:
+            loaded: FunctionLoaded | LoadFailed = child.ask_blocking(order, FunctionLoaded | LoadFailed, LOAD_S)
+        except OSError as error:
             with contextlib.suppress(TimeoutExpired):
                 child.process.wait(EXIT_S)
             if child.process.returncode == -signal.SIGKILL:
                 return LoadFailed("was killed while it loaded", KILLED_FIX)
-            how = f"took over {LOAD_S:g} s" if isinstance(fault, TimeoutError) else "crashed"
+            how = f"took over {LOAD_S:g} s" if isinstance(error, TimeoutError) else "crashed"
             return LoadFailed(f"{how} while it loaded", f"fix the package {found.package}")
-        return answer
+        return loaded
 
     def _test(self) -> None:
         model = self.source if isinstance(self.source, CatalogueModel) else None
@@ -137,9 +137,9 @@ class FunctionTemplate(Template):
         finally:
             worker.end()
         if ended.status is not RunStatus.SUCCESS:
-            said = ended.log.decode().removeprefix("quorate: ").strip() or ended.status.replace("_", " ")
+            detail = ended.log.decode().removeprefix("quorate: ").strip() or ended.status.replace("_", " ")
             fix = KILLED_FIX if model else "fix its package, and import everything that `call` needs in `load`"
-            raise self._broken(f"failed its self-test in the jail: {said}", fix)
+            raise self._broken(f"failed its self-test in the jail: {detail}", fix)
         self._compare(ended.output)
 
     def _compare(self, output: bytes) -> None:
@@ -207,7 +207,7 @@ class FunctionWorker(WarmWorker):
         package."""
         function = self._origin.function
         if function.api == API and (self._origin.has_changed() or function.build != self._tested.function.build):
-            raise _changed(self._origin.source.name)
+            raise _changed_error(self._origin.source.name)
 
     def execution_of(self, task: Task) -> Execution:
         assert isinstance(task, FunctionTask)
@@ -218,7 +218,7 @@ class FunctionWorker(WarmWorker):
                 f"the function {task.entry} has no GPU here", field="gpu_units", fix="do not request a GPU"
             )
         if task.engine not in ("", build_engine(self._origin.function.build)):
-            raise _changed(task.entry)
+            raise _changed_error(task.entry)
         began_s = time.monotonic()
         ended = self._called(task)
         ran = self.as_execution(ended, task, began_s)
@@ -281,5 +281,5 @@ def _source_of(name: str) -> InstalledFunction | CatalogueModel:
     return recall_model(model)
 
 
-def _changed(name: str) -> BrokenFunction:
+def _changed_error(name: str) -> BrokenFunction:
     return BrokenFunction(f"the files of {name} have changed", field="build", fix="add the function again")

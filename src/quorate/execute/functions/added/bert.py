@@ -49,11 +49,11 @@ def describe(config: Config, files: ModelFiles) -> Description:
 
 def _check_transformer(sentences: Config, tokenizer: Config, positions: int) -> None:
     """Check the first module. Since sentence-transformers 5.4, its maximum length is saved with the tokenizer."""
-    most = min(positions, TOKENS_MAX)
+    tokens_max = min(positions, TOKENS_MAX)
     if sentences.get("max_seq_length") is not None:
-        sentences.integer("max_seq_length", 3, most)
-    elif positions > most or tokenizer.number("model_max_length", 3, 1e40, positions) < positions:
-        tokenizer.integer("model_max_length", 3, most)
+        sentences.integer("max_seq_length", 3, tokens_max)
+    elif positions > tokens_max or tokenizer.number("model_max_length", 3, 1e40, positions) < positions:
+        tokenizer.integer("model_max_length", 3, tokens_max)
     if sentences.get("do_lower_case"):
         raise sentences.refused("do_lower_case", "False", _WITHOUT_LOWER_CASE)
     sentences.choice("transformer_task", "feature-extraction")
@@ -66,8 +66,8 @@ def _check_modules(files: ModelFiles) -> None:
     if not files.has("modules.json"):
         raise unsupported("this BERT model has no modules.json, so it does not state how to embed a sentence")
     listed = files.json("modules.json")
-    modules = [Config("an item of modules.json", one) for one in (listed if isinstance(listed, list) else [None])]
-    found = [(_PACKAGE.sub("", str(one.get("type"))), one.get("path")) for one in modules]
+    modules = [Config("an item of modules.json", item) for item in (listed if isinstance(listed, list) else [None])]
+    found = [(_PACKAGE.sub("", str(item.get("type"))), item.get("path")) for item in modules]
     if found not in (MODULES, MODULES[:2]):
         names = ", ".join(name for name, _ in found)
         raise unsupported(f"modules.json lists {names!a:.120}, but only Transformer, Pooling, Normalize is supported")
@@ -107,7 +107,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
     processor = tokenizer.section("post_processor")
     if processor.get("type") != "BertProcessing":
         single = processor.get("single")
-        kinds = [list(one) for one in single if isinstance(one, dict)] if isinstance(single, list) else []
+        kinds = [list(item) for item in single if isinstance(item, dict)] if isinstance(single, list) else []
         if kinds != [["SpecialToken"], ["Sequence"], ["SpecialToken"]]:
             raise processor.refused("single", "one special token at each end of a text")
     splitter = tokenizer.section("pre_tokenizer")

@@ -55,11 +55,11 @@ class Config:
         """Return a nested object, which is empty if the key is absent or null."""
         return Config(f"{key} of {self.path}", self.get(key) or {})
 
-    def integer(self, key: str, least: int, most: int, default: int | None = None) -> int:
+    def integer(self, key: str, least: int, high: int, default: int | None = None) -> int:
         """Return a bounded integer. Without a default, the key is required."""
         value = self.get(key, default)
-        if type(value) is not int or not least <= value <= most:
-            raise self.refused(key, f"an integer from {least:,} to {most:,}")
+        if type(value) is not int or not least <= value <= high:
+            raise self.refused(key, f"an integer from {least:,} to {high:,}")
         return value
 
     def number(self, key: str, least: float, most: float, default: float | None = None) -> float:

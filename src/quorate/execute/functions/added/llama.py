@@ -27,8 +27,8 @@ def describe(config: Config, files: ModelFiles) -> Description:
     config.integer("num_hidden_layers", 1, 128)
     try:
         shape = llama_config.Config.parse(config.values)
-    except ValueError as fault:
-        raise unsupported(f"in config.json, {fault}") from None
+    except ValueError as error:
+        raise unsupported(f"in config.json, {error}") from None
     config.refuse_others(*PARSED, "bos_token_id", "eos_token_id", "pad_token_id", "pretraining_tp", "is_llama_config")
     generation = files.config(GENERATION) if files.has(GENERATION) else config
     given = generation.get("eos_token_id")
@@ -59,8 +59,10 @@ def _check_template(files: ModelFiles, options: Config) -> None:
         if isinstance(named := options.get(key), dict):
             names.update(named)
     if used := (names - TEMPLATE_TOKENS).intersection(re.findall(r"\w+", str(template))):
-        said = f"the chat_template uses {min(used)!a:.60}, but only standard names such as eos_token are supported"
-        raise InvalidField(said, field="model", fix="replace that name in the template with the token's text in quotes")
+        message = f"the chat_template uses {min(used)!a:.60}, but only standard names such as eos_token are supported"
+        raise InvalidField(
+            message, field="model", fix="replace that name in the template with the token's text in quotes"
+        )
 
 
 def _check_tokenizer(files: ModelFiles) -> None:

@@ -35,7 +35,7 @@ def find_model(name: str) -> CatalogueModel | None:
     parts = _NAME.fullmatch(name) if len(name) == NAME_LENGTH else None
     if parts is None or int(parts[2]) > MILLIONS_MAX:
         return None
-    family = next((one for one in FAMILIES if one.word == parts[1]), None)
+    family = next((item for item in FAMILIES if item.word == parts[1]), None)
     if family is None:
         return None
     try:

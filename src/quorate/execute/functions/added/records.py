@@ -62,8 +62,8 @@ def forget_model(model: CatalogueModel) -> None:
     """Delete the record of a model, if it has one."""
     try:
         _path_of(model.name).unlink(missing_ok=True)
-    except OSError as fault:
-        raise world_error(fault, _path_of(model.name), "removing") from None
+    except OSError as error:
+        raise world_error(error, _path_of(model.name), "removing") from None
 
 
 def recorded_names() -> list[str]:
