@@ -1,4 +1,4 @@
-"""The self-test of a jail: this machine's shell runs in one, and reports each layer of protection that it observes."""
+"""The jail's self-test. It runs this machine's shell in a jail, and reports each protection that it observes there."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ RUNTIME = "/runtime"
 BOUNDING_SET = "??????[02468ace]000000000"
 """A shell pattern for a bounding set without the capabilities 0 to 36, in hexadecimal.
 
-Bubblewrap drops only the capabilities that its kernel headers named when it was compiled, and conda-forge compiles
-with headers that end at 36. The newer ones grant nothing: the bounding set only limits what `execve` may add to the
-permitted set, and with `no_new_privs` it adds nothing (capabilities(7)). The four sets that do grant must be empty.
+Bubblewrap drops only the capabilities in the kernel headers that it was compiled with, and conda-forge's end at 36.
+Newer ones grant nothing here: the bounding set only limits what `execve` may add to the permitted set, and with
+`no_new_privs` it adds nothing (capabilities(7)). The four sets that do grant capabilities must be empty.
 """
 SCRIPT = """
 exec > walls
@@ -65,9 +65,9 @@ print(*(name for name in found if found[name]))
 
 
 async def probe_traced_walls(supervisors: JailSupervisors, base: Path, python: JailCommand) -> str:
-    """As `probe_walls`, for the tracer. `python` is a command that starts Python.
+    """Like `probe_walls`, but for the tracer back end. `python` is a command that starts Python.
 
-    A job cannot see Landlock behind the tracer's view, but the tracer does not start unless the kernel enforces it.
+    Landlock cannot be observed from inside. It is listed if the kernel has it, as the tracer then requires it to work.
     """
     argv = (python.argv[0], "-c", TRACED_SCRIPT, str(max(3, os.getpid())))
     done = await supervisors.run(base, msgspec.structs.replace(python, argv=argv))
@@ -92,7 +92,8 @@ async def probe_walls(supervisors: JailSupervisors, base: Path, *, is_image: boo
     script = SCRIPT.format(
         user=GUEST_ID, bounding_set=BOUNDING_SET, processes=PROCESSES_MAX, network=network, root=root
     )
-    # Without a network of its own, all sockets of the machine count as its memory. It must still report that layer.
+    # The memory limit is high because, if network isolation is missing, all of the machine's sockets count as the
+    # jail's memory. The test must still finish and report the missing layer.
     argv = (SHELL, "-c", script)
     limits = Limits(fuel=10**11, memory_bytes=2048 * MIB)
     if is_image:

@@ -33,15 +33,15 @@ NewsHandler = Callable[[messages.JailNews], None]
 
 
 class JailSupervisors:
-    """Starts supervisors from a fork server, because a new Python would cost each run a tenth of a second."""
+    """Starts supervisors from a fork server, because starting a new Python would cost each run 0.1 seconds."""
 
     slowdown = 1
-    """It multiplies all limits of time. The agent of an emulated machine raises it."""
+    """A factor for all time limits. It is increased inside an emulated virtual machine, which is slower."""
 
     def __init__(self, cpu_per_mille: int = WHOLE_CORE, *, is_own: bool = False) -> None:
         """Prepare to run sandboxes, each limited to `cpu_per_mille` thousandths of each of its cores.
 
-        Those that are the user's own get the tracer if this machine refuses namespaces.
+        With `is_own`, the runs are the local user's, and use the tracer if this machine refuses namespaces.
         """
         self.is_traced = is_own and choose_own_backend().name == TRACER
         self.layers: tuple[str, ...] = ()
@@ -54,11 +54,9 @@ class JailSupervisors:
             )
 
     def __enter__(self) -> Self:
-        """Return this object, whose fork server is stopped at the end of the `with` block."""
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Stop the fork server that starts the supervisor processes."""
         self.close()
 
     async def run(
@@ -121,7 +119,7 @@ class JailSupervisors:
             was_held = news.was_held
             watch(news.glimpse)
 
-        # The base folder of an image holds untrusted files, so no program in it may build the jail.
+        # An image's base directory holds untrusted files, so bubblewrap must not be taken from there.
         backend = JailBackend("") if self.is_traced else find_backend(None if command.image else base)
         order = messages.RunCommand(command, backend, self._cpu_per_mille, handles)
         try:
@@ -147,7 +145,7 @@ class JailSupervisors:
         with contextlib.closing(self._fork(base, group)) as channel:
             try:
                 _send_handles(channel.socket, order)
-                channel.send(order)  # a supervisor that cannot work says why, without reading it
+                channel.send(order)  # a failing supervisor reports its error without reading this
                 while isinstance(answer := await channel.receive(messages.FromSupervisor), messages.JailNews):
                     on_news(answer)
             except ConnectionError as fault:
@@ -193,14 +191,14 @@ class JailSupervisors:
 def _send_handles(line: socket.socket, order: messages.ToSupervisor) -> None:
     """Send any file descriptors of the request `order` over the socket `line` to a sandbox's supervisor."""
     if descriptors := [handle for handle in order.handles if handle is not None]:
-        with contextlib.suppress(ConnectionError):  # the answer of a supervisor that has ended says why
+        with contextlib.suppress(ConnectionError):  # a supervisor that has exited has already sent its error
             socket.send_fds(line, [b"h"], descriptors)
 
 
 async def _close_and_wait(line: socket.socket) -> None:
     """Stop a sandbox by shutting down `line`, the socket to its supervisor, and wait up to `LEAVING_S` seconds.
 
-    The process that outlives a jail holds the other end of the socket, so that closes last.
+    The other end is held by the process that outlives the jail, so end of file means that the whole jail is gone.
     """
     with contextlib.suppress(OSError):
         line.shutdown(socket.SHUT_WR)

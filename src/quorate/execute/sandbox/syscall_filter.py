@@ -1,10 +1,9 @@
 """Builds the system-call filter of a jail. Bubblewrap installs it.
 
-It allows the calls of a worker, and those for files, processes, signals, timers and local sockets. Left out are the
-calls that manage the machine, reach into other processes or rarely used parts of the kernel, or hold memory that
-`usage` could not count. They look like calls that the kernel lacks, so libraries use older ones.
-
-The numbers have the same sources as those in `execute/seccomp.py`: first for x86-64, then for aarch64.
+It allows the calls of a WebAssembly worker, and those for files, processes, signals, timers and local sockets. It omits
+calls that administer the machine, access other processes or rarely used parts of the kernel, or hold memory that
+`usage` could not count. Omitted calls fail with ENOSYS, so libraries fall back to older ones. Each pair of numbers is
+for x86-64 and aarch64, from the same sources as in `execute/seccomp.py`.
 """
 
 from __future__ import annotations
@@ -89,19 +88,19 @@ def jail_filter(machine: str) -> bytes:
     local_only = [low_word(0), *_build_branch(JUMP_EQUAL, _AF_UNIX, ALLOW, EPERM)]
     checks = {
         "clone": [low_word(0), *_build_branch(JUMP_ANY_BIT, _NEW_NAMESPACES, EPERM, ALLOW)],
-        # The requests for pipes and descriptors have the type of terminals. Those of file systems and drivers do not.
+        # Allow only the terminal type of request, which pipes and descriptors also use, but not file systems.
         "ioctl": [
             low_word(1),
             BpfInstruction(_AND, 0, 0, _IOCTL_TYPE),
             *_build_branch(JUMP_EQUAL, _TERMINAL, ALLOW, _ENOTTY),
         ],
-        # Such pages stay in memory while no process maps them. Files in /dev/shm do the same work, and are counted.
+        # Shared anonymous pages can stay in memory unmapped and uncounted. Files in /dev/shm are a counted substitute.
         "mmap": [
             low_word(3),
             BpfInstruction(_AND, 0, 0, _SHARED_ANONYMOUS),
             *_build_branch(JUMP_EQUAL, _SHARED_ANONYMOUS, EPERM, ALLOW),
         ],
-        # A socket counts with the usual size of its buffer, so the buffer keeps that size.
+        # Memory accounting assumes the default size of a socket's buffer, so requests to change it are ignored.
         "setsockopt": [low_word(2), *_build_branch(JUMP_EQUAL, _SO_SNDBUF, _DO_NOTHING, ALLOW)],
         "socket": local_only,
         "socketpair": local_only,

@@ -1,4 +1,4 @@
-"""Gives a supervisor without namespaces a temporary folder for its jail, and cleans up after it."""
+"""Gives a supervisor without namespaces a temporary directory for its jail, and removes it afterwards."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ from quorate.execute.sandbox import disk_tree, scratch
 
 PREFIX = "quorate-jail-"
 PATH_BYTES_MAX = 60
-"""The folder has the job's sockets, whose paths can have only 107 bytes."""
+"""The directory holds the job's sockets, whose paths are limited to 107 bytes."""
 _PR_SET_CHILD_SUBREAPER = 36
 
 
 def enter(line: int) -> None:
-    """Create the folder, and return in a new process. Raises UnsupportedMachine.
+    """Create the directory, fork, and return in the child process. Raises UnsupportedMachine.
 
-    That process is killed, with all of its jail, when the other end of the socket `line` closes.
+    The child is killed, with its whole jail, when the other end of the socket `line` closes.
     """
     top = _create_folder()
     scratch.move_to(top)
     worker_jail.die_first_without_memory()
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    ended, alive = os.pipe()  # Linux 4.18 has no descriptors for processes
+    ended, alive = os.pipe()  # a pipe signals the child's exit, because Linux 4.18 has no pidfd
     parent = os.getpid()
     if not (child := os.fork()):
         worker_jail.die_with(parent)
         return
     os.close(alive)
-    for number in (signal.SIGHUP, signal.SIGTERM):  # a closed terminal ends the client too, which closes `line`
+    for number in (signal.SIGHUP, signal.SIGTERM):  # these also end the client, which closes `line`
         signal.signal(number, signal.SIG_IGN)
     events = select.poll()
     events.register(line, select.POLLRDHUP)
@@ -51,7 +51,7 @@ def enter(line: int) -> None:
 
 
 def _create_folder() -> Path:
-    """Return a new folder, locked for this process, in the first place that the job cannot tell from memory."""
+    """Create and lock a directory in the first temporary location that behaves like a tmpfs."""
     places = [
         Path(os.path.realpath(one)) for one in (os.environ.get("TMPDIR") or "/tmp", "/tmp", "/var/tmp", "/dev/shm")
     ]
@@ -69,7 +69,7 @@ def _create_folder() -> Path:
 
 
 def _remove_abandoned(place: Path) -> None:
-    """Remove what a killed supervisor has left. A folder gets its tree only once it is locked."""
+    """Remove the directories of killed supervisors. `tree` is created after locking, so new ones are skipped."""
     for tree in place.glob(f"{PREFIX}*/tree"):
         with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
             folder = os.open(tree.parent, os.O_RDONLY | os.O_NOFOLLOW)

@@ -1,6 +1,6 @@
-"""Starts a jail without namespaces, in the view of the tracer that `make shim` builds from `c/`.
+"""Starts a jail without namespaces. A tracer, which `make shim` builds from `c/`, emulates its mounts with ptrace.
 
-Such a jail is weaker, so only the machine's own user gets it (docs/internals/tracer.md).
+Such a jail is weaker, so it is only used for the local user's own runs (docs/internals/tracer.md).
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ TOO_MANY_PROCESSES = b'"processes"'
 _DEVICES = {"null": "null", "full": "full", "zero": "full", "random": "random", "urandom": "urandom"}
 _STREAMS = {"/dev/fd": "/proc/self/fd", "/dev/stdin": "fd/0", "/dev/stdout": "fd/1", "/dev/stderr": "fd/2"}
 _OWN_THREADS = 3
-"""With namespaces, the supervisor and bubblewrap count towards the limit."""
+"""With namespaces, the supervisor and bubblewrap count towards the limit. Subtracting them keeps the limits equal."""
 
 
 def start(command: JailCommand, status: int) -> subprocess.Popen[bytes]:
-    """Start a command in the tracer, and return the process. It behaves as that of `bubblewrap.start`."""
+    """Start a command under the tracer, and return a process that behaves like the one from `bubblewrap.start`."""
     top = scratch.TOP
     for name in ("copies", "dev", "files", "proc/1", "sockets"):
         (top / name).mkdir(parents=True)
@@ -34,7 +34,7 @@ def start(command: JailCommand, status: int) -> subprocess.Popen[bytes]:
     view = [*_build_view(command), *(("env", f"{name}={value}", "") for name, value in variables.items())]
     (top / "view").write_bytes(b"".join(os.fsencode(word) + b"\0" for words in view for word in words))
     (top / "filter").write_bytes(jail_filter("x86_64"))
-    # The installed file may lie on a file system that forbids programs, or may have lost its mode.
+    # Run a copy, because the installed file may be on a noexec file system or may have lost its execute bit.
     (program := top / "tracer").write_bytes(PROGRAM.read_bytes())
     program.chmod(0o700)
     with open(bubblewrap.create_sealed_memfd(command.stdin), "rb") as given:
@@ -76,7 +76,7 @@ def _build_view(command: JailCommand) -> Iterator[tuple[str, str | Path, str]]:
 
 
 def _find_mount_point(path: str) -> Path:
-    """Return where a path of the jail is listed, and create the folders above it."""
+    """Return the host path of a mount point in the jail, and create its parent directories."""
     place = scratch.TOP / path[1:] if path.startswith("/dev/") else scratch.place(path)
     place.parent.mkdir(parents=True, exist_ok=True)
     return place

@@ -1,7 +1,7 @@
-"""Adds up what the processes of a jail use, from the supervisor's own /proc (proc(5)).
+"""Measures the total resource usage of a jail's processes, from the supervisor's own /proc (proc(5)).
 
-A user without privileges seldom has a control group to give away. So the supervisor polls often, and ends a jail that
-is above a limit.
+An unprivileged user rarely has a control group to delegate. The supervisor therefore polls often, and stops a jail that
+exceeds a limit.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ PROC = "/proc"
 BLOCK_BYTES = 8 * KIB
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 SOCKET_BYTES = 512 * KIB
-"""What may wait in the buffer of one socket."""
+"""The memory counted for each socket: the most that its buffer can hold."""
 WALKS_ONE_IN = 50
-"""The share of the time that the supervisor spends on adding up files."""
+"""The supervisor spends at most one part in this many of its time on adding up file sizes."""
 BUBBLEWRAP_PID = 2
-"""The supervisor is 1. This process stays outside the jail's network."""
+"""The supervisor has pid 1. Bubblewrap's outer process is next, and stays outside the jail's network namespace."""
 _HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")
 _SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")
 _TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")
@@ -43,7 +43,7 @@ def list_processes() -> list[int]:
 
 
 def _list_traced_processes() -> list[int]:
-    """The tracer keeps a link for each process, whose text is its id on this machine (`c/proc.c`)."""
+    """Return the host pids of the jail's processes, which the tracer stores as symlink targets (`c/proc.c`)."""
     pids = []
     for name in sorted(os.listdir(scratch.TOP / "proc"), key=int)[1:]:
         with contextlib.suppress(FileNotFoundError):
@@ -95,8 +95,8 @@ class JailUsage:
     def _measure_cpu_ms(self, stats: dict[int, list[bytes]]) -> int:
         """Return the CPU time of all processes so far, given the fields of each one's `stat` file.
 
-        The kernel adds the time of an exited process to its parent's, unless the parent opts out. So this also sums
-        what it has seen of each process, and takes the larger amount.
+        The kernel adds the time of an exited process to its parent's, unless the parent opts out. This method therefore
+        also sums the times that the polls have seen, and returns the larger amount.
         """
         ticks = {}
         with_children = 0
@@ -119,7 +119,7 @@ class JailUsage:
         roughly = beside + KIB * _sum(_HELD, statuses)
         if roughly <= self._memory_bytes_max:
             return roughly
-        # Forked processes share pages. To count each page once is slow, so it is done only when it matters.
+        # Forked processes share pages. Counting each page once is slow, so it is done only when it matters.
         return beside + KIB * sum(_sum(_SHARE, _read(f"{thread}/smaps_rollup")) for thread in threads)
 
 
@@ -127,7 +127,7 @@ class TracedUsage(JailUsage):
     """The usage of a jail without namespaces. Its files must be added up one by one, which is done less often."""
 
     def __init__(self, memory_bytes_max: int, *, counts_tree: bool) -> None:
-        """Without `counts_tree`, the working folder is meant to be on a disk, and only the free space limits it."""
+        """Start measuring. Without `counts_tree`, the working directory is on disk and only free space limits it."""
         super().__init__(memory_bytes_max, bubblewrap_pid=0)
         self.entries = 0
         self._folders = [scratch.SHARED, *([scratch.TREE] if counts_tree else [])]
@@ -143,11 +143,11 @@ class TracedUsage(JailUsage):
         return self._files_bytes
 
     def _count_sockets(self, threads: Iterable[str]) -> int:
-        return 0  # the kernel would count those of the whole machine
+        return 0  # the kernel's count would cover the whole machine
 
 
 def _list_sizes(folders: Iterable[Path]) -> Iterator[tuple[int, int]]:
-    """Yield the inode and the allocated bytes of everything below the folders, while the jail changes them."""
+    """Yield the inode and allocated bytes of every entry below the directories, tolerating concurrent changes."""
     waiting = list(map(str, folders))
     while waiting:
         with contextlib.suppress(OSError), os.scandir(waiting.pop()) as entries:
@@ -175,7 +175,6 @@ def _find_living_thread(pid: int) -> tuple[str, bytes] | None:
 
 
 def _sum(pattern: re.Pattern[bytes], text: bytes) -> int:
-    """Return the sum of all integers that `pattern` captures in `text`."""
     return sum(map(int, pattern.findall(text)))
 
 

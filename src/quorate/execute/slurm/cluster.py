@@ -12,9 +12,9 @@ from quorate.execute.slurm.commands import Options
 
 @dataclass(frozen=True)
 class Cluster:
-    """`options` are the user's own for sbatch. All jobs have the `name`, and their files are in `spool`.
+    """The Slurm settings of one run: the user's sbatch `options`, the `name` of all jobs, and their directory `spool`.
 
-    With `needs_walls`, the code is a stranger's, and runs on no node that cannot confine it. `sandboxes` collects the
+    With `needs_walls`, the code is untrusted, and a node that cannot isolate it refuses it. `sandboxes` collects the
     back ends that the nodes have used, and `processors` their results of `make_processor_task`.
     """
 

@@ -1,4 +1,4 @@
-"""Calls sbatch(1), squeue(1), sacct(1) and scancel(1). No shell ever parses an option of the user."""
+"""Calls sbatch(1), squeue(1), sacct(1) and scancel(1). The user's options are never parsed by a shell."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ ENDS = {
     "PREEMPTED": "",
     "TIMEOUT": "pass a longer --time in --slurm",
 }
-"""The states after which a job does not run again, and what the user must change."""
+"""The final states of a job, each with advice for the user if there is any."""
 _RESERVED = ("chdir", "error", "job-name", "output", "test-only", "wait", "wrap")
 _RESERVED_LETTERS = "-[HIkOQsv]*[DeJoW]|-[HIkOQsv]+[aM]"
-"""A letter may follow those of flags in one word."""
+"""Matches the reserved short options, also when they are bundled after flags in one argument."""
 _MEMORY_VARIABLES = ("SBATCH_MEM_PER_CPU", "SBATCH_MEM_PER_NODE")
 _HARMFUL_VARIABLES = ("SQUEUE_", "SCANCEL_", "SBATCH_WAIT")
-"""A user's defaults, such as SQUEUE_PARTITION, would hide jobs."""
+"""Variables to remove, because a user's defaults, such as SQUEUE_PARTITION, would hide jobs."""
 ARRAY_LIMIT = "MaxArraySize"
 CLUSTER_LIMIT = "MaxJobCount"
 _SUBMIT_LIMIT = r"\b(?:Assoc|QOS)(?:Grp|Max)SubmitJob\w+|\bMaxSubmitJobsPerAccount"
@@ -41,15 +41,15 @@ _LOST_RESPONSE = r"Socket timed out|Zero Bytes were transmitted|\((?:send|receiv
 
 
 class LimitReached(WorldError):
-    """Slurm has rejected an array because of its size or the number of queued jobs. `limit` has Slurm's name for it."""
+    """Slurm rejected an array because of its size or the number of queued jobs. `limit` is Slurm's name for it."""
 
 
 class NoResponse(WorldError):
-    """A program of Slurm got no response, so its request may or may not have been carried out."""
+    """A Slurm command got no response, so its request may or may not have been carried out."""
 
 
 class Options(NamedTuple):
-    """The value of `--slurm`. `clusters` is that of -M. `throttle` has the form %N, or is empty."""
+    """The parsed `--slurm` option. `clusters` is the value of -M. `throttle` has the form %N, or is empty."""
 
     others: tuple[str, ...] = ()
     clusters: str = ""
@@ -57,7 +57,7 @@ class Options(NamedTuple):
 
 
 class JobState(NamedTuple):
-    """An element of an array, in Slurm's words. `job` has the form ARRAY_INDEX."""
+    """The state of an array element, as Slurm reports it. `job` has the form ARRAY_INDEX."""
 
     job: str
     state: str
@@ -83,15 +83,15 @@ def parse_options(text: str) -> Options:
 
 def _refuse_reserved(words: Sequence[str]) -> None:
     for word in words:
-        name = word.partition("=")[0]  # sbatch also accepts the beginning of a name
+        name = word.partition("=")[0]  # sbatch also accepts a prefix of an option's name
         is_reserved = name.startswith("--") and any(f"--{one}".startswith(name) for one in _RESERVED)
         if is_reserved or word == ":" or re.match(_RESERVED_LETTERS, word):
             raise InvalidField(f"Quorate cannot follow jobs that have {name[:40]}", field="slurm", fix="omit it")
 
 
 def submit_array(command: Sequence[str], folder: Path, count: int, name: str, options: Options) -> str:
-    """Run `command` so many times in `folder`, and return the id of the array. Raises WorldError."""
-    # With --wrap first, sbatch refuses a stray word instead of taking it for the script.
+    """Submit an array that runs `command` `count` times in `folder`, and return its id. Raises WorldError."""
+    # With --wrap first, sbatch rejects a stray argument instead of treating it as the script.
     words = [f"--wrap=exec {shlex.join(command)}", "--parsable", "--requeue", *options.others]
     words += [f"--array=0-{count - 1}{options.throttle}", f"--job-name={name}", f"--chdir={folder}"]
     words += ["--output=%a.log", "--error=%a.log"]
@@ -103,7 +103,7 @@ def submit_array(command: Sequence[str], folder: Path, count: int, name: str, op
 
 
 def add_resources(options: Options, cores: int, memory_mib: int) -> Options:
-    """Return the options with what a job needs. Those of the user win, because some clusters prescribe their form."""
+    """Add a job's cores and memory to the options. The user's options win, as some clusters prescribe their form."""
     words = options.others
     has_memory = any(re.match("--mem(-per-|=|$)", word) for word in words) or os.environ.keys() & _MEMORY_VARIABLES
     memory = [] if has_memory else [f"--mem={memory_mib}M"]
@@ -111,7 +111,7 @@ def add_resources(options: Options, cores: int, memory_mib: int) -> Options:
 
 
 def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
-    """Return the user's jobs with this name, by the name of their folder and their index. Raises WorldError."""
+    """Return the user's jobs with this name, keyed by directory name and array index. Raises WorldError."""
     words = ["--all", "--array", "--noheader", "--states=all", "--format=%K|%F|%T|%r|%Z", *_select(name)]
     listing = _call("squeue", words, clusters, "correct --slurm, or try again later")
     rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", listing)
@@ -122,13 +122,13 @@ def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
 
 
 def has_queued_jobs(clusters: str) -> bool:
-    """Return whether the user has any job that waits or runs. Raises WorldError."""
+    """Return whether the user has any pending or running job. Raises WorldError."""
     words = ["--all", "--noheader", "--format=%F", f"--user={os.getuid()}"]
     return bool(re.search(r"(?m)^\d", _call("squeue", words, clusters)))
 
 
 def recall_state(job: str, name: str, clusters: str) -> str:
-    """Return the state of a job that has left the queue, or "" if the cluster keeps no accounts."""
+    """Return the state of a job that has left the queue, or "" if the cluster has no job accounting."""
     words = ["--allocations", "--noheader", "--parsable2", "--format=State", f"--jobs={job}", *_select(name)]
     with contextlib.suppress(WorldError, IndexError):
         return _call("sacct", words, clusters).split()[0]
@@ -145,7 +145,7 @@ def _select(name: str) -> list[str]:
 
 
 def _call(program: str, words: Sequence[str], clusters: str, fix: str = "try again later") -> str:
-    # All programs must ask the cluster to which sbatch submits, but only sbatch reads both variables.
+    # All commands must contact the cluster to which sbatch submits, but only sbatch reads both variables.
     clusters = clusters or os.environ.get("SLURM_CLUSTERS") or os.environ.get("SBATCH_CLUSTERS", "")
     if clusters:
         words = [*words, f"--clusters={clusters}"]
@@ -165,9 +165,9 @@ def _call(program: str, words: Sequence[str], clusters: str, fix: str = "try aga
 
 
 def _classify_failure(printed: str, fix: str) -> WorldError:
-    """Return the error for what a program of Slurm has printed. Its exit code is 1 for every cause."""
+    """Return the error that matches a failed Slurm command's output. The exit code is always 1, so it is no help."""
     message = _shorten(printed)
-    last_line = printed.rpartition("\n")[2]  # sbatch also prints the failures after which it has tried again
+    last_line = printed.rpartition("\n")[2]  # earlier lines may be failures that sbatch has retried
     if re.search(_LOST_RESPONSE, last_line):
         return NoResponse(message, field="slurm", fix="try again later")
     if "Invalid job array specification" in printed:

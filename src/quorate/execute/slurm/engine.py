@@ -1,10 +1,10 @@
 """An engine that prepares packages on this machine, and has Slurm run each sandbox.
 
-Tasks that arrive together become one array, or several if Slurm's limits require it. Those limits are learnt from its
-rejections, because they have many sources, which a user often cannot read.
+Tasks that arrive together become one job array, or several if Slurm's limits require it. The limits are inferred from
+Slurm's rejections, because they have many sources, which a user often cannot read.
 
-The spool has a folder for each array, and for each task a link to its element, which is named by the task's digest. So
-a later process finds the jobs and the results of one that was killed.
+The spool directory has a subdirectory for each array. For each task, a symlink named after the task's digest points to
+its array element. A later process can therefore find the jobs and results of one that was killed.
 """
 
 from __future__ import annotations
@@ -39,26 +39,26 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
 WORKER_MIB = 512
-"""What a job needs beside its script."""
+"""The memory that a job needs in addition to its script's."""
 POLL_S = 0.2
 POLLS_PER_QUERY = 10
 POLL_S_MAX = 3
-"""A long wait asks the controller only twice a minute."""
+"""The longest poll interval. With it, Slurm's controller is queried only twice a minute."""
 NEWS_S = 30
 _NEVER_STARTED = "left the queue before it started, as a cancelled one does"
 LATE_FILE_S = 90
-"""A client of NFS may remember for a minute that a file was missing."""
+"""How long to wait for a result file. An NFS client may cache for a minute that a file was missing."""
 LATE_JOB_S = 90
-"""A busy controller may still accept an array after sbatch has given up."""
+"""How long to wait for an array to appear, because a busy controller may accept it after sbatch has timed out."""
 TIMEOUTS_MAX = 10
-"""After so many in a row the command stops. Repeating it takes over the jobs that Slurm has accepted."""
+"""The limit on consecutive sbatch timeouts. If the command is then repeated, it adopts the jobs that Slurm accepted."""
 WINDOW_S_MAX = 300
-"""Other jobs come and go, so what a rejection has shown about the room in the queue holds no longer than this."""
+"""How long an inferred queue limit stays valid at most, because other jobs enter and leave the queue."""
 
 
 @dataclass
 class _Job:
-    """A task that somebody waits for. `place` is FOLDER/INDEX, once it is submitted."""
+    """A task that a caller is waiting for. `place` is DIRECTORY/INDEX of its array element, once submitted."""
 
     task: Task
     link: Path
@@ -79,15 +79,15 @@ class SlurmScripts(NativeScripts):
         self._began = time.monotonic()
         self._array_max = ELEMENTS_MAX
         self._limit = "throttle" if cluster.options.throttle else ""
-        """The reason for which the queue must be seen before each submission."""
+        """The name of the limit, if any, that requires querying the queue before each submission."""
         self._window = ELEMENTS_MAX
-        """The queue has room for at most so many jobs of this run, until `_window_ends_at`."""
+        """The maximum number of this run's jobs that fit into the queue. It is valid until `_window_ends_at`."""
         self._window_ends_at = 0.0
         self._paused_until = 0.0
         self._timeouts = 0
 
     async def close(self) -> None:
-        """Stop waiting. The jobs go on, so that their work is not lost."""
+        """Stop waiting. The Slurm jobs keep running, so that their work is not lost."""
         await super().close()
         if self._polling:
             self._polling.cancel()
@@ -121,7 +121,7 @@ class SlurmScripts(NativeScripts):
             while before := len(self._list_waiting()):
                 await asyncio.sleep(min(POLL_S_MAX, POLL_S + (time.monotonic() - began) / 200))
                 is_complete = len(self._list_waiting()) <= before
-                if time.monotonic() > self._paused_until:  # before the query, which decides about a lost array
+                if time.monotonic() > self._paused_until:  # unpause first: the query shows if an array was lost
                     self._paused_until = 0.0
                 states = await self._query() if count % POLLS_PER_QUERY == 0 and (count or self._limit) else None
                 count += 1
@@ -129,7 +129,7 @@ class SlurmScripts(NativeScripts):
                     self._check(job, states)
                 if is_complete and not (self._limit and states is None):
                     await self._fill_queue(states)
-        except Exception as fault:  # otherwise its callers would wait for ever
+        except Exception as fault:  # otherwise the callers would wait forever
             for job in self._list_waiting():
                 job.end.set_exception(fault)
 
@@ -173,19 +173,19 @@ class SlurmScripts(NativeScripts):
             return []
         jobs = self._list_unsubmitted()
         room = self._window - queued
-        if room < min(len(jobs), self._window / 4):  # many small arrays would burden the controller
+        if room < min(len(jobs), self._window / 4):  # many small arrays would overload the controller
             return []
         return jobs[: min(room, self._array_max)]
 
     async def _submit(self, jobs: list[_Job]) -> str:
-        """Submit the jobs as one array, and return its id. After NoResponse they keep their places."""
+        """Submit the jobs as one array, and return its id. After NoResponse they still count as submitted."""
         cluster = self._cluster
         cluster.spool.mkdir(mode=0o700, exist_ok=True)
         folder = Path(tempfile.mkdtemp(prefix="array-", dir=cluster.spool))
         variables = {"XDG_CACHE_HOME": str(cache_folder().parent), "QUORATE_RUNTIMES": str(self.store.folder.parent)}
         tasks = [job.task for job in jobs]
         (folder / worker.BATCH).write_bytes(pickle.dumps(worker.Batch(tasks, variables, cluster.needs_walls)))
-        for index, job in enumerate(jobs):  # before sbatch, so that no job can be forgotten
+        for index, job in enumerate(jobs):  # link before sbatch, so that a crash cannot lose a job
             job.place = folder / str(index)
             job.link.unlink(missing_ok=True)
             job.link.symlink_to(job.place.relative_to(cluster.spool))
@@ -203,7 +203,7 @@ class SlurmScripts(NativeScripts):
             raise
 
     async def _learn_limit(self, fault: LimitReached, count: int, queued: int) -> None:
-        """Record that Slurm has rejected `count` more jobs. Raise the `fault` if waiting cannot help."""
+        """Record that Slurm has rejected `count` more jobs. Re-raise `error` if waiting cannot help."""
         if fault.limit == ARRAY_LIMIT:
             if count == 1:
                 raise fault
@@ -218,7 +218,7 @@ class SlurmScripts(NativeScripts):
         self._window_ends_at = time.monotonic() + min(WINDOW_S_MAX, (time.monotonic() - self._began) / 2)
 
     async def _query(self) -> dict[tuple[str, int], JobState] | None:
-        """Return the states of the jobs, or None while the controller is down, which does not stop them."""
+        """Return the states of the jobs, or None while the controller is down. The jobs keep running then."""
         try:
             states = await asyncio.to_thread(commands.list_jobs, self._cluster.name, self._cluster.options.clusters)
         except WorldError as fault:
@@ -247,21 +247,21 @@ class SlurmScripts(NativeScripts):
         with contextlib.suppress(OSError, msgspec.MsgspecError):
             seen = job.place.with_suffix(".glimpse").read_bytes()
             self.glimpses[job.task.id] = msgspec.msgpack.decode(seen, type=Glimpse)
-        # Slurm signals all processes of a job that it ends, so such an end may not be the script's own.
+        # Slurm signals all processes of a job that it stops, so a death by signal may not be the script's own result.
         if result and not result.done.failure and result.done.exit_code < 128:
             self._deliver(job, job.place, result)
         elif states is not None:
             self._judge(job, job.place, states.get((job.place.parent.name, int(job.place.name))), result)
 
     def _judge(self, job: _Job, place: Path, listed: JobState | None, result: worker.NodeResult | None) -> None:
-        """Follow a job that has no sure result. Its end must be seen twice, because Slurm may yet requeue it."""
+        """Track a job without a reliable result. Its end must be seen twice, because Slurm may still requeue it."""
         earlier, job.seen = job.seen, listed or job.seen
         if listed and listed.state not in ENDS:
             if earlier and earlier.state != listed.state == "PENDING":
                 self._cluster.progress("slurm", f"job {listed.job} was requeued ({listed.reason}), and starts again")
             job.ended_at = 0.0
             job.is_adopted = False
-        elif job.is_adopted:  # it has failed before this command, or was never accepted, so it is submitted again
+        elif job.is_adopted:  # it failed before this command started, or was never accepted: resubmit it
             if not self._paused_until:
                 job.place = job.seen = None
                 job.is_adopted = False
@@ -271,7 +271,7 @@ class SlurmScripts(NativeScripts):
             state = listed.state if listed else ""
             if job.seen and not listed:
                 state = commands.recall_state(job.seen.job, self._cluster.name, self._cluster.options.clusters)
-            # Slurm keeps no record of an element that is cancelled while it waits. A listing refreshes NFS's cache.
+            # Slurm keeps no record of an element that is cancelled while pending. listdir refreshes the NFS cache.
             if not (state or result) and f"{place.name}.log" not in os.listdir(place.parent):
                 state = _NEVER_STARTED
             may_be_complete = state in ("COMPLETED", "")
@@ -285,7 +285,7 @@ class SlurmScripts(NativeScripts):
         self._cluster.sandboxes.add(result.sandbox)
         if result.processor and result.processor.status is RunStatus.SUCCESS:
             self._cluster.processors.append(result.processor)
-        if result.done.status is not RunStatus.SUCCESS:  # higher limits may give another end
+        if result.done.status is not RunStatus.SUCCESS:  # do not reuse a failure: higher limits may fix it
             job.link.unlink(missing_ok=True)
         if job.task.result_folder and place.with_suffix(".files").exists():
             shutil.copytree(place.with_suffix(".files"), job.task.result_folder, dirs_exist_ok=True)
@@ -293,7 +293,7 @@ class SlurmScripts(NativeScripts):
 
 
 def _identify(task: Task) -> str:
-    """Return a digest of all that a successful result depends on. A first run is observed; a confirmation is not."""
+    """Return a digest of all inputs of a successful result. `is_observed` separates a first run from its rerun."""
     large = [(file.path, file.size_bytes, file.modified_ns) for file in task.local_files]
     limits = (task.limits.memory_bytes, task.limits.cpu_cores, task.limits.disk_bytes)
     given = (task.digest, task.entry, task.args, task.stdin, task.workspace, large, limits, task.is_observed)

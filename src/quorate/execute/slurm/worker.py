@@ -1,7 +1,7 @@
 """Runs one task of a batch on a compute node: `python -m quorate.execute.slurm.worker FOLDER`.
 
-The folder has the file BATCH. Element N writes `N.glimpse` while it runs, and at last `N.result`. A requeued job
-simply starts again. Only the user can write to the folder, so the batch may be a pickle, which stores each file once.
+The directory contains the file BATCH. Element N writes its progress to `N.glimpse`, and finally `N.result`. A requeued
+job starts again. BATCH is a pickle, which stores each file once. That is safe because only the user can write there.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ GLIMPSE_S = 2
 
 
 class Batch(NamedTuple):
-    """The `variables` locate the user's packages, even if Slurm exports none."""
+    """The tasks of one array. The environment `variables` locate the user's packages, even if Slurm exports none."""
 
     tasks: list[Task]
     variables: dict[str, str]
@@ -40,10 +40,8 @@ class Batch(NamedTuple):
 
 
 class NodeResult(msgspec.Struct, frozen=True):
-    """How a task ended, and the back end that ran it. Its large files are in the folder `N.files`.
-
-    The first element of an array also tests its `processor`.
-    """
+    """How a task ended, and the back end that ran it. Its large files are in the directory `N.files`. `processor` is
+    the result of `make_processor_task`, which only the first element of an array runs."""
 
     done: Execution
     sandbox: str

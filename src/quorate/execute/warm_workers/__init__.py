@@ -1,2 +1,2 @@
-"""A warm worker is a jailed worker that has one model or one function, and stays warm for one requester. That of a
-function is a fork of one of the `templates`, which may run in the native `lane`. Begin at `engine`."""
+"""Warm workers are jailed processes that keep one model or function loaded for one requester. A function's worker is
+forked from one of the `templates`, which may run in the native sandbox (`lane`). Start reading at `engine`."""

@@ -1,4 +1,4 @@
-"""The engine for warm workers. It passes all other tasks on. No worker exists before the first job that needs one."""
+"""The engine for warm workers, which it starts on demand. It passes all other tasks to another engine."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ POLL_S = 0.1
 
 
 class WithWarmWorkers:
-    """An `Engine`. It has as many workers of all `kinds` together as `settings` has slots."""
+    """An `Engine` that runs the tasks of `kinds` in warm workers, at most `settings.slots` of them in total."""
 
     def __init__(
         self, others: Engine, settings: PoolSettings, *kinds: type[WarmWorker], cores: CoreLimit = NO_CORE_LIMIT
@@ -57,7 +57,7 @@ class WithWarmWorkers:
             await _stop(self._runs.pop(task.id))
 
     def is_running(self, task_id: bytes) -> bool:
-        """Loading counts as compiling does: the clock of the run starts after it."""
+        """Return whether the run has started. Like compiling, loading happens before the run's timer starts."""
         worker = self._busy.get(task_id)
         return worker.is_loaded if worker else self._others.is_running(task_id)
 
@@ -95,7 +95,7 @@ class WithWarmWorkers:
 
 
 async def _within_fuel(work: asyncio.Future[Execution], worker: WarmWorker, paid_ms: int) -> Execution:
-    """The fuel of a job bounds its bill. So a run that needs more processor time is stopped, and gives no result."""
+    """Await `work`. Fuel limits a job's bill, so a run that needs more processor time is stopped with no result."""
     is_stopped = False
     while not work.done():
         await asyncio.wait([work], timeout=POLL_S)
@@ -105,13 +105,13 @@ async def _within_fuel(work: asyncio.Future[Execution], worker: WarmWorker, paid
     ran = work.result()
     if not is_stopped and ran.cpu_ms <= paid_ms:
         return ran
-    worker.end()  # loading computes all that is constant, and a warm worker would give it to the next job unpaid
+    worker.end()  # loading precomputes constants, which the next job would otherwise get without paying
     return msgspec.structs.replace(
         ran, status=RunStatus.OUT_OF_FUEL, exit_code=0, output=b"", log=b"", cpu_ms=max(paid_ms, ran.cpu_ms)
     )
 
 
 async def _stop(running: asyncio.Task[Execution]) -> None:
-    if not running.cancelling():  # a second time would interrupt the wait for its process
+    if not running.cancelling():  # a second cancel would interrupt the wait for its process
         running.cancel()
     await asyncio.wait([running])
