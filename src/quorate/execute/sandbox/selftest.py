@@ -74,9 +74,9 @@ async def probe_traced_walls(supervisors: JailSupervisors, base: Path, python: J
     supervisors.layers = tuple(done.output.decode(errors="replace").split())
     supervisors.layers += () if choose_own_backend().is_unconfined else ("landlock",)
     if lacking := [layer for layer in TRACED_LAYERS if layer not in supervisors.layers]:
-        said = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
-        said = said or f"it ended with {done.status.replace('_', ' ')}"
-        return f"the self-test did not find these layers of protection: {', '.join(lacking)} ({said})"
+        detail = done.log.decode(errors="replace").strip().rpartition("\n")[2][:200]
+        detail = detail or f"it ended with {done.status.replace('_', ' ')}"
+        return f"the self-test did not find these layers of protection: {', '.join(lacking)} ({detail})"
     return ""
 
 

@@ -94,8 +94,8 @@ class JailSupervisors:
         """The control group that the operator delegated, or None if there is no usable one."""
         try:
             return cgroups.delegated_group()
-        except (UnsupportedMachine, OSError) as fault:
-            logging.getLogger("quorate.node").warning("jails get no control group: %s", fault)
+        except (UnsupportedMachine, OSError) as error:
+            logging.getLogger("quorate.node").warning("jails get no control group: %s", error)
             return None
 
     async def _run(
@@ -113,11 +113,11 @@ class JailSupervisors:
         """
         was_held = False
 
-        def on_news(news: messages.JailNews) -> None:
+        def on_news(report: messages.JailNews) -> None:
             """Forward a progress report, and remember whether the CPU limit has slowed the run."""
             nonlocal was_held
-            was_held = news.was_held
-            watch(news.glimpse)
+            was_held = report.was_held
+            watch(report.glimpse)
 
         # An image's base directory holds untrusted files, so bubblewrap must not be taken from there.
         backend = JailBackend("") if self.is_traced else find_backend(None if command.image else base)
@@ -133,7 +133,7 @@ class JailSupervisors:
         base: Path,
         order: messages.ToSupervisor,
         form: type[Expected],
-        on_news: NewsHandler = lambda news: None,
+        on_news: NewsHandler = lambda report: None,
         group: Path | None = None,
     ) -> Expected:
         """Start a supervisor process to run a sandbox or unpack an image, as `order` requests, and return its response.
@@ -146,19 +146,19 @@ class JailSupervisors:
             try:
                 _send_handles(channel.socket, order)
                 channel.send(order)  # a failing supervisor reports its error without reading this
-                while isinstance(answer := await channel.receive(messages.FromSupervisor), messages.JailNews):
-                    on_news(answer)
-            except ConnectionError as fault:
-                raise WorldError(f"the jail's supervisor process did not respond: {fault}") from None
+                while isinstance(response := await channel.receive(messages.FromSupervisor), messages.JailNews):
+                    on_news(response)
+            except ConnectionError as error:
+                raise WorldError(f"the jail's supervisor process did not respond: {error}") from None
             finally:
                 await _close_and_wait(channel.socket)
-        if isinstance(answer, form):
-            return answer
-        if isinstance(answer, frames.RefusedTask):
-            raise task_frames.refusal(answer)
+        if isinstance(response, form):
+            return response
+        if isinstance(response, frames.RefusedTask):
+            raise task_frames.refusal(response)
         raise WorldError(
-            answer.reason
-            if isinstance(answer, messages.SupervisorBroke)
+            response.reason
+            if isinstance(response, messages.SupervisorBroke)
             else "the jail's supervisor process did not respond"
         )
 

@@ -64,8 +64,8 @@ def _create_folder() -> Path:
             if disk_tree.can_replace_memory(top / "tree"):
                 return top
             _remove(top)
-    said = "no temporary directory is on a local file system that has room and allows programs"
-    raise UnsupportedMachine(said, fix=f"set TMPDIR to one, with a path of at most {PATH_BYTES_MAX} characters")
+    message = "no temporary directory is on a local file system that has room and allows programs"
+    raise UnsupportedMachine(message, fix=f"set TMPDIR to one, with a path of at most {PATH_BYTES_MAX} characters")
 
 
 def _remove_abandoned(place: Path) -> None:

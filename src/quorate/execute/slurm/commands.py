@@ -73,8 +73,8 @@ def parse_options(text: str) -> Options:
         words = shlex.split(text)
         _refuse_reserved(words)
         known, others = parser.parse_known_args(words)
-    except (ValueError, argparse.ArgumentError) as fault:
-        raise InvalidField(f"the options cannot be parsed: {fault}", field="slurm", fix="correct them") from None
+    except (ValueError, argparse.ArgumentError) as error:
+        raise InvalidField(f"the options cannot be parsed: {error}", field="slurm", fix="correct them") from None
     if not re.fullmatch("(%[1-9][0-9]*)?", known.array):
         fix = "let --seeds or --each make the array; --array=%2 runs at most two jobs at once"
         raise InvalidField("Quorate numbers its jobs itself, so --array takes only a throttle", field="slurm", fix=fix)
@@ -92,11 +92,11 @@ def _refuse_reserved(words: Sequence[str]) -> None:
 def submit_array(command: Sequence[str], folder: Path, count: int, name: str, options: Options) -> str:
     """Submit an array that runs `command` `count` times in `folder`, and return its id. Raises WorldError."""
     # With --wrap first, sbatch rejects a stray argument instead of treating it as the script.
-    words = [f"--wrap=exec {shlex.join(command)}", "--parsable", "--requeue", *options.others]
-    words += [f"--array=0-{count - 1}{options.throttle}", f"--job-name={name}", f"--chdir={folder}"]
-    words += ["--output=%a.log", "--error=%a.log"]
+    args = [f"--wrap=exec {shlex.join(command)}", "--parsable", "--requeue", *options.others]
+    args += [f"--array=0-{count - 1}{options.throttle}", f"--job-name={name}", f"--chdir={folder}"]
+    args += ["--output=%a.log", "--error=%a.log"]
     fix = "correct --slurm, --memory-mib or --cores, and run the command again"
-    answer = _call("sbatch", words, options.clusters, fix)
+    answer = _call("sbatch", args, options.clusters, fix)
     if not (found := re.search(r"(?m)^\d+(?=;|$)", answer)):
         raise WorldError(f"sbatch has submitted nothing: {_shorten(answer)}", field="slurm", fix="correct --slurm")
     return found[0]
@@ -112,8 +112,8 @@ def add_resources(options: Options, cores: int, memory_mib: int) -> Options:
 
 def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
     """Return the user's jobs with this name, keyed by directory name and array index. Raises WorldError."""
-    words = ["--all", "--array", "--noheader", "--states=all", "--format=%K|%F|%T|%r|%Z", *_select(name)]
-    listing = _call("squeue", words, clusters, "correct --slurm, or try again later")
+    args = ["--all", "--array", "--noheader", "--states=all", "--format=%K|%F|%T|%r|%Z", *_select(name)]
+    listing = _call("squeue", args, clusters, "correct --slurm, or try again later")
     rows = re.findall(r"(?m)^(\d+)\|(\d+)\|(\w+)\|([^|\n]*)\|(.*)$", listing)
     return {
         (Path(folder).name, int(index)): JobState(f"{array}_{index}", state, _shorten(reason))
@@ -123,15 +123,15 @@ def list_jobs(name: str, clusters: str) -> dict[tuple[str, int], JobState]:
 
 def has_queued_jobs(clusters: str) -> bool:
     """Return whether the user has any pending or running job. Raises WorldError."""
-    words = ["--all", "--noheader", "--format=%F", f"--user={os.getuid()}"]
-    return bool(re.search(r"(?m)^\d", _call("squeue", words, clusters)))
+    args = ["--all", "--noheader", "--format=%F", f"--user={os.getuid()}"]
+    return bool(re.search(r"(?m)^\d", _call("squeue", args, clusters)))
 
 
 def recall_state(job: str, name: str, clusters: str) -> str:
     """Return the state of a job that has left the queue, or "" if the cluster has no job accounting."""
-    words = ["--allocations", "--noheader", "--parsable2", "--format=State", f"--jobs={job}", *_select(name)]
+    args = ["--allocations", "--noheader", "--parsable2", "--format=State", f"--jobs={job}", *_select(name)]
     with contextlib.suppress(WorldError, IndexError):
-        return _call("sacct", words, clusters).split()[0]
+        return _call("sacct", args, clusters).split()[0]
     return ""
 
 
@@ -144,15 +144,15 @@ def _select(name: str) -> list[str]:
     return [f"--user={os.getuid()}", f"--name={name}"]
 
 
-def _call(program: str, words: Sequence[str], clusters: str, fix: str = "try again later") -> str:
+def _call(program: str, args: Sequence[str], clusters: str, fix: str = "try again later") -> str:
     # All commands must contact the cluster to which sbatch submits, but only sbatch reads both variables.
     clusters = clusters or os.environ.get("SLURM_CLUSTERS") or os.environ.get("SBATCH_CLUSTERS", "")
     if clusters:
-        words = [*words, f"--clusters={clusters}"]
+        args = [*args, f"--clusters={clusters}"]
     variables = {name: value for name, value in os.environ.items() if not name.startswith(_HARMFUL_VARIABLES)}
     try:
         done = subprocess.run(
-            [program, *words], stdin=subprocess.DEVNULL, capture_output=True, env=variables, timeout=COMMAND_S
+            [program, *args], stdin=subprocess.DEVNULL, capture_output=True, env=variables, timeout=COMMAND_S
         )
     except FileNotFoundError:
         fix = "use a login node of the cluster, and put Slurm on the PATH in its ~/.bashrc"

@@ -75,7 +75,7 @@ class SlurmScripts(NativeScripts):
         self._cluster = cluster
         self._jobs: list[_Job] = []
         self._polling: asyncio.Task[None] | None = None
-        self._news = ("", time.monotonic())
+        self._last_report = ("", time.monotonic())
         self._began = time.monotonic()
         self._array_max = ELEMENTS_MAX
         self._limit = "throttle" if cluster.options.throttle else ""
@@ -120,18 +120,18 @@ class SlurmScripts(NativeScripts):
         try:
             while before := len(self._list_waiting()):
                 await asyncio.sleep(min(POLL_S_MAX, POLL_S + (time.monotonic() - began) / 200))
-                is_complete = len(self._list_waiting()) <= before
+                is_settled = len(self._list_waiting()) <= before
                 if time.monotonic() > self._paused_until:  # unpause first: the query shows if an array was lost
                     self._paused_until = 0.0
                 states = await self._query() if count % POLLS_PER_QUERY == 0 and (count or self._limit) else None
                 count += 1
                 for job in self._list_waiting():
                     self._check(job, states)
-                if is_complete and not (self._limit and states is None):
+                if is_settled and not (self._limit and states is None):
                     await self._fill_queue(states)
-        except Exception as fault:  # otherwise the callers would wait forever
+        except Exception as error:  # otherwise the callers would wait forever
             for job in self._list_waiting():
-                job.end.set_exception(fault)
+                job.end.set_exception(error)
 
     async def _fill_queue(self, states: dict[tuple[str, int], JobState] | None) -> None:
         """Submit as many of the waiting tasks as the known limits allow."""
@@ -149,14 +149,14 @@ class SlurmScripts(NativeScripts):
                 arrays[await self._submit(jobs)] = len(jobs)
                 queued += len(jobs)
                 self._timeouts = 0
-            except LimitReached as fault:
-                await self._learn_limit(fault, len(jobs), queued)
+            except LimitReached as error:
+                await self._learn_limit(error, len(jobs), queued)
                 count_max = len(jobs) // 2
-            except NoResponse as fault:
+            except NoResponse as error:
                 self._timeouts += 1
                 if self._timeouts > TIMEOUTS_MAX:
                     raise
-                self._cluster.progress("slurm", f"{fault.message}; looking for the jobs before submitting them again")
+                self._cluster.progress("slurm", f"{error.message}; looking for the jobs before submitting them again")
                 self._paused_until = time.monotonic() + LATE_JOB_S
                 for job in jobs:
                     job.is_adopted = True
@@ -194,26 +194,26 @@ class SlurmScripts(NativeScripts):
         command = (sys.executable, "-P", "-m", worker.__name__, str(folder))
         try:
             return await asyncio.to_thread(commands.submit_array, command, folder, len(jobs), cluster.name, options)
-        except WorldError as fault:
-            if not isinstance(fault, NoResponse):
+        except WorldError as error:
+            if not isinstance(error, NoResponse):
                 for job in jobs:
                     job.place = None
                     job.link.unlink(missing_ok=True)
                 shutil.rmtree(folder)
             raise
 
-    async def _learn_limit(self, fault: LimitReached, count: int, queued: int) -> None:
+    async def _learn_limit(self, error: LimitReached, count: int, queued: int) -> None:
         """Record that Slurm has rejected `count` more jobs. Re-raise `error` if waiting cannot help."""
-        if fault.limit == ARRAY_LIMIT:
+        if error.limit == ARRAY_LIMIT:
             if count == 1:
-                raise fault
+                raise error
             self._array_max = count // 2
             return
         # The limit may be 0, unless Slurm has accepted a job of this run, or other jobs explain the rejection.
-        may_be_zero = count == 1 and not (queued or self._cluster.sandboxes or fault.limit == CLUSTER_LIMIT)
+        may_be_zero = count == 1 and not (queued or self._cluster.sandboxes or error.limit == CLUSTER_LIMIT)
         if may_be_zero and not await asyncio.to_thread(commands.has_queued_jobs, self._cluster.options.clusters):
-            raise fault
-        self._limit = fault.limit
+            raise error
+        self._limit = error.limit
         self._window = queued + count - 1
         self._window_ends_at = time.monotonic() + min(WINDOW_S_MAX, (time.monotonic() - self._began) / 2)
 
@@ -221,21 +221,21 @@ class SlurmScripts(NativeScripts):
         """Return the states of the jobs, or None while the controller is down. The jobs keep running then."""
         try:
             states = await asyncio.to_thread(commands.list_jobs, self._cluster.name, self._cluster.options.clusters)
-        except WorldError as fault:
+        except WorldError as error:
             if not (self._cluster.sandboxes or self._window_ends_at or any(job.place for job in self._jobs)):
                 raise  # Slurm has never responded, so an option such as -M may be wrong
-            self._tell(f"{fault.message}; still waiting")
+            self._report(f"{error.message}; still waiting")
             return None
         active = (one for one in states.values() if one.state not in ENDS)
         counts = Counter(one.state.lower() + (f" ({one.reason})" if one.reason != "None" else "") for one in active)
         if self._limit:
             counts.update(f"waiting for room in the queue ({self._limit})" for _ in self._list_unsubmitted())
-        self._tell(", ".join(f"{plural(count, 'job')} {text}" for text, count in sorted(counts.items())))
+        self._report(", ".join(f"{plural(count, 'job')} {text}" for text, count in sorted(counts.items())))
         return states
 
-    def _tell(self, line: str) -> None:
-        if line and line != self._news[0] and time.monotonic() > self._news[1] + NEWS_S:
-            self._news = (line, time.monotonic())
+    def _report(self, line: str) -> None:
+        if line and line != self._last_report[0] and time.monotonic() > self._last_report[1] + NEWS_S:
+            self._last_report = (line, time.monotonic())
             self._cluster.progress("slurm", line)
 
     def _check(self, job: _Job, states: dict[tuple[str, int], JobState] | None) -> None:
@@ -251,9 +251,9 @@ class SlurmScripts(NativeScripts):
         if result and not result.done.failure and result.done.exit_code < 128:
             self._deliver(job, job.place, result)
         elif states is not None:
-            self._judge(job, job.place, states.get((job.place.parent.name, int(job.place.name))), result)
+            self._track_job(job, job.place, states.get((job.place.parent.name, int(job.place.name))), result)
 
-    def _judge(self, job: _Job, place: Path, listed: JobState | None, result: worker.NodeResult | None) -> None:
+    def _track_job(self, job: _Job, place: Path, listed: JobState | None, result: worker.NodeResult | None) -> None:
         """Track a job without a reliable result. Its end must be seen twice, because Slurm may still requeue it."""
         earlier, job.seen = job.seen, listed or job.seen
         if listed and listed.state not in ENDS:
@@ -279,7 +279,7 @@ class SlurmScripts(NativeScripts):
                 self._deliver(job, place, result)
             elif not may_be_complete or time.monotonic() > job.ended_at + LATE_FILE_S:
                 job.link.unlink(missing_ok=True)
-                job.end.set_exception(_explain(job.seen, state, place))
+                job.end.set_exception(_make_job_error(job.seen, state, place))
 
     def _deliver(self, job: _Job, place: Path, result: worker.NodeResult) -> None:
         self._cluster.sandboxes.add(result.sandbox)
@@ -300,15 +300,15 @@ def _identify(task: Task) -> str:
     return digest("slurm task", msgspec.msgpack.encode(given)).hex()
 
 
-def _explain(seen: JobState | None, state: str, place: Path) -> WorldError:
-    said = f"Slurm's job {seen.job}" if seen else "Slurm's job"
-    said += f" ended as {state}" if state in ENDS else f" {state or 'has ended'}"
-    said += f" ({seen.reason})" if seen and seen.state == state and seen.reason != "None" else ""
+def _make_job_error(seen: JobState | None, state: str, place: Path) -> WorldError:
+    message = f"Slurm's job {seen.job}" if seen else "Slurm's job"
+    message += f" ended as {state}" if state in ENDS else f" {state or 'has ended'}"
+    message += f" ({seen.reason})" if seen and seen.state == state and seen.reason != "None" else ""
     change = ENDS.get(state, "")
     try:
         last_line = place.with_suffix(".log").read_text(errors="replace").strip().rpartition("\n")[2]
-        said += f": {printable(last_line[:300])}" if last_line else ""
+        message += f": {printable(last_line[:300])}" if last_line else ""
     except OSError:
         if state in ("FAILED", "COMPLETED", ""):
             change = f"check that the compute nodes can write to {os.path.dirname(place.parent)}"
-    return WorldError(said, fix=f"{change and f'{change}, and '}repeat the command; only what is missing runs again")
+    return WorldError(message, fix=f"{change and f'{change}, and '}repeat the command; only what is missing runs again")

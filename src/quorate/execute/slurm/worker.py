@@ -50,8 +50,8 @@ class NodeResult(msgspec.Struct, frozen=True):
 
 async def _run(batch: Batch, place: Path) -> NodeResult:
     if batch.needs_walls and choose_own_backend().is_unconfined:
-        said = "it has neither user namespaces nor Landlock, so a malicious script could reach your files"
-        raise PolicyRefused(said, fix="read its code, and add --allow weak-sandbox")
+        message = "it has neither user namespaces nor Landlock, so a malicious script could reach your files"
+        raise PolicyRefused(message, fix="read its code, and add --allow weak-sandbox")
     task = batch.tasks[int(place.name)]
     if task.result_folder:
         shutil.rmtree(files := place.with_suffix(".files"), ignore_errors=True)
@@ -78,8 +78,8 @@ def main(folder: Path) -> None:
     os.environ.update(batch.variables)
     try:
         result = asyncio.run(_run(batch, place))
-    except QuorateError as fault:
-        done = Execution(status=RunStatus.WORKER_DEATH, failure=f"the node {os.uname().nodename} failed: {fault}")
+    except QuorateError as error:
+        done = Execution(status=RunStatus.WORKER_DEATH, failure=f"the node {os.uname().nodename} failed: {error}")
         result = NodeResult(done, choose_own_backend().name)
     with open_replacement(place.with_suffix(".result")) as file:
         file.write(msgspec.msgpack.encode(result))

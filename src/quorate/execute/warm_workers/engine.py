@@ -50,8 +50,8 @@ class WithWarmWorkers:
         try:
             await asyncio.wait([running])
             return Execution(status=RunStatus.CANCELLED) if running.cancelled() else running.result()
-        except (UnsupportedMachine, OSError) as fault:
-            log.error("no worker for %s: %s", task.id.hex()[:8], fault)
+        except (UnsupportedMachine, OSError) as error:
+            log.error("no worker for %s: %s", task.id.hex()[:8], error)
             return Execution(status=RunStatus.WORKER_DEATH)
         finally:
             await _stop(self._runs.pop(task.id))
