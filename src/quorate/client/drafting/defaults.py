@@ -1,7 +1,7 @@
-"""Chooses what the user of `quorate run` did not say: limits, budget and proof.
+"""Chooses the limits, budget and proof method that the user of `quorate run` did not set.
 
-The builder first fills in what everyday work needs, and notes in the draft what was left open. `Client.fit` then lowers
-those values to what the network allows, what its providers offer, and what the budget buys.
+The builder fills in generous defaults, and records their names in `Draft.left_open`. `Client.fit` then lowers those
+values to what the network allows, what its providers offer, and what the budget buys.
 """
 
 from __future__ import annotations
@@ -45,26 +45,23 @@ BUILD_MS, BUILT_BYTES_PER_MS = 60_000, 5
 WHEEL_BYTES_PER_MS = 500
 MEMORY_BYTES = 1024 * MIB
 FUEL = 10**13
-"""20 to 40 minutes of computing. So an endless loop runs out of fuel, which is a vote, before its hour is over."""
+"""20 to 40 minutes of computing, so an endless loop ends by fuel, on which providers can agree, and not by timeout."""
 FUEL_PER_MS_FAST, FUEL_PER_MS_SLOW = 10**7, 3 * 10**6
 BUDGET_PER_MEGA_FUEL_MICRO = 50
-"""The default budget of a job that asks for more time or fuel grows at this rate: a little more than four providers of
-a local network ask."""
+"""The default budget's rate for a job that requests more time or fuel: slightly above four local providers' price."""
 SMALL_HOLD_MICRO, HOLDS_AT_ONCE = 100_000, 4
-"""A hold that shrinks leaves room for so many jobs, unless it would get smaller than this."""
+"""A hold (the credits reserved for a job) shrinks to 1 / HOLDS_AT_ONCE of the balance, but not below this amount."""
 PADDED_LIMITS = {"fuel": 1 << 34, "output_bytes": 64 * KIB}
-"""A padded job pays for all of its fuel, and each member sends all of its output."""
+"""Low defaults, because a padded job pays for its whole fuel limit, and each member sends the whole output limit."""
 
 
 class AskedLimits(NamedLimits, frozen=True, kw_only=True):
-    """The limits that a user named, with the defaults that follow from them."""
+    """The limits that a user set, with the defaults that follow from them."""
 
     def filled(self, elements: int) -> ResourceLimits:
-        """Return the limits that the user has named, with everyday defaults for the others.
-
-        More time brings more fuel, and more fuel brings more time.
-        """
-        ResourceLimits(**self.named)  # refuses what is no limit
+        """Return the user's limits, with defaults for the others. Raising time or fuel also raises the other's
+        default."""
+        ResourceLimits(**self.named)  # validates the values
         usual = {
             "memory_bytes": MEMORY_BYTES,
             "fuel": max(FUEL, min(DAY_MS, self.run_ms or 0) * FUEL_PER_MS_FAST) // elements,
@@ -74,11 +71,9 @@ class AskedLimits(NamedLimits, frozen=True, kw_only=True):
         return ResourceLimits(**(usual | self.named))
 
     def of_model(self) -> AskedLimits:
-        """Give the job of a model a short time, and only the fuel for that time.
-
-        Its one provider reports what it has used and nobody checks that, so the fuel is what a liar can charge.
-        """
-        ResourceLimits(**self.named)  # refuses what is no limit
+        """Return the limits for a model's job: a short time, and only the fuel for that time. Its single provider
+        reports its usage unchecked, so the fuel limit bounds what a dishonest provider can charge."""
+        ResourceLimits(**self.named)  # validates the values
         run_ms = self.run_ms or min(DAY_MS, max(DEFAULT_LIMITS.run_ms, (self.fuel or 0) // FUEL_PER_MS_SLOW))
         return msgspec.structs.replace(self, run_ms=run_ms, fuel=self.fuel or min(DAY_MS, run_ms) * FUEL_PER_CPU_MS)
 
@@ -89,14 +84,12 @@ class AskedLimits(NamedLimits, frozen=True, kw_only=True):
 
 
 class Fitted(NamedTuple):
-    """A draft that fits the network, and its quote."""
-
     draft: Draft
     quote: Quote
 
 
 def preparation_ms(program: Program, module: bytes) -> int:
-    """What the transfer clock allows a provider for fetching and preparing the packages or the image of a program."""
+    """Return the time that a provider gets to download and prepare a program's packages or image."""
     if not (module and kind_of(program).has_wheels):
         return kind_of(program).estimate_unpacking_ms(module)
     fetch_ms = sum(package.size_bytes for package in lock_of(module).packages) // WHEEL_BYTES_PER_MS
@@ -111,7 +104,7 @@ def list_build_times_ms(program: Program, module: bytes) -> list[int]:
 
 
 def processor_ms_of_run(draft: Draft) -> int:
-    """About what limits and budget leave each run, at the prices of a local network."""
+    """Estimate the processor time that the limits and budget allow each run, at the prices of a local network."""
     most = [draft.limits.run_ms, draft.limits.fuel // FUEL_PER_CPU_MS]
     if not draft.is_here:
         fuel = draft.budget_micro * MEGA_FUEL // BUDGET_PER_MEGA_FUEL_MICRO * QUORUM.replicas
@@ -125,13 +118,13 @@ def within_caps(draft: Draft, caps: JobLimits) -> Draft:
 
 
 def least_demanding(draft: Draft) -> Draft:
-    """A draft whose quote lists every provider that could run the job."""
+    """Return a minimal version of the draft, whose quote lists every provider that could run the job."""
     small = _lowered(draft, memory_bytes=1, fuel=1)
     return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
 async def quote_variants(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]]) -> list[tuple[Draft, Quote]]:
-    """Ask who offers each variant. If every provider offers the first, `best_offered` takes it whatever follows."""
+    """Get a quote for each variant. Stop early if every provider offers the first, as `best_offered` then picks it."""
     quotes: list[tuple[Draft, Quote]] = []
     for variant in draft.variants:
         quotes.append((variant, await quote(least_demanding(variant))))
@@ -141,16 +134,16 @@ async def quote_variants(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]
 
 
 def best_offered(variants: Sequence[tuple[Draft, Sequence[OfferLine]]]) -> tuple[Draft, Sequence[OfferLine]]:
-    """The first variant that enough operators offer, or else the one that most do. If nobody offers any, it is the
-    last, which is the quickest to install."""
+    """Return the first variant that enough operators offer, or else the most widely offered. If none is offered, return
+    the last, which is the quickest to install."""
     enough = _enough(method_of(variants[0][0].proof).places, [offer for _, offers in variants for offer in offers])
     best = max(variants, key=lambda variant: min(enough, _operators(variant[1])))
     return best if best[1] else variants[-1]
 
 
 def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str] = ()) -> Draft:
-    """The draft for these offers. One small provider lowers nothing: the job then runs without it. Raises
-    CohortTooLarge if the proof was left open and there are too few for a quorum. `removed` is from the quote."""
+    """Fit the draft's default limits and proof to the offers, ignoring a minority of small providers. `removed` has the
+    quote's reasons for excluding offers. Raises CohortTooLarge if too few remain for the default quorum."""
     needed = SMALL_QUORUM.replicas if draft.seeks_quorum else method_of(draft.proof).places
     is_large_image = bool(draft.local_files) and is_revised(draft.program)
     if is_large_image and _operators(offers) < needed and any(line.startswith("rule capability ") for line in removed):
@@ -161,7 +154,7 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
         draft = _sized(draft, offers, _enough(needed, offers))
         offers = _covering(draft, offers)
     if not offers:
-        return draft  # its own quote says why nobody fits
+        return draft  # the draft's quote will explain why no provider fits
     if draft.seeks_quorum and _is_pair_left(offers, removed):
         draft = dataclasses.replace(draft, proof=PAIR)
     elif draft.seeks_quorum:
@@ -173,25 +166,25 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
 
 
 def select_usable_offers(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
-    """Return the offers that cover the limits of the draft, and that the node will not leave out as too dear."""
+    """Return the offers that cover the draft's limits, and that the node will not exclude as too expensive."""
     covering = _covering(draft, offers)
     return _fairly_priced(draft, covering) if covering else []
 
 
 def within_balance(fitted: Fitted, free_micro: int) -> Draft:
-    """The draft with less fuel, so that free credits cover its hold. The budget stays: it is part of the fingerprint,
-    and the balance may be another when the user asks again under the same key."""
+    """Lower the draft's fuel so that the free credits cover its hold. The budget is unchanged: it is part of the
+    draft's fingerprint, which must stay the same for a retry with the same idempotency key but another balance."""
     draft, quote = fitted
     hold_micro = max(free_micro // HOLDS_AT_ONCE, min(free_micro, SMALL_HOLD_MICRO)) - quote.bond_micro
-    if hold_micro < quote.least_micro + quote.attempts_micro:  # it can only wait for the credits of other jobs
+    if hold_micro < quote.least_micro + quote.attempts_micro:  # it must wait for other jobs to free credits
         hold_micro = SMALL_HOLD_MICRO
     fuel = _fuel_bought(dataclasses.replace(draft, budget_micro=MicroCredits(hold_micro)), quote.offers)
     return dataclasses.replace(_lowered(draft, fuel=fuel), hold="shrunk") if fuel < draft.limits.fuel else draft
 
 
 def usual_quorum(operators: int, what: str, fix: str) -> Proof:
-    """Four providers, of which three must agree. With only three operators, all three must agree. With fewer it raises
-    CohortTooLarge: only the user may decide to trust a single provider."""
+    """Return a quorum of three of four, or three of three if there are only three operators. With fewer, raise
+    CohortTooLarge, because only the user may decide to trust a single provider."""
     if operators >= SMALL_QUORUM.replicas:
         return QUORUM if operators >= QUORUM.replicas else SMALL_QUORUM
     limit = f"a quorum needs {SMALL_QUORUM.replicas}"
@@ -205,8 +198,8 @@ def usual_quorum(operators: int, what: str, fix: str) -> Proof:
 
 
 def _is_pair_left(offers: Sequence[OfferLine], removed: Sequence[str]) -> bool:
-    """Whether only two remain because at most as many have left the released engine. Two that work together cannot
-    bring this about by naming an engine of their own, because the others then still run the released one."""
+    """Return whether only two operators remain because one or two providers no longer run the released engine. Two
+    colluders cannot cause this by declaring their own engine, as the excluded providers then run the released one."""
     left = sum(line.startswith("rule engine ") and f" it runs {RELEASED_ENGINE}," not in line for line in removed)
     return 0 < left <= _operators(offers) == PAIR.replicas
 
@@ -216,8 +209,8 @@ def _enough(needed: int, offers: Sequence[OfferLine]) -> int:
 
 
 def enough_operators(needed: int, operators: int) -> int:
-    """How many operators a default has to suit. It is more than half: otherwise a few that work together could offer
-    more than the others, and so get every place of every job."""
+    """Return how many operators must be able to meet a default. It is a majority, because otherwise a few colluders
+    could offer higher limits than the others, and so get every place in every job."""
     return max(needed, operators // 2 + 1)
 
 
@@ -231,7 +224,7 @@ def _covering(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
 
 
 def _fairly_priced(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
-    """Without the offers that the node will leave out as too dear for this much fuel."""
+    """Return the offers that the node will not exclude as too expensive for the draft's fuel."""
     mega_fuel = -(-draft.limits.fuel * draft.elements // MEGA_FUEL)
 
     def cost(offer: OfferLine) -> int:
@@ -242,8 +235,8 @@ def _fairly_priced(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]
 
 
 def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
-    """The largest draft that so many operators cover, or all of them if there are fewer. Memory and fuel are chosen
-    together, because an offer may have much of one and none of the other."""
+    """Lower the draft to the largest limits that this many `operators` cover (or all, if there are fewer). Memory and
+    fuel are chosen together, because an offer may be high in one and low in the other."""
     operators, sizes = min(operators, _operators(offers)), []
     by_fuel = sorted(offers, key=lambda offer: offer.fuel_max)
     for memory in {offer.memory_bytes_max for offer in offers}:
@@ -255,13 +248,14 @@ def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
 
 
 def _beside_fuel(offer: OfferLine) -> int:
-    """The line is of a quote for the least fuel. A function may also cost its minutes and bytes."""
+    """Return an offer's cost apart from fuel, from a quote for minimal fuel. A function may charge for time and
+    bytes."""
     is_metered = offer.per_minute_micro or offer.per_mebibyte_micro
     return offer.most_micro - offer.per_mega_fuel_micro if is_metered else offer.base_micro
 
 
 def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
-    """The fuel for each run that the budget buys at the highest prices, rounded down to two digits."""
+    """Return the fuel per run that the budget buys at the highest prices, rounded down to two significant digits."""
     fixed = max(map(_beside_fuel, offers)) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
     rate = max(offer.per_mega_fuel_micro for offer in offers)
     if not rate:
@@ -274,6 +268,6 @@ def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
 
 
 def _lowered(draft: Draft, **most: int) -> Draft:
-    """Limits that the user named stay as they are."""
+    """Cap the draft's default limits at the given values. Limits that the user set are unchanged."""
     lower = {name: min(amount, getattr(draft.limits, name)) for name, amount in most.items() if name in draft.left_open}
     return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **lower))

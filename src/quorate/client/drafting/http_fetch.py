@@ -1,5 +1,5 @@
-"""Fetches an address that a job has named. The address is untrusted, so the request has no credentials, uses no proxy,
-and reaches only public addresses unless the user allows others."""
+"""Fetches a URL that a job requested. The URL is untrusted, so the request has no credentials, uses no proxy, and
+reaches only public addresses unless the user allows others."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _FIX = f"{SEND_DOWNLOAD}, or accept the result with --skip-missing"
 
 
 class Response(NamedTuple):
-    """`head` has the status line and the headers. `location` is the address to which it redirects, or empty."""
+    """An HTTP response. `head` has the status line and the headers. `location` is the redirect's URL, or empty."""
 
     url: str
     head: bytes
@@ -41,7 +41,7 @@ class Response(NamedTuple):
 
 
 def fetch(url: str, bytes_max: int, *, allows_private: bool) -> list[Response]:
-    """Return the response to `url`, and those to its redirects. Raises UnsentFiles or TooLarge."""
+    """Fetch `url`, follow its redirects, and return all responses. Raises UnsentFiles or TooLarge."""
     responses: list[Response] = []
     target = url
     for _ in range(REDIRECTS_MAX + 1):
@@ -58,7 +58,7 @@ def fetch(url: str, bytes_max: int, *, allows_private: bool) -> list[Response]:
 
 
 def is_public(text: str) -> bool:
-    """Whether this IP address is on the internet. One that stands for an IPv4 address is judged by that."""
+    """Return whether an IP address is public. For an IPv6 address that embeds an IPv4 address, check the latter."""
     address = ipaddress.ip_address(text)
     if isinstance(address, ipaddress.IPv6Address):
         translated = ipaddress.IPv4Address(address.packed[-4:]) if address in _NAT64 else None
@@ -99,7 +99,7 @@ def _connect(url: str, host: str, port: int, allows_private: bool) -> socket.soc
 
 @contextlib.contextmanager
 def _limiting_time(line: socket.socket) -> Iterator[None]:
-    """A timeout of the socket would begin anew with each byte, so a timer ends the connection."""
+    """Shut the socket down after REQUEST_SECONDS_MAX. A socket timeout would restart with each received byte."""
     has_expired = threading.Event()
 
     def expire() -> None:
@@ -108,7 +108,7 @@ def _limiting_time(line: socket.socket) -> Iterator[None]:
             duplicate.shutdown(socket.SHUT_RDWR)
 
     line.settimeout(None)
-    with line.dup() as duplicate:  # TLS takes the descriptor of `line` over
+    with line.dup() as duplicate:  # TLS detaches the descriptor from the original socket
         timer = threading.Timer(REQUEST_SECONDS_MAX, expire)
         timer.start()
         try:
@@ -121,7 +121,7 @@ def _limiting_time(line: socket.socket) -> Iterator[None]:
 
 
 def _read_body(response: http.client.HTTPResponse, bytes_max: int) -> bytes:
-    """Return the body, or its beginning if it is larger. `read` has no bound if a chunk states a negative size."""
+    """Read the body until it exceeds `bytes_max`. `read` is avoided, as a negative chunk size makes it unbounded."""
     body = bytearray()
     while len(body) <= bytes_max and (block := response.read1(2**16)):
         body += block

@@ -21,12 +21,12 @@ _SMALLER = {
     "model": "quantise the model, or export a smaller one",
     "samples": "pass fewer samples",
 }
-"""What to do about a file that is too large, by its field."""
+"""Advice for a file that is too large, by field name."""
 _IMPORTS_LANGUAGE = re.compile(rb"^(?:from\s+mhr\s+import\b|import\s+mhr\s)", re.MULTILINE)
 
 
 def is_contract(path: Path) -> bool:
-    """Whether the file is bytecode or its source. A source is told from a script by its import of the language."""
+    """Return whether the file is contract bytecode or source. Unlike a script, a contract's source imports `mhr`."""
     if path.suffix.lower() != ".py":
         return path.suffix.lower() in (".mhb", ".mha")
     if not path.is_file() or (path.parent / "mhr.py").exists() or (path.parent / "mhr").is_dir():
@@ -35,7 +35,7 @@ def is_contract(path: Path) -> bool:
 
 
 def module_of(source: Source, name: str) -> bytes:
-    """The module's bytes. WebAssembly text (WAT) is translated first."""
+    """Return the module's bytes, after translating WebAssembly text (WAT) if necessary."""
     from quorate.execute.wasm.compile_limits import DEFAULT as GUARD
 
     text = isinstance(source, str) and source.lstrip().startswith(("(", ";;"))
@@ -52,7 +52,7 @@ def _path(source: Source) -> bytes | bytearray | os.PathLike[str]:
 
 
 def content_of(source: bytes | bytearray | os.PathLike[str], name: str, bytes_max: int, fix: str = "") -> bytes:
-    """The bytes given or those of the file, unchanged. A str is refused, because it could be either."""
+    """Return the given bytes, or those of the file. A str is rejected, because it could be content or a path."""
     if not isinstance(source, bytes | bytearray | os.PathLike):
         raise InvalidField(
             f"a value of type {type(source).__name__} is neither bytes nor a path",

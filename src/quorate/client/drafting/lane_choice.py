@@ -1,7 +1,7 @@
-"""Chooses the lane of a script, for a network or for this machine, and packs its draft for that lane.
+"""Chooses a script's runtime ("lane"), native or WebAssembly, for a network or this machine, and packs its draft.
 
-A script that prefers native gets it if its options allow that, enough operators offer it, and its wheels can be locked.
-Otherwise it runs in WebAssembly, and a note says why. Any other script runs natively only if WebAssembly cannot run it.
+A script that prefers native runs natively if its options allow that, enough operators offer it, and its wheels can be
+locked. Otherwise it runs in WebAssembly, with a note. Other scripts run natively only if WebAssembly cannot run them.
 """
 
 from __future__ import annotations
@@ -49,12 +49,13 @@ DATA_ON_DISK = (
 FILES_ON_DISK = "while the job runs, its large files are stored unsealed on the providers' disks"
 NO_JURY = "no jury can judge a native job, even a public one"
 IMPORTS_MS, SLOW_IMPORTS_MS = 1_000, 5_000
-"""What a native run may need to import its libraries. In WebAssembly they are imported already."""
+"""The usual and the slow time for a native run to import its libraries. In WebAssembly they are preloaded."""
 
 
 class LanePlace(NamedTuple):
-    """Where a job may run. `operators` gives those that offer a draft's program, and a job needs so many `places`.
-    `prepare` gets the native lane ready if that is the user's to do, and returns why it cannot be had."""
+    """Where a job may run. `operators` returns the operators that offer a draft's program, and the job needs `places`
+    of them. `prepare` sets up the native runtime if the user's machine must do so, and returns an error if it
+    cannot."""
 
     operators: Callable[[Draft], Awaitable[set[str]]]
     prepare: Callable[[], Awaitable[QuorateError | None]]
@@ -63,7 +64,7 @@ class LanePlace(NamedTuple):
 
 
 class LaneChoice:
-    """`why_not` says why a script that prefers native does not get it."""
+    """Chooses one draft's runtime. `why_not` is the reason why a script that prefers native does not run natively."""
 
     def __init__(self, draft: Draft, lanes: ScriptLanes, place: LanePlace) -> None:
         self._draft = draft
@@ -73,9 +74,8 @@ class LaneChoice:
         self.why_not: QuorateError | None = None
 
     async def packing(self) -> Packing:
-        """Return the job in the lane and the edition that suit the offers.
-
-        Raises a UserError or a WorldError if no lane can run the script."""
+        """Return the job packed for the runtime and edition that suit the offers. Raises a UserError or a WorldError if
+        neither runtime can run the script."""
         newest = await self._in_best_lane()
         if not newest.older:
             return newest
@@ -86,7 +86,7 @@ class LaneChoice:
             native = await self._count(self._lanes.native.probes)
             if offered < min(native, enough_operators(self._place.places, native)):
                 return first_edition
-        # The counts ignore memory and cores, and the one provider that is large enough may be the last to upgrade.
+        # Pick the newest edition that loses no operator: the only provider with enough memory may upgrade last.
         for packing in packings:
             if await self._count(packing.choices) >= offered:
                 break
@@ -113,7 +113,7 @@ class LaneChoice:
         return await self._by_offers()
 
     async def _require_no_move(self) -> None:
-        """A version that the project names must not move a script that is written for WebAssembly to native."""
+        """Raise UnmetPin if only the project's required versions would force a WebAssembly script to run natively."""
         from quorate.environments.pure.pin_checks import OtherPython
 
         try:
@@ -126,7 +126,7 @@ class LaneChoice:
             return  # WebAssembly cannot run it for another reason, so there is no choice to make
 
     def chosen(self, packing: Packing) -> Draft:
-        """Also tells the user what there is to know."""
+        """Show the user the notes about `packing`, and return the draft with that packing as its final choice."""
         runtime = runtime_of(packing.choices[0][0].digest)
         if runtime and self._lanes.prefers_native:
             one_core = " on one core" if self._draft.resources.cpu_cores > 1 else ""
@@ -138,7 +138,7 @@ class LaneChoice:
         return packed_draft(self._draft, packing, is_chosen=True)
 
     def _warn_of_native(self) -> None:
-        """Raises ContradictoryOptions for an array that would spend its default budget on imports."""
+        """Warn about a native run. Raises ContradictoryOptions if imports would use up an array's default budget."""
         draft, time_ms = self._draft, processor_ms_of_run(self._draft)
         if draft.elements > 1 and time_ms < IMPORTS_MS:
             said = (
@@ -167,7 +167,7 @@ class LaneChoice:
         return await _pack(self._lanes.native)
 
     async def _by_offers(self) -> Packing:
-        """The rule is that of `best_offered`."""
+        """Choose the runtime by how many operators offer each, with the same rule as `best_offered`."""
         lanes = self._lanes
         await asyncio.gather(*(self._count((one,)) for one in (*lanes.native.probes, *lanes.webassembly.probes)))
         native = await self._count(lanes.native.probes)
@@ -209,7 +209,7 @@ class LaneChoice:
             raise _needs_native(fault, native, why_not) from None
 
     async def _count(self, choices: Choices) -> int:
-        """The most operators that offer one of these."""
+        """Return the highest operator count among `choices`, stopping at the first choice with enough operators."""
         counts = [0]
         for variant in replace(self._draft, choices=choices).variants:
             key = (variant.program.digest, variant.program.entry)
@@ -226,23 +226,23 @@ def open_lanes(draft: Draft) -> ScriptLanes | None:
 
 
 def first_packed(draft: Draft) -> Draft:
-    """A new draft is packed at once if its lane is all but sure."""
+    """Pack a new draft at once if its runtime is forced, or if it prefers WebAssembly and can run there."""
     if draft.lanes and draft.lanes.forced_by:
         return packed_draft(draft, draft.lanes.native.pack())
     if draft.lanes and not draft.lanes.prefers_native:
-        with suppress(UserError):  # native may run it
+        with suppress(UserError):  # it may still run natively
             return packed_draft(draft, draft.lanes.webassembly.pack())
     return draft
 
 
 def in_webassembly(draft: Draft) -> Draft:
-    """For a use that no native script has. One that the user has forced stays as it is, and is refused later."""
+    """Pack the draft for a feature that needs WebAssembly. A draft forced to native is unchanged, and fails later."""
     lanes = open_lanes(draft)
     return packed_draft(draft, lanes.webassembly.pack(), is_chosen=True) if lanes and not lanes.forced_by else draft
 
 
 def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> Draft:
-    """The draft with `packing` in place of the one that it had. Raises TooLarge."""
+    """Return the draft with its packing replaced by `packing`. Raises TooLarge."""
     assert draft.lanes is not None
     assert draft.origin is not None
     before, lanes = draft.lanes.packing, draft.lanes._replace(packing=packing, is_chosen=is_chosen)
@@ -281,9 +281,9 @@ def packed_draft(draft: Draft, packing: Packing, *, is_chosen: bool = False) -> 
 async def prepare_machine(
     note: Callable[[str], None], *, is_own: bool = False, on_downloaded: Callable[[], None] = lambda: None
 ) -> QuorateError | None:
-    """Install the root at its first need. Return why this machine cannot run the lane, or None.
+    """Install the native root file system if needed. Return why this machine cannot run natively, or None.
 
-    Runs that are the user's own need no namespaces. `install_root` explains `on_downloaded`.
+    The user's own runs (`is_own`) need no namespaces. See `install_root` for `on_downloaded`.
     """
     if lack := host_requirements.lack(is_own=is_own):
         return _decode_lack(lack)
@@ -301,7 +301,7 @@ async def prepare_machine(
 
 
 def _decode_lack(line: str) -> UnsupportedMachine:
-    """Return the error for a line in which an engine reports that it cannot run."""
+    """Convert an engine's report of why it cannot run into an error."""
     cause, fix = cause_and_fix(line)
     return UnsupportedMachine(cause, fix=fix)
 
@@ -324,7 +324,7 @@ def _drawback(draft: Draft) -> UserError | None:
 
 
 def _hindrance(draft: Draft) -> tuple[str, str] | None:
-    """The first option that a native script cannot honour, and why."""
+    """Return the first option that a native script cannot honour, with the reason, or None."""
     for option, is_given, why in (
         ("privacy", draft.tier.enclave, "cannot run in an enclave"),
         ("metadata", draft.tier.step_ms, "reveals its wheels and its running time, so it cannot be padded"),

@@ -1,5 +1,4 @@
-"""Separates the files that are too large for a job's input, and those that `--data PATH` names. They stay on the disk
-unread, as `Draft.local_files`."""
+"""Separates large files and `--data PATH` files from a job's input. They stay on disk, as `Draft.local_files`."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ from quorate.scripts.steps.named_files import is_code
 
 
 class GivenData(NamedTuple):
-    """The files that a job can only read: those of data `sets`, and `local_files` of this machine."""
+    """A job's read-only files: those in data `sets`, and `local_files` on this machine."""
 
     sets: tuple[DataSet, ...]
     local_files: tuple[LocalFile, ...]
@@ -39,7 +38,7 @@ class GivenData(NamedTuple):
 
 
 def find_data(request: RunRequest) -> GivenData:
-    """Look up what `request.data` names. A word is a path only if no data set has that name. Raises a UserError."""
+    """Resolve `request.data`. An item is a path only if no data set has that name. Raises a UserError."""
     if not request.data:
         return GivenData((), ())
     keyring = keyring_of(home_folder())
@@ -64,8 +63,8 @@ def find_data(request: RunRequest) -> GivenData:
 def split_large(
     request: RunRequest, found: Sequence[job_files.FoundFile], own: Sequence[RunFile]
 ) -> tuple[list[job_files.FoundFile], list[LocalFile]]:
-    """Return the files of a script that go into its input, and the large ones. The input also has the program's `own`
-    files. Code is never large, because drafting and the readers of a bundle must see it."""
+    """Split a script's files into those for the job's input and the large ones. The program's `own` files also use room
+    in the input. Code always stays in the input, because drafting and the readers of a bundle must see it."""
     own_paths = {file.path for file in own}
     sizes = {file.path: file.size_bytes for file in found if file.path not in own_paths}
     room_bytes = INLINE_TOTAL_BYTES_MAX - sum(len(file.content) for file in own) - sum(map(len, request.inputs))
@@ -77,7 +76,7 @@ def split_large(
 
 
 def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes: bool) -> None:
-    """Raises TooLarge if a script has large files and must run in WebAssembly."""
+    """Raise TooLarge if a script has large files but must run in WebAssembly."""
     if large and not has_lanes:
         largest = max(large, key=lambda file: file.size_bytes)
         said = f"{largest.path} has {file_size(largest.size_bytes)}, which is too large for a job in WebAssembly"
@@ -87,7 +86,7 @@ def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes
 
 
 def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[str]) -> None:
-    """Raises a UserError if the job cannot have its local files."""
+    """Raise a UserError if the local files conflict with `--public` or with the paths of other files."""
     if not data.local_files:
         return
     if request.public and request.readers:
@@ -103,7 +102,7 @@ def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[
 
 
 def read_pickle_heads(local_files: Sequence[LocalFile]) -> Iterator[RunFile]:
-    """Yield the beginning of each file that may be a pickle, which names the libraries that loading it imports."""
+    """Yield the first MiB of each file that may be a pickle, to find the libraries that loading it would import."""
     for file in local_files:
         with suppress(OSError), open(file.source, "rb") as stream:
             if stream.peek(1)[:1] == b"\x80":

@@ -1,4 +1,4 @@
-"""Makes the program and the input of a job with a model. What every provider would refuse is refused here."""
+"""Builds the program and input of a job with a model. A model that all providers would reject is rejected here."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ ONE_IN_MAX = 10**6
 
 
 class ModelStart(NamedTuple):
-    """`tensors` fit the model. `is_cut` says that they lack the end of a text. `one_in` is what the user named."""
+    """A validated model with its input `tensors`. `is_cut` marks truncated text. `one_in` is the user's check rate."""
 
     program: Program
     model: bytes
@@ -48,7 +48,7 @@ class ModelStart(NamedTuple):
 
     @property
     def limits(self) -> ResourceLimits:
-        """Enough for a usual model: loading takes four times its size."""
+        """Limits that suffice for a typical model, which takes four times its size to load."""
         needed = 128 * MIB + 4 * (len(self.model) + len(self.tensors))
         time = AskedLimits().of_model().named
         return ResourceLimits(memory_bytes=1 << (needed - 1).bit_length(), output_bytes=16 * MIB, **time)
@@ -62,8 +62,8 @@ def model_start(
     companions: Mapping[str, bytes] = {},
     memory_bytes: int = 0,
 ) -> ModelStart:
-    """`given` is as for `Builder.model`. `companions` replace the files beside the model. Raises a UserError or
-    MissingExtra."""
+    """Validate a model and its input, `given` (see `Builder.model`). `companions` override the files beside the model.
+    Raises a UserError or MissingExtra."""
     model, beside = read_model(source, companions)
     program = model_program(model)
     outline, read = _read(program, model, ReadInput(*form_of(given), beside.get(TOKENIZER, b"")), memory_bytes)
@@ -71,7 +71,7 @@ def model_start(
 
 
 def read_model(source: Source, companions: Mapping[str, bytes]) -> tuple[bytes, dict[str, bytes]]:
-    """The file, and its companions by their names."""
+    """Return the model's bytes, and its companion files by name."""
     require_packages()
     source = Path(source) if isinstance(source, str) else source
     refuse_weights(source, "model")
@@ -111,7 +111,7 @@ def model_program(model: bytes) -> Program:
 
 
 def _beside(model: Path) -> dict[str, bytes]:
-    """On Hugging Face the models lie in a folder `onnx`, and their companions above it."""
+    """Read the companion files beside the model. Hugging Face puts them above the model's `onnx` directory."""
     folder = model.absolute().parent
     paths = [place / name for place in (*folder.parents[: folder.name == "onnx"], folder) for name in COMPANIONS]
     return {path.name: as_utf8(content_of(path, path.name, COMPANION_BYTES_MAX)) for path in paths if path.is_file()}
@@ -148,12 +148,12 @@ def _read(program: Program, model: bytes, order: ReadInput, memory_bytes: int) -
     try:
         return answer.result()
     finally:
-        answer.cancel()  # after Ctrl-C
+        answer.cancel()  # kills the worker if Ctrl-C interrupted the wait
 
 
 def labels_of(outline: ModelOutline, config: bytes = b"") -> tuple[str, ...]:
-    """The names of the classes: the entry `labels` of the metadata, as a JSON list or with commas, or else `id2label`
-    of a config.json."""
+    """Return the class names from the `labels` metadata (JSON or comma-separated), or else `id2label` in
+    config.json."""
     if written := outline.metadata.get("labels"):
         with contextlib.suppress(msgspec.MsgspecError):
             return msgspec.json.decode(written, type=tuple[str, ...])

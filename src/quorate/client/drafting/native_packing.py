@@ -1,4 +1,4 @@
-"""Packs the steps of a job for the runtime native: locks their packages, and makes the program and its settings."""
+"""Packs a job's steps for the native runtime: locks their packages, and builds the program and its settings."""
 
 from __future__ import annotations
 
@@ -59,16 +59,13 @@ _PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PRO
     language.program for language in LANGUAGES if language.program
 )
 _COMPILING_MODULES = frozenset({"brian2", "cmdstanpy", "pyximport", "pythran"})
-"""These Python libraries compile what a script gives them."""
+"""Python libraries that need a compiler at run time."""
 _FIRST_WITH_OTHER_SOURCES = 4
-"""A provider that has only earlier editions cannot get the files of a lock that `has_newer_sources`."""
+"""The first edition whose providers can download the files of a lock that `has_newer_sources`."""
 
 
 class NativeJob:
-    """Packs one job for the runtime native.
-
-    `files` are those of the user. The job may import `modules` although no source names them.
-    """
+    """Packs one job for the native runtime. `files` are the user's; `modules` are imports that no source names."""
 
     def __init__(
         self, request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], modules: Sequence[str]
@@ -80,10 +77,8 @@ class NativeJob:
         self._modules = modules
 
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
-        """Return the job's packing, with one program for each of `makers`.
-
-        Raises a UserError, or a WorldError if an index fails.
-        """
+        """Return the job's packing, with one program for each processor vendor in `makers`. Raises a UserError, or a
+        WorldError if a package index fails."""
         require_runnable(self._steps, self._request.environment)
         needs, shell_text = self._needs()
         if needs.own_package is None:
@@ -92,7 +87,7 @@ class NativeJob:
         locked = _add_texlive(locked) if needs.has_latex or locked.has_latex else locked
         for line in locked.warnings:
             note(ImportantNote(line))
-        if not self._request.is_uploaded:  # the variables of this process are not those of that user
+        if not self._request.is_uploaded:  # for an upload, this process does not have the user's environment
             for line in list_shell_differences(shell_text, self._request.environment):
                 note(line)
         require_consent(self._request, locked)
@@ -123,14 +118,14 @@ class NativeJob:
             if edition.number < _FIRST_WITH_OTHER_SOURCES and locked.lock.has_newer_sources:
                 break
             rebuild = None
-            # A provider may lack later editions, and a bundle names one edition for both the job and its builds.
+            # Rebuild for older editions: a provider may lack later ones, and a bundle has one for job and builds.
             if packings and isinstance(locked.lock, SourceLock):
                 rebuild = partial(_rebuild_choices, locked.lock, locked.dependencies, makers, edition, note)
             choices = _choices(locked.lock, locked.dependencies, makers, edition)
             packings.append(packing_with_settings._replace(choices=choices, rebuild=rebuild))
         if first_edition := self._for_first_edition(packing, locked, surroundings, makers):
             packings.append(first_edition)
-        if self._steps[0].kind == "function":  # an unfinished map of an earlier release must find its jobs again
+        if self._steps[0].kind == "function":  # oldest edition, so an earlier release's map can still resume
             return packings[-1].finish()
         return packings[0]._replace(older=tuple(packings[1:]))
 
@@ -140,14 +135,14 @@ class NativeJob:
         return was_lacked or starts_latex(self._steps, self._files, request.environment, request.arguments)
 
     def _needs_third_edition(self, lock: EnvironmentLock, needs: JobNeeds) -> bool:
-        """The second edition would ignore --render-to, and has no activation scripts and no builds."""
+        """Return whether the job needs a feature that edition 2 lacks: --render-to, activation scripts or builds."""
         is_new_kind = any(step.kind in COMMAND_TYPES and COMMAND_TYPES[step.kind].list_commands for step in self._steps)
         has_builds = lock.has_compiler or isinstance(lock, SourceLock) or needs.own_package is not None
         is_new_kind |= lock.conda_python == PYTHON_2_VERSION
         return is_new_kind or has_builds or RENDER_VARIABLE in self._request.environment
 
     def _write_launchers(self) -> tuple[RunFile, ...]:
-        """Return the launchers that the steps need. Raises InvalidField if a file of the user has such a name."""
+        """Return the launchers that the steps need. Raises InvalidField if a user's file has the same name as one."""
         launchers = {write_launcher(command, step.path) for step in self._steps if (command := _find_launcher(step))}
         if taken := sorted(file.path for file in launchers if file.path in self._files):
             raise InvalidField(f"the job needs the name {taken[0]} for its own file", field="file", fix="rename yours")
@@ -164,10 +159,10 @@ class NativeJob:
         files = (*(RunFile(*file) for file in self._files.items()), *packing.files)
         place = surroundings.place
         parts = {**surroundings.parts, **step.parts}
-        if step.kind != "function":  # a function keeps the settings that name its unfinished maps
+        if step.kind != "function":  # changed settings would stop a function's unfinished map from resuming
             place |= {"kind": step.kind, "skips_missing": self._request.needed == "skip"}
             parts["missed_packages"] = None
-            if subtracts_times(own_code(step.path, files)):  # the shim of that edition does not record the clock
+            if subtracts_times(own_code(step.path, files)):  # that edition's shim does not record clock reads
                 parts["static_findings"] = [*parts["static_findings"], "clock"]
         starter = starter_file(start, place, parts, files, is_native=True)
         choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers, FIRST_EDITION)
@@ -188,7 +183,7 @@ class NativeJob:
         shell_texts |= {path: text for path, text in documents.items() if text}
         for read in (*(step.read for step in self._steps), *helpers):
             notebook = read.script.notebook if read else None
-            # Most shell lines of notebooks need only the programs of the root, and so no conda packages.
+            # Skip shell lines that only use the base system's programs, since these need no conda packages.
             if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
                 shell_texts[read.script.path] = notebook.shell_text
         shell_text = "\n".join(shell_texts.values())
@@ -230,14 +225,14 @@ class NativeJob:
         return "\n".join(plain_bytes(content).decode(errors="replace") for content in sources)
 
     def _find_folders(self, paths: Sequence[str]) -> dict[str, Path]:
-        """Return the folder on this machine of each of these files of the job."""
+        """Return the directory on this machine of each of these job files."""
         sources = {step.path: step.source for step in self._steps}
         found = {path: sources.get(path) or self._request.sources.get(path) for path in paths}
         return {path: source.resolve().parent for path, source in found.items() if source}
 
     def _read_helpers(self, sources: dict[str, bytes]) -> Iterator[ReadScript]:
-        """Add the source files of the job that a step may start to `sources`, and yield those in Python. A folder may
-        hold many scripts, so only those count that a step names, or that one of those names."""
+        """Add the helper scripts that a step may start to `sources`, and yield those in Python. A directory may hold
+        many scripts, so only those count that a step mentions, directly or through another helper."""
         if self._request.is_uploaded or self._steps[0].kind == "function":
             return
         others = {path: None for path in self._code if path not in sources}
@@ -247,13 +242,13 @@ class NativeJob:
                 del others[path]
                 sources[path] = self._files[path]
                 if path.lower().endswith(PYTHON_SUFFIXES) and path in self._request.sources:
-                    with suppress(UserError):  # the run reports a script that cannot be read, if it starts it
+                    with suppress(UserError):  # an unreadable script fails later, if the run starts it
                         yield self._read_helper(path, self._request.sources[path])
             text = "\n".join(text_of(sources[path]) for path in mentioned)
 
     def _read_helper(self, path: str, source: Path) -> ReadScript:
         script = script_of(source)._replace(versions=self._request.versions)
-        if script.path != path:  # it has another name in the job, so the modules beside it have no place there
+        if script.path != path:  # it is renamed in the job, so its neighbouring modules are not beside it there
             script = script._replace(path=path, project=None)
         return read_script(script, list(self._files), lambda line: None)
 
@@ -263,10 +258,10 @@ class NativeJob:
         steps = tuple(map(_step_value, self._steps))
         zone_name, zone = parts.get("native_zone", ("", b""))
         sources = self._code | {file.path: file.content for file in packages if _is_source(file.path)}
-        if self._steps[0].kind == "function":  # a function keeps the settings that name its unfinished maps
+        if self._steps[0].kind == "function":  # changed settings would stop an unfinished map from resuming
             file_times = [*parts.get("file_times", {}).items(), *surroundings.large_file_times]
             observers = tuple(name for name in get_args(Observer) if name in parts)
-        else:  # a script can notice these settings, so no word in its text may choose them
+        else:  # a script can observe these settings, so they must not depend on words in its source
             file_times = self._list_file_times()
             observers = get_args(Observer)
         return RunSettings(
@@ -297,7 +292,7 @@ class NativeJob:
 
 
 def _add_texlive(locked: LockedPackages) -> LockedPackages:
-    """TeX Live is the same for all jobs, so no solver chooses its files."""
+    """Add TeX Live to the locked packages. It is the same for all jobs, so it needs no solver."""
     conda = tuple(sorted((*locked.lock.conda, *list_texlive()), key=lambda one: one.package))
     summary = (*locked.summary, ("latex", f"TeX Live {TEXLIVE_YEAR}, from Debian 12"))
     versions = {**locked.versions, TEXLIVE: TEXLIVE_YEAR}
@@ -360,7 +355,7 @@ def _rebuild_choices(
     edition: Edition,
     note: Callable[[str], None],
 ) -> Choices:
-    from quorate.environments.edition_builds import rebuild_lock  # it imports the engine, which few clients need
+    from quorate.environments.edition_builds import rebuild_lock  # slow: it imports the native engine
 
     return _choices(rebuild_lock(lock, edition, note), dependencies, makers, edition)
 
