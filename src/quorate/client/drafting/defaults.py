@@ -105,21 +105,21 @@ def list_build_times_ms(program: Program, module: bytes) -> list[int]:
 
 def processor_ms_of_run(draft: Draft) -> int:
     """Estimate the processor time that the limits and budget allow each run, at the prices of a local network."""
-    most = [draft.limits.run_ms, draft.limits.fuel // FUEL_PER_CPU_MS]
+    bounds = [draft.limits.run_ms, draft.limits.fuel // FUEL_PER_CPU_MS]
     if not draft.is_here:
         fuel = draft.budget_micro * MEGA_FUEL // BUDGET_PER_MEGA_FUEL_MICRO * QUORUM.replicas
-        most.append(fuel // (method_of(draft.proof).places * draft.elements * FUEL_PER_CPU_MS))
-    return min(most)
+        bounds.append(fuel // (method_of(draft.proof).places * draft.elements * FUEL_PER_CPU_MS))
+    return min(bounds)
 
 
 def within_caps(draft: Draft, caps: JobLimits) -> Draft:
-    draft = _lowered(draft, **PADDED_LIMITS) if draft.tier.step_ms else draft
-    return _lowered(draft, **msgspec.structs.asdict(caps))
+    draft = _cap_limits(draft, **PADDED_LIMITS) if draft.tier.step_ms else draft
+    return _cap_limits(draft, **msgspec.structs.asdict(caps))
 
 
 def least_demanding(draft: Draft) -> Draft:
     """Return a minimal version of the draft, whose quote lists every provider that could run the job."""
-    small = _lowered(draft, memory_bytes=1, fuel=1)
+    small = _cap_limits(draft, memory_bytes=1, fuel=1)
     return dataclasses.replace(small, proof=TRUST, budget_micro=MicroCredits(AMOUNT_MAX))
 
 
@@ -147,11 +147,11 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
     needed = SMALL_QUORUM.replicas if draft.seeks_quorum else method_of(draft.proof).places
     is_large_image = bool(draft.local_files) and is_revised(draft.program)
     if is_large_image and _operators(offers) < needed and any(line.startswith("rule capability ") for line in removed):
-        said = f"only {_operators(offers)} of the {needed} operators that the job needs can take its image"
-        raise CohortTooLarge(said, field="container", fix=NEEDS_NEWER_PROVIDERS)
+        message = f"only {_operators(offers)} of the {needed} operators that the job needs can take its image"
+        raise CohortTooLarge(message, field="container", fix=NEEDS_NEWER_PROVIDERS)
     if offers:
-        offers = _fairly_priced(draft, _covering(least_demanding(draft), offers) or offers)
-        draft = _sized(draft, offers, _enough(needed, offers))
+        offers = _drop_overpriced(draft, _covering(least_demanding(draft), offers) or offers)
+        draft = _fit_size(draft, offers, _enough(needed, offers))
         offers = _covering(draft, offers)
     if not offers:
         return draft  # the draft's quote will explain why no provider fits
@@ -162,13 +162,13 @@ def within_offers(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[s
         fix = f"{advice}; or pass --proof trust: nobody checks the result then"
         away = out_of_reach(sum(line.startswith(f"rule {UNREACHABLE} ") for line in removed))
         draft = dataclasses.replace(draft, proof=usual_quorum(_operators(offers), f"the job{away}", fix))
-    return _lowered(draft, fuel=_fuel_bought(draft, offers))
+    return _cap_limits(draft, fuel=_fuel_bought(draft, offers))
 
 
 def select_usable_offers(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
     """Return the offers that cover the draft's limits, and that the node will not exclude as too expensive."""
     covering = _covering(draft, offers)
-    return _fairly_priced(draft, covering) if covering else []
+    return _drop_overpriced(draft, covering) if covering else []
 
 
 def within_balance(fitted: Fitted, free_micro: int) -> Draft:
@@ -179,7 +179,7 @@ def within_balance(fitted: Fitted, free_micro: int) -> Draft:
     if hold_micro < quote.least_micro + quote.attempts_micro:  # it must wait for other jobs to free credits
         hold_micro = SMALL_HOLD_MICRO
     fuel = _fuel_bought(dataclasses.replace(draft, budget_micro=MicroCredits(hold_micro)), quote.offers)
-    return dataclasses.replace(_lowered(draft, fuel=fuel), hold="shrunk") if fuel < draft.limits.fuel else draft
+    return dataclasses.replace(_cap_limits(draft, fuel=fuel), hold="shrunk") if fuel < draft.limits.fuel else draft
 
 
 def usual_quorum(operators: int, what: str, fix: str) -> Proof:
@@ -223,18 +223,18 @@ def _covering(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
     return [one for one in offers if one.memory_bytes_max >= limits.memory_bytes and one.fuel_max >= limits.fuel]
 
 
-def _fairly_priced(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
+def _drop_overpriced(draft: Draft, offers: Sequence[OfferLine]) -> list[OfferLine]:
     """Return the offers that the node will not exclude as too expensive for the draft's fuel."""
     mega_fuel = -(-draft.limits.fuel * draft.elements // MEGA_FUEL)
 
     def cost(offer: OfferLine) -> int:
         return offer.base_micro + offer.attempt_micro + offer.per_mega_fuel_micro * mega_fuel
 
-    most = dear_above({offer.operator: cost(offer) for offer in sorted(offers, key=cost)}.values())
-    return [offer for offer in offers if cost(offer) <= most]
+    cost_max = dear_above({offer.operator: cost(offer) for offer in sorted(offers, key=cost)}.values())
+    return [offer for offer in offers if cost(offer) <= cost_max]
 
 
-def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
+def _fit_size(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
     """Lower the draft to the largest limits that this many `operators` cover (or all, if there are fewer). Memory and
     fuel are chosen together, because an offer may be high in one and low in the other."""
     operators, sizes = min(operators, _operators(offers)), []
@@ -244,10 +244,10 @@ def _sized(draft: Draft, offers: Sequence[OfferLine], operators: int) -> Draft:
         if len(fuels) >= operators:
             sizes.append((min(memory, draft.limits.memory_bytes), min(fuels[-operators], draft.limits.fuel)))
     memory, fuel = max(sizes, key=lambda size: (size[0] * size[1], size))
-    return _lowered(draft, memory_bytes=memory, fuel=fuel)
+    return _cap_limits(draft, memory_bytes=memory, fuel=fuel)
 
 
-def _beside_fuel(offer: OfferLine) -> int:
+def _fixed_cost(offer: OfferLine) -> int:
     """Return an offer's cost apart from fuel, from a quote for minimal fuel. A function may charge for time and
     bytes."""
     is_metered = offer.per_minute_micro or offer.per_mebibyte_micro
@@ -256,7 +256,7 @@ def _beside_fuel(offer: OfferLine) -> int:
 
 def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
     """Return the fuel per run that the budget buys at the highest prices, rounded down to two significant digits."""
-    fixed = max(map(_beside_fuel, offers)) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
+    fixed = max(map(_fixed_cost, offers)) + ROUNDS_MAX * max(offer.attempt_micro for offer in offers)
     rate = max(offer.per_mega_fuel_micro for offer in offers)
     if not rate:
         return AMOUNT_MAX
@@ -267,7 +267,7 @@ def _fuel_bought(draft: Draft, offers: Sequence[OfferLine]) -> int:
     return fuel - fuel % step
 
 
-def _lowered(draft: Draft, **most: int) -> Draft:
+def _cap_limits(draft: Draft, **caps: int) -> Draft:
     """Cap the draft's default limits at the given values. Limits that the user set are unchanged."""
-    lower = {name: min(amount, getattr(draft.limits, name)) for name, amount in most.items() if name in draft.left_open}
+    lower = {name: min(amount, getattr(draft.limits, name)) for name, amount in caps.items() if name in draft.left_open}
     return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, **lower))

@@ -49,8 +49,8 @@ def fetch(url: str, bytes_max: int, *, allows_private: bool) -> list[Response]:
             raise UnsentFiles(f"{url} leads to a URL that is not plain http or https", fix=_FIX)
         try:
             responses.append(call_with_retries(partial(_get, target, bytes_max, allows_private)))
-        except (OSError, ValueError, http.client.HTTPException) as fault:
-            raise UnsentFiles(f"{target} could not be fetched: {str(fault)[:100]}", fix=_FIX) from None
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            raise UnsentFiles(f"{target} could not be fetched: {str(error)[:100]}", fix=_FIX) from None
         target = responses[-1].location
         if not target:
             return responses
@@ -74,12 +74,12 @@ def _get(url: str, bytes_max: int, allows_private: bool) -> Response:
     host, is_secure = parts.hostname or "", parts.scheme == "https"
     port = parts.port or (443 if is_secure else 80)
     with contextlib.ExitStack() as stack:
-        line = stack.enter_context(_connect(url, host, port, allows_private))
-        stack.enter_context(_limiting_time(line))
+        sock = stack.enter_context(_connect(url, host, port, allows_private))
+        stack.enter_context(_limiting_time(sock))
         if is_secure:
-            line = stack.enter_context(ssl.create_default_context().wrap_socket(line, server_hostname=host))
+            sock = stack.enter_context(ssl.create_default_context().wrap_socket(sock, server_hostname=host))
         connection = http.client.HTTPConnection(host, port)
-        connection.sock = line  # so the name is not resolved a second time, perhaps to another address
+        connection.sock = sock  # so the name is not resolved a second time, perhaps to another address
         path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         connection.request("GET", path, headers={"Host": parts.netloc, **_HEADERS})
         return _read_response(url, stack.enter_context(connection.getresponse()), bytes_max)
@@ -89,8 +89,8 @@ def _connect(url: str, host: str, port: int, allows_private: bool) -> socket.soc
     found: list[Any] = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     private = [address[0] for *_, address in found if not is_public(address[0])]
     if private and not allows_private:
-        said = f"{url} was not fetched, because {private[0]} is a loopback, private or link-local address"
-        raise UnsentFiles(said, fix="add --fetch-private if the job may read that server's response")
+        message = f"{url} was not fetched, because {private[0]} is a loopback, private or link-local address"
+        raise UnsentFiles(message, fix="add --fetch-private if the job may read that server's response")
     for *_, address in found[:-1][:3]:
         with contextlib.suppress(OSError):
             return socket.create_connection(address[:2], CONNECT_SECONDS_MAX)
@@ -98,7 +98,7 @@ def _connect(url: str, host: str, port: int, allows_private: bool) -> socket.soc
 
 
 @contextlib.contextmanager
-def _limiting_time(line: socket.socket) -> Iterator[None]:
+def _limiting_time(sock: socket.socket) -> Iterator[None]:
     """Shut the socket down after REQUEST_SECONDS_MAX. A socket timeout would restart with each received byte."""
     has_expired = threading.Event()
 
@@ -107,8 +107,8 @@ def _limiting_time(line: socket.socket) -> Iterator[None]:
         with contextlib.suppress(OSError):
             duplicate.shutdown(socket.SHUT_RDWR)
 
-    line.settimeout(None)
-    with line.dup() as duplicate:  # TLS detaches the descriptor from the original socket
+    sock.settimeout(None)
+    with sock.dup() as duplicate:  # TLS detaches the descriptor from the original socket
         timer = threading.Timer(REQUEST_SECONDS_MAX, expire)
         timer.start()
         try:

@@ -15,7 +15,7 @@ from quorate.files.script_source import python_source
 from quorate.model.text_encodings import as_utf8, plain_bytes
 
 Source: TypeAlias = bytes | bytearray | str | os.PathLike[str]
-_SMALLER = {
+_SIZE_ADVICE = {
     "input": "split it into several jobs, or send it with quorate data add",
     "table": "split it into several jobs",
     "model": "quantise the model, or export a smaller one",
@@ -60,4 +60,4 @@ def content_of(source: bytes | bytearray | os.PathLike[str], name: str, bytes_ma
             limit="bytes or a path",
             fix="encode text as bytes, or pass a Path",
         )
-    return read_bytes(source, name, bytes_max, fix or _SMALLER.get(name, RIGHT_FILE))
+    return read_bytes(source, name, bytes_max, fix or _SIZE_ADVICE.get(name, RIGHT_FILE))

@@ -76,7 +76,7 @@ class LaneChoice:
     async def packing(self) -> Packing:
         """Return the job packed for the runtime and edition that suit the offers. Raises a UserError or a WorldError if
         neither runtime can run the script."""
-        newest = await self._in_best_lane()
+        newest = await self._pack_best_runtime()
         if not newest.older:
             return newest
         packings = [newest, *newest.older]
@@ -92,36 +92,36 @@ class LaneChoice:
                 break
         return await asyncio.to_thread(packing.finish) if packing.rebuild else packing
 
-    async def _in_best_lane(self) -> Packing:
+    async def _pack_best_runtime(self) -> Packing:
         lanes = self._lanes
         if lanes.forced_by:
             return await self._forced()
-        if hindrance := _hindrance(self._draft):
-            return await self._webassembly_only(UserError(hindrance[1], fix=f"omit --{hindrance[0]}"))
+        if conflict := _find_conflict(self._draft):
+            return await self._webassembly_only(UserError(conflict[1], fix=f"omit --{conflict[0]}"))
         if lanes.is_anonymous:
             why = "the list of its wheels would be public, and could identify you"
             return await self._webassembly_only(UserError(why, fix="accept that with --runtime native"))
-        self.why_not = _drawback(self._draft)
+        self.why_not = _find_drawback(self._draft)
         if lanes.native_loss:
-            await self._require_no_move()
+            await self._reject_forced_switch()
         if self.why_not or not lanes.prefers_native:
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
                     return packing
-        if lack := await self._place.prepare():
-            return await self._webassembly_only(lack)
+        if problem := await self._place.prepare():
+            return await self._webassembly_only(problem)
         return await self._by_offers()
 
-    async def _require_no_move(self) -> None:
+    async def _reject_forced_switch(self) -> None:
         """Raise UnmetPin if only the project's required versions would force a WebAssembly script to run natively."""
         from quorate.environments.pure.pin_checks import OtherPython
 
         try:
             await _pack(self._lanes.webassembly)
-        except UnmetPin as fault:
-            what = f"{fault.message}; natively, {self._lanes.native_loss}"
-            other = fault.way_out if isinstance(fault, OtherPython) else Fix("stay in WebAssembly with ", NEAREST)
-            raise UnmetPin(what, field=fault.field, fix=Fix("choose --runtime native, or ", other)) from None
+        except UnmetPin as error:
+            what = f"{error.message}; natively, {self._lanes.native_loss}"
+            other = error.way_out if isinstance(error, OtherPython) else Fix("stay in WebAssembly with ", NEAREST)
+            raise UnmetPin(what, field=error.field, fix=Fix("choose --runtime native, or ", other)) from None
         except (UserError, WorldError):
             return  # WebAssembly cannot run it for another reason, so there is no choice to make
 
@@ -141,28 +141,28 @@ class LaneChoice:
         """Warn about a native run. Raises ContradictoryOptions if imports would use up an array's default budget."""
         draft, time_ms = self._draft, processor_ms_of_run(self._draft)
         if draft.elements > 1 and time_ms < IMPORTS_MS:
-            said = (
+            message = (
                 f"the array's time limit is too short: each of {draft.elements:,} native runs imports its packages "
                 f"again, and has only about {time_ms} ms"
             )
             fix = "give each run a list of items, or set a budget and more hours"
             if draft.hold != "named" and not draft.is_here:
-                raise ContradictoryOptions(said, field="array", fix=fix)
-            self._lanes.note(f"{said}; fix: {fix}")
+                raise ContradictoryOptions(message, field="array", fix=fix)
+            self._lanes.note(f"{message}; fix: {fix}")
         on_disk = FILES_ON_DISK if draft.local_files else DATA_ON_DISK
-        for line, holds in ((on_disk, draft.data or draft.local_files), (NO_JURY, not draft.private)):
-            if holds and not (draft.is_here or self._place.is_this_machine):
+        for line, applies in ((on_disk, draft.data or draft.local_files), (NO_JURY, not draft.private)):
+            if applies and not (draft.is_here or self._place.is_this_machine):
                 self._lanes.note(line)
 
     async def _forced(self) -> Packing:
-        if hindrance := _hindrance(self._draft):
-            said = f"the script must run natively because of {self._lanes.forced_by}, but {hindrance[1]}"
-            raise ContradictoryOptions(said, field=hindrance[0], fix="omit one of them")
-        if lack := await self._place.prepare():
+        if conflict := _find_conflict(self._draft):
+            message = f"the script must run natively because of {self._lanes.forced_by}, but {conflict[1]}"
+            raise ContradictoryOptions(message, field=conflict[0], fix="omit one of them")
+        if problem := await self._place.prepare():
             raise ContradictoryOptions(
-                f"the native runtime cannot run on this machine: {lack.message}",
+                f"the native runtime cannot run on this machine: {problem.message}",
                 field="runtime",
-                fix=lack.fix or "omit --runtime native",
+                fix=problem.fix or "omit --runtime native",
             )
         return await _pack(self._lanes.native)
 
@@ -185,8 +185,8 @@ class LaneChoice:
             return await _pack(lanes.native)
         except UnmetPin:
             raise
-        except (MissingPackage, BadScript, WorldError) as fault:
-            self.why_not = fault
+        except (MissingPackage, BadScript, WorldError) as error:
+            self.why_not = error
             with suppress(UserError, WorldError):
                 if await self._count((packing := await _pack(lanes.webassembly)).choices):
                     return packing
@@ -198,15 +198,15 @@ class LaneChoice:
         self.why_not = why_not
         try:
             return await _pack(self._lanes.webassembly)
-        except OtherPython as fault:
-            what = f"{fault.message}; the script needs the runtime native, but {why_not.message}"
-            raise UnmetPin(what, field=fault.field, fix=Fix.join("; or ", (fault.way_out, why_not.advice))) from None
-        except (MissingPackage, BadScript) as fault:
+        except OtherPython as error:
+            what = f"{error.message}; the script needs the runtime native, but {why_not.message}"
+            raise UnmetPin(what, field=error.field, fix=Fix.join("; or ", (error.way_out, why_not.advice))) from None
+        except (MissingPackage, BadScript) as error:
             try:
                 native = await _pack(self._lanes.native)
             except (UserError, WorldError):
-                raise fault from None
-            raise _needs_native(fault, native, why_not) from None
+                raise error from None
+            raise _needs_native_error(error, native, why_not) from None
 
     async def _count(self, choices: Choices) -> int:
         """Return the highest operator count among `choices`, stopping at the first choice with enough operators."""
@@ -285,8 +285,8 @@ async def prepare_machine(
 
     The user's own runs (`is_own`) need no namespaces. See `install_root` for `on_downloaded`.
     """
-    if lack := host_requirements.lack(is_own=is_own):
-        return _decode_lack(lack)
+    if problem := host_requirements.lack(is_own=is_own):
+        return _parse_problem(problem)
     from quorate.client.transport.package_download import from_peers
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test_once
@@ -294,13 +294,13 @@ async def prepare_machine(
 
     try:
         await install_root(NativeStore(), lambda line: note(ProgressNote(line)), from_peers, on_downloaded)
-    except (UserError, WorldError) as fault:
-        return fault
-    lack = await self_test_once(NativeStore())
-    return _decode_lack(lack) if lack else None
+    except (UserError, WorldError) as error:
+        return error
+    problem = await self_test_once(NativeStore())
+    return _parse_problem(problem) if problem else None
 
 
-def _decode_lack(line: str) -> UnsupportedMachine:
+def _parse_problem(line: str) -> UnsupportedMachine:
     """Convert an engine's report of why it cannot run into an error."""
     cause, fix = cause_and_fix(line)
     return UnsupportedMachine(cause, fix=fix)
@@ -310,7 +310,7 @@ async def _pack(lane: ScriptLane) -> Packing:
     return await asyncio.to_thread(lane.pack)
 
 
-def _drawback(draft: Draft) -> UserError | None:
+def _find_drawback(draft: Draft) -> UserError | None:
     """Return why WebAssembly would serve the job better, or None."""
     if draft.resources.cpu_cores > 1:
         return None
@@ -323,7 +323,7 @@ def _drawback(draft: Draft) -> UserError | None:
     return None
 
 
-def _hindrance(draft: Draft) -> tuple[str, str] | None:
+def _find_conflict(draft: Draft) -> tuple[str, str] | None:
     """Return the first option that a native script cannot honour, with the reason, or None."""
     for option, is_given, why in (
         ("privacy", draft.tier.enclave, "cannot run in an enclave"),
@@ -340,11 +340,11 @@ def _hindrance(draft: Draft) -> tuple[str, str] | None:
     return None
 
 
-def _needs_native(fault: QuorateError, native: Packing, why_not: QuorateError) -> QuorateError:
-    what = fault.message
+def _needs_native_error(error: QuorateError, native: Packing, why_not: QuorateError) -> QuorateError:
+    what = error.message
     wheels = [wheel for wheel in lock_of(native.choices[0][1]).wheels if wheel.package not in published()[-1].packages]
     compiled = [wheel.package for wheel in wheels if not wheel.file_name.endswith("-any.whl")]
-    if isinstance(fault, MissingPackage) and compiled:
+    if isinstance(error, MissingPackage) and compiled:
         what = f"{next((name for name in native.named if name in compiled), compiled[0])} is compiled"
     what = f"{what}; the script needs the runtime native, but {why_not.message}"
-    return type(fault)(what, field=fault.field, fix=why_not.fix or fault.advice)
+    return type(error)(what, field=error.field, fix=why_not.fix or error.advice)

@@ -79,10 +79,10 @@ def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes
     """Raise TooLarge if a script has large files but must run in WebAssembly."""
     if large and not has_lanes:
         largest = max(large, key=lambda file: file.size_bytes)
-        said = f"{largest.path} has {file_size(largest.size_bytes)}, which is too large for a job in WebAssembly"
+        message = f"{largest.path} has {file_size(largest.size_bytes)}, which is too large for a job in WebAssembly"
         way = "omit --runtime" if request.runtime else "use the runtime native"
         limit = f"{INLINE_TOTAL_BYTES_MAX // MIB} MiB for all files"
-        raise TooLarge(said, field="file", limit=limit, fix=f"{way}, or pass large files with --data PATH")
+        raise TooLarge(message, field="file", limit=limit, fix=f"{way}, or pass large files with --data PATH")
 
 
 def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[str]) -> None:
@@ -90,8 +90,8 @@ def require_usable(request: RunRequest, data: GivenData, inline_paths: Sequence[
     if not data.local_files:
         return
     if request.public and request.readers:
-        said = f"{some([file.path for file in data.local_files])} must be sent as a data set, which is always sealed"
-        raise ContradictoryOptions(said, field="public", fix="omit --public")
+        message = f"{some([file.path for file in data.local_files])} must be sent as a data set, which is always sealed"
+        raise ContradictoryOptions(message, field="public", fix="omit --public")
     if twice := sorted({file.path for file in data.local_files}.intersection(inline_paths)):
         raise InvalidField(
             f"{twice[0]!r} is passed both as a file and in a data set",
@@ -117,7 +117,7 @@ def _describe(file: job_files.FoundFile) -> LocalFile:
     try:
         with file.source.open("rb") as stream:  # an unreadable file is reported now, and not by the script
             facts = os.fstat(stream.fileno())
-    except OSError as fault:
+    except OSError as error:
         fix = "pass a file that you can read"
-        raise UnreadableFile(f"{file.source}: {fault.strerror}", field=file.option, fix=fix) from None
+        raise UnreadableFile(f"{file.source}: {error.strerror}", field=file.option, fix=fix) from None
     return LocalFile(file.path, os.path.realpath(file.source), facts.st_size, facts.st_mtime_ns)

@@ -77,9 +77,9 @@ def read_model(source: Source, companions: Mapping[str, bytes]) -> tuple[bytes, 
     refuse_weights(source, "model")
     try:
         model = content_of(source, "model", GUARD.module_bytes)
-    except TooLarge as fault:
-        raise TooLarge(fault.message, field="model", limit=fault.limit, fix="quantise the model to 8 bits") from None
-    return model, {**(_beside(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
+    except TooLarge as error:
+        raise TooLarge(error.message, field="model", limit=error.limit, fix="quantise the model to 8 bits") from None
+    return model, {**(_read_companions(Path(source)) if isinstance(source, os.PathLike) else {}), **companions}
 
 
 def model_terms(outline: ModelOutline, beside: Mapping[str, bytes], one_in: int | None) -> ModelTerms:
@@ -110,7 +110,7 @@ def model_program(model: bytes) -> Program:
     )
 
 
-def _beside(model: Path) -> dict[str, bytes]:
+def _read_companions(model: Path) -> dict[str, bytes]:
     """Read the companion files beside the model. Hugging Face puts them above the model's `onnx` directory."""
     folder = model.absolute().parent
     paths = [place / name for place in (*folder.parents[: folder.name == "onnx"], folder) for name in COMPANIONS]

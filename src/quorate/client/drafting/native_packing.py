@@ -55,7 +55,7 @@ from quorate.scripts.steps.own_builds import find_built_package, report_unbuilt
 from quorate.scripts.steps.private_packages import require_consent
 from quorate.scripts.steps.unsupported_programs import RENDER_VARIABLE, require_runnable, starts_latex
 
-_PROGRAMS_BEYOND_ROOT = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS}).union(
+_EXTRA_PROGRAMS = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_OF_SHELL_TOOLS}).union(
     language.program for language in LANGUAGES if language.program
 )
 _COMPILING_MODULES = frozenset({"brian2", "cmdstanpy", "pyximport", "pythran"})
@@ -184,7 +184,7 @@ class NativeJob:
         for read in (*(step.read for step in self._steps), *helpers):
             notebook = read.script.notebook if read else None
             # Skip shell lines that only use the base system's programs, since these need no conda packages.
-            if read and notebook and programs_named_in(notebook.shell_text) & _PROGRAMS_BEYOND_ROOT:
+            if read and notebook and programs_named_in(notebook.shell_text) & _EXTRA_PROGRAMS:
                 shell_texts[read.script.path] = notebook.shell_text
         shell_text = "\n".join(shell_texts.values())
         own_names = {name.removesuffix(".py") for path in self._files for name in path.split("/")}
