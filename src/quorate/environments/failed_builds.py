@@ -1,4 +1,4 @@
-"""Remembers builds that have failed, so that a job which does without the package does not wait for it in each run."""
+"""Caches failed package builds, so that a job that can run without the package does not retry the build each time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def has_failed(recipe: BuildRecipe) -> bool:
 
 
 async def build_unless_failed(builder: PackageBuilder, recipe: BuildRecipe) -> CondaPackage:
-    """Return the built package. Raises BuildFailed, at once if the same recipe has failed before."""
+    """Return the built package. Raises BuildFailed, without building if the same recipe has failed before."""
     with suppress(OSError, msgspec.MsgspecError):
         message, fix = msgspec.json.decode(_locate_failure(recipe).read_bytes(), type=tuple[str, str])
         again = f"this failure is remembered, so to try the same build again, delete {_locate_failure(recipe).parent}"

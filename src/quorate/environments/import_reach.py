@@ -9,6 +9,6 @@ class Reach(IntEnum):
     """How certain it is that a failing statement stops the run."""
 
     HARMLESS = 0
-    """The script catches the error, or never gets there."""
+    """The script catches the error, or never reaches the statement."""
     PERHAPS = 1
     SURELY = 2

@@ -1,5 +1,5 @@
-"""Says where a project keeps its environment files, and which lists are for conda. The readers for pip and for conda
-both ask here, because a file that each leaves to the other would lose its pins."""
+"""Defines where a project keeps its environment files, and which package lists are conda's. The pip and conda readers
+share these rules, because a file that each of them left to the other would have its versions ignored."""
 
 from __future__ import annotations
 
@@ -17,5 +17,5 @@ def is_conda_export(text: str) -> bool:
 
 
 def is_conda_list(text: str) -> bool:
-    """pip refuses NAME=VERSION, so such a line also marks a list for conda, unless conda would refuse another line."""
+    """Return whether the text is a conda export, or has NAME=VERSION (invalid for pip) and no pip-only line."""
     return is_conda_export(text) or bool(_CONDA_PIN.search(text) and not _ONLY_FOR_PIP.search(text))

@@ -1,4 +1,4 @@
-"""Stores the answers of solvers and indexes in the user's cache."""
+"""Stores solver results and index responses in the user's cache."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.files.replacement import open_replacement
 
 
 def store_json(path: Path, value: object) -> None:
-    """Replace the file in one step. A failure is ignored, because without a cache each run merely asks again."""
+    """Write a cache file atomically. Errors are ignored, because a missing cache only repeats some work."""
     with suppress(OSError):
         path.parent.mkdir(parents=True, exist_ok=True)
         with open_replacement(path, mode=0o600, sync=None) as file:

@@ -1,4 +1,4 @@
-"""Defines and checks the options that decide on the versions of a job's interpreter and packages."""
+"""Defines and validates the options that determine the versions of a job's interpreter and packages."""
 
 from __future__ import annotations
 
@@ -26,18 +26,18 @@ NEAREST = Options(nearest_versions=True)
 
 
 class UnmetPin(MissingPackage):
-    """Raised if a version that the project names is unavailable. No other version or runtime may take its place."""
+    """A version that the project pins is unavailable. Callers must not fall back to another version or runtime."""
 
 
 class VersionOptions(NamedTuple):
     """The user's options for choosing versions.
 
-    `as_of` (`--as-of`) has a time zone. What the project has not pinned gets the newest version of that time.
-    With `nearest` (`--nearest-versions`), a pin that cannot be met gives way to the nearest version that a job can run.
-    `packages_from` (`--packages-from`) is the one environment file to read, in place of those that the project has.
-    `python` (`--python-version`) is a minor version of Python that the command names.
-    `packages` (`--package`) are requirements for Python, beside those of the project.
-    With `for_service`, the version files count if `packages_from` names no Python, and then those of a former host.
+    - `as_of` (`--as-of`, with a time zone): unpinned packages get the newest version of that time.
+    - `nearest` (`--nearest-versions`): an unavailable pinned version is replaced by the nearest one that a job can run.
+    - `packages_from` (`--packages-from`): the only environment file to read, instead of the project's own.
+    - `python` (`--python-version`): a minor version of Python.
+    - `packages` (`--package`): Python requirements in addition to the project's.
+    - `for_service`: if `packages_from` names no Python, use files such as .python-version, then a former web host's.
     """
 
     as_of: datetime | None = None
@@ -49,7 +49,7 @@ class VersionOptions(NamedTuple):
 
 
 def version_options(as_of: str, nearest: bool, packages_from: Path | None, folder: Path) -> VersionOptions:
-    """Check the options as the user has typed them. `folder` is that of the program. Raises a UserError."""
+    """Parse and validate the options as typed. `folder` is the program's directory. Raises a UserError."""
     if packages_from is not None and not os.path.isfile(packages_from):
         fix = "pass a file such as requirements.txt or environment.yml"
         raise UnreadableFile(f"{packages_from} is not a file", field="packages-from", fix=fix)
@@ -58,10 +58,7 @@ def version_options(as_of: str, nearest: bool, packages_from: Path | None, folde
 
 
 def last_commit_time(folder: Path) -> datetime | None:
-    """Return the time of the last commit.
-
-    Returns None if the folder is in no git repository or git is not installed.
-    """
+    """Return the time of the last commit, or None if `folder` is in no git repository or git is not installed."""
     return next(iter(_list_commit_times(folder, 1, ())), None)
 
 
@@ -90,7 +87,7 @@ def _list_commit_times(folder: Path, count: int, patterns: tuple[str, ...]) -> l
 
 
 def _find_end_of_work(folder: Path) -> datetime | None:
-    """Return when the code was last worked on. A few commits long after most others are only corrections."""
+    """Return when the main work on the code ended, ignoring a few late commits that follow a long pause."""
     times = _list_commit_times(folder, _COMMITS_MAX, _CODE_FILES)
     late = times[: len(times) // 3]
     before_pauses = [earlier for later, earlier in zip(late, times[1:], strict=False) if later - earlier > _LONG_PAUSE]
@@ -100,7 +97,7 @@ def _find_end_of_work(folder: Path) -> datetime | None:
 def suggest_commit_date(packages: list[str], commit: datetime, folder: Path) -> DateNote:
     """Return the advice for unpinned `packages` whose versions were published after the project's last `commit`.
 
-    Archives and reviewers add commits years later, so the last change of the code in `folder` may be a better date.
+    Archivists and reviewers add commits years later, so the last change to the code in `folder` may be a better date.
     """
     what = f"the job uses versions of {some(packages, 3)} that are newer than the last commit ({commit.date()})"
     changed = _find_end_of_work(folder)
@@ -110,7 +107,7 @@ def suggest_commit_date(packages: list[str], commit: datetime, folder: Path) -> 
 
 
 def suggest_earlier_date(as_of: datetime, folder: Path) -> str:
-    """Return the advice for a run that failed with the versions of `as_of`, or an empty text.
+    """Return advice to try an earlier date, for a run that failed with the versions of `as_of`, or "".
 
     Authors install their packages when they begin, and seldom update them. Many commit only once the work is done.
     """

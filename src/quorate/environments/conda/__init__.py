@@ -1,6 +1,6 @@
-"""Chooses the packages of conda-forge for a job: R, other versions of Python, and the programs of shell scripts.
+"""Chooses the conda-forge packages of a job: R, other versions of Python, and the programs that shell scripts call.
 
-`project.read_conda_project` finds what a project declares, and `locking.lock_conda` turns that and the needs of a job
-into a list of files. `solving` grants the pins, then a date, then what is optional. Only `channel` imports rattler, and
-it is loaded only when no earlier answer is stored.
+`project.read_conda_project` reads what a project declares. `locking.lock_conda` turns that and the job's needs into a
+list of package files. `solving` satisfies pinned versions first, then the `--as-of` date, then optional packages. Only
+`channel` imports rattler, the solver library, and it is loaded only if no solution is cached.
 """

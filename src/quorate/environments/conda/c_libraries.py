@@ -1,4 +1,4 @@
-"""Names the libraries of conda-forge that code in C, C++ and Fortran commonly needs. Others go into environment.yml."""
+"""Maps common C, C++ and Fortran libraries to conda-forge packages. Users list other libraries in environment.yml."""
 
 from __future__ import annotations
 
@@ -20,6 +20,6 @@ _USE = re.compile(r"(?:#[ \t]*include[ \t]*<|[ \t=]-l)(\w+)")
 
 
 def list_c_libraries(text: str) -> set[str]:
-    """Return the libraries that the text includes or links. If this misses one, the compiler stops the run."""
+    """Return the libraries that the text includes or links. A missed one causes a compiler error in the run."""
     names = set(_USE.findall(text))
     return {one for one, pattern in _HEADERS_AND_LINK_NAMES.items() for name in names if re.fullmatch(pattern, name)}

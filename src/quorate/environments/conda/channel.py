@@ -1,4 +1,4 @@
-"""Asks the channels for their packages, and solves for the platform of native jobs. Only this module knows rattler."""
+"""Queries conda channels, and solves dependencies for the platform of native jobs. Only this module imports rattler."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ SOLVE_S = 60
 RETRIES = 3
 _SUBDIRS = ("linux-64", "noarch")
 _MACHINE = {"__glibc": "2.34", "__linux": "5.14", "__unix": "0"}
-"""What every provider offers to a job. Nothing of the client's own machine counts, and there is no CUDA."""
+"""The virtual packages that every provider offers. They do not depend on the client's machine, and exclude CUDA."""
 _Result = TypeVar("_Result")
 
 
 class Build:
-    """One file of the channel."""
+    """One package file in a channel."""
 
     def __init__(self, record: Any) -> None:
         self.record = record
@@ -56,7 +56,7 @@ class Build:
 
     @cached_property
     def time_s(self) -> int:
-        """The time of the build. Most files from before 2018 state none, and count as older than any date."""
+        """The build time. It is 0, older than any date, if the file states none, as most from before 2018 do."""
         built = self.record.timestamp
         return int(built.replace(tzinfo=built.tzinfo or UTC).timestamp()) if built else 0
 
@@ -85,9 +85,9 @@ class Build:
 
 
 class CondaForge:
-    """conda-forge, alone or with bioconda, or the user's mirrors of them. Methods raise WorldError if one is silent.
+    """A client for conda-forge, optionally with bioconda, or their mirrors. Raises WorldError if one is unreachable.
 
-    `names` are in the order of priority. A package that is `bound` to one of them is taken from no other.
+    `names` lists the channels by priority. `bound` maps a package to the only channel from which it may be taken.
     """
 
     def __init__(
@@ -116,7 +116,7 @@ class CondaForge:
             return
         builds: list[Build] = []
         for origin, channel in self._channels.items():
-            # A channel can refer to other channels. They are never followed.
+            # Do not follow a channel's references to other channels.
             query = partial(self._query, [channel], _SUBDIRS, missing, recursive=False, channel_relations="disabled")
             found = [Build(record) for records in self._wait_for(query) for record in records]
             builds += (build for build in found if self._bound.get(build.name, origin) == origin)
@@ -135,9 +135,9 @@ class CondaForge:
         return any(build.matches(requirement.spec) for build in self.builds_of(requirement.name))
 
     def has_file(self, spec: str, checksum: str) -> bool:
-        """Return whether a build that matches has this MD5 or SHA-256.
+        """Return whether a build that matches `spec` has this MD5 or SHA-256, or states no such checksum.
 
-        A build may exist in both formats of archives.
+        Both archive formats are searched, because a build may exist in both.
         """
         query = partial(
             self._query,
@@ -211,7 +211,7 @@ class CondaForge:
         return replace(package, sha256=hashlib.sha256(content).digest(), size_bytes=len(content))
 
     async def _query(self, *arguments: Any, **options: Any) -> Any:
-        """Query the current gateway, which `_wait_for` may replace between two tries."""
+        """Query rattler's current `Gateway`, which `_wait_for` may replace before a retry."""
         return await self._gateway.query(*arguments, **options)
 
     def _wait_for(self, work: Callable[[], Coroutine[Any, Any, _Result]], *, may_repeat: bool = True) -> _Result:
@@ -226,7 +226,7 @@ class CondaForge:
             if may_repeat and (busy := find_busy_address(str(fault))):
                 _wait_until_ready(busy, self.names)
                 return self._wait_for(work, may_repeat=False)
-            if may_repeat and "403 Forbidden" in str(fault):  # some mirrors respond so for the formats that they lack
+            if may_repeat and "403 Forbidden" in str(fault):  # some mirrors send this for index formats that they lack
                 plain = rattler.SourceConfig(zstd_enabled=False, bz2_enabled=False, sharded_enabled=False)
                 self._gateway = self._make_gateway(default_config=plain)
                 return self._wait_for(work, may_repeat=False)
@@ -236,18 +236,18 @@ class CondaForge:
 
 
 def _wait_until_ready(address: str, names: Sequence[CondaChannel]) -> None:
-    """Wait as long as a busy server asks, which rattler does not. Raise WorldError if it stays busy."""
+    """Wait for as long as a busy server requests, which rattler does not do. Raise WorldError if it stays busy."""
     settings = connection_settings({}, os.environ)
     mirrors = [os.environ.get(MIRROR_VARIABLES[name], "") for name in names]
     try:
         call_with_retries(partial(open_address, address, settings, {}, mirrors, REQUEST_S)).close()
     except (OSError, HTTPException, ValueError) as fault:
-        if isinstance(fault, StatusError) and fault.is_temporary:  # rattler's next request judges any other failure
+        if isinstance(fault, StatusError) and fault.is_temporary:  # rattler's next request reports any other failure
             raise _unreachable(fault, names) from None
 
 
 def _connect_to(mirrors: Iterable[str]) -> tuple[list[str], Any]:
-    """Return the addresses without their logins, which rattler would store, and a client that sends them as headers."""
+    """Return the mirror URLs without logins, which rattler would store, and a client that sends logins as headers."""
     addresses = []
     headers = {}
     for mirror in mirrors:
@@ -264,19 +264,19 @@ def _connect_to(mirrors: Iterable[str]) -> tuple[list[str], Any]:
 
 
 def _make_private_cache() -> Path:
-    """Create a cache folder for rattler that only the user can read, and return it.
+    """Create and return a cache directory for rattler that only the user can read.
 
-    rattler stores the address of each list that it has fetched, and a mirror may have a token in its path.
+    rattler stores the URL of each index that it has fetched, and a mirror's URL may contain a token.
     """
     folder = cache_folder() / "conda-forge"
-    with suppress(OSError):  # rattler reports a folder that it cannot use
+    with suppress(OSError):  # rattler reports a directory that it cannot use
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         folder.chmod(0o700)
     return folder
 
 
 def allows_version(specification: str, version: str) -> bool:
-    """Return whether the version of an R package meets conda's specification of a version, which may be empty."""
+    """Return whether an R package's version meets a conda version specification. An empty one allows any version."""
     return bool(rattler.VersionSpec(specification or "*").matches(rattler.Version(version.replace("-", "_"))))
 
 
@@ -306,7 +306,7 @@ def _without_dependencies(build: Build) -> Any:
 
 
 def _unreachable(fault: Exception, names: Sequence[CondaChannel]) -> WorldError:
-    cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # an address may hold a password
+    cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # a URL may contain a password
     variables = {name: MIRROR_VARIABLES[name] for name in names}
     where = " or ".join(f"the mirror in {one}" if os.environ.get(one) else name for name, one in variables.items())
     fix = (

@@ -1,7 +1,8 @@
-"""Chooses the versions that were the newest on a date.
+"""Chooses the package versions that were the newest on a given date.
 
-Hiding all later files from the solver does not work: old files have no date, and old versions were often built again
-later for system libraries that still exist. So the date selects versions, and any build of them will do.
+Hiding all later files from the solver does not work: old files have no date, and old versions were often rebuilt later
+against system libraries that are still available. The date therefore selects versions, and any build of a selected
+version is accepted.
 """
 
 from __future__ import annotations
@@ -18,9 +19,10 @@ ROUNDS_MAX = 4
 MIGRATION_S = 183 * 24 * 3600
 """conda-forge takes up to about half a year to build its packages for a new version of an interpreter."""
 _END_OF_OLDEST_R_S = int(datetime(2020, 6, 1, tzinfo=UTC).timestamp())
-"""Any build for a job's oldest R is early enough. Otherwise an older paper would have all of its packages built."""
+"""Builds up to this time always count as old enough. Otherwise older projects would build all packages from source."""
 _YEAR_OF_R = {"3.3": 2016, "3.4": 2017, "3.5": 2018, "3.6": 2019, "4.0": 2020, "4.1": 2021, "4.2": 2022, "4.3": 2023}
-"""R has a new minor version each spring. The channel's files for these have no date, or came months later."""
+"""The year of each R release, which comes in spring. The channel's files for these have no date, or a much later
+one."""
 
 
 def release_times(builds: Sequence[Build], *, by_minor: bool = False) -> dict[str, int]:
@@ -39,7 +41,7 @@ def _end_of_april(year: int) -> int:
 
 
 def _list_in_use(channel: CondaForge, allowed: Sequence[Build], time_s: int) -> list[Build]:
-    """Return the interpreter's minor version of that time, after the previous one if it was still young."""
+    """Return a build of the interpreter's minor version at `time_s`, preceded by the previous one if it was new."""
     times = release_times(channel.builds_of(allowed[0].name), by_minor=True)
     builds = list({build.minor: build for build in allowed}.values())
     current = max((place for place, one in enumerate(builds) if times[one.minor] <= time_s), default=0)
@@ -48,9 +50,9 @@ def _list_in_use(channel: CondaForge, allowed: Sequence[Build], time_s: int) -> 
 
 
 def list_too_late(channel: CondaForge, packages: Sequence[Requirement], r_spec: str, time_s: int) -> Iterator[str]:
-    """Yield the packages that conda-forge has, but for the R of that time only in much later versions, or in none.
+    """Yield the packages that conda-forge has, but not in a version from about `time_s` for the R of that time.
 
-    Such a build would bring another R, or later dependencies with which the packages of that time fail.
+    Using a later build would bring in another R, or newer dependencies that break the packages of that time.
     """
     allowed = [one for one in channel.builds_of(R_BASE) if one.matches(r_spec) and one.matches(SUPPORTED[R_BASE])]
     in_use = _list_in_use(channel, allowed, time_s) if allowed else []
@@ -63,9 +65,9 @@ def list_too_late(channel: CondaForge, packages: Sequence[Requirement], r_spec: 
 
 
 def bound_by_pins(search: Search, pinned: Collection[str]) -> None:
-    """Give the R packages that nobody has named the versions of the last pin's day.
+    """Limit the R packages that nobody requested to the versions of the day when the newest pinned one appeared.
 
-    A replacement of an old pin has dependencies that the lock lacks, and it fails with their newest versions.
+    A version that replaces an old pin may need packages that the lock file lacks, and fail with their newest versions.
     """
     builds = [one for one in search.solution.values() if one.name in pinned and one.interpreter == R_BASE]
     if times_s := [release_times(search.channel.builds_of(one.name))[one.version] for one in builds]:
@@ -73,7 +75,7 @@ def bound_by_pins(search: Search, pinned: Collection[str]) -> None:
 
 
 class DatedVersions:
-    """Adds the wishes of a date to a search in which the project's pins are granted already."""
+    """Adds the version limits for a date to a search that already satisfies the project's pinned versions."""
 
     def __init__(self, search: Search, time_s: int, exempt: Collection[str] = ()) -> None:
         self._search = search
@@ -117,10 +119,10 @@ class DatedVersions:
             due = sorted(self._search.solution)
 
     def _bound_r_packages(self) -> None:
-        """Limit each package after those that need it, and to no earlier day than theirs.
+        """Limit each R package after the packages that depend on it, and to a date no earlier than theirs.
 
-        conda-forge omits most bounds that R checks when it loads a package. So one that had to be later than the date
-        would not load with dependencies of that date.
+        conda-forge omits most of the version bounds that R checks when it loads a package. A package that had to be
+        newer than the date would therefore not load with dependencies from that date.
         """
         while True:
             packages = [one for one in self._search.solution.values() if one.interpreter == R_BASE]
@@ -136,7 +138,7 @@ class DatedVersions:
             self._bound(times_s)
 
     def _bound_pandoc(self) -> None:
-        """The filters and templates of a paper fail with a later pandoc. But only a recent one writes for Typst."""
+        """Limit pandoc to the date, as old filters and templates break with a new one. Typst needs a recent pandoc."""
         if "pandoc" in self._search.solution and "typst" not in self._search.roots:
             times = release_times(self._channel.builds_of("pandoc"))
             count = sum(time_s <= self._time_s for time_s in times.values())
@@ -161,7 +163,7 @@ class DatedVersions:
         return Wish(name, [f"{name} <={version}" for version in versions], installs=False)
 
     def _split_versions(self, name: str, interpreter: Build, time_s: int) -> tuple[list[str], list[str]]:
-        """Return the versions that exist for the interpreter: those from up to the time, and those after it."""
+        """Return the package's versions for the interpreter, split into those up to `time_s` and those after it."""
         builds = self._channel.builds_of(name)
         times = release_times(builds)
         versions = list(dict.fromkeys(build.version for build in builds if build.runs_on(interpreter)))

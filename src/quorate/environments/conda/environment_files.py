@@ -34,10 +34,10 @@ _ADDRESS = re.compile(
 class EnvironmentFile(NamedTuple):
     """The parsed contents of a conda environment file.
 
-    `channels` has the short name of each channel that the file names. An explicit file lists the exact files of an
-    environment for Linux on x86-64, which conda installs without solving. `variables` are set on activation.
-    `bound` has the channel of each package that is listed with one, as in `bioconda::samtools`. If the list
-    `is_installed`, it describes the activated environment at `path`, which serves all steps.
+    `channels` has the short name of each channel that the file names. `is_explicit` means that it lists the exact
+    package files for Linux on x86-64, which conda installs without solving. `variables` are set on activation. `bound`
+    maps each package that is listed with a channel, as in `bioconda::samtools`, to that channel. `is_installed` means
+    that the list describes the user's activated environment at `path`, which applies to all steps of the job.
     """
 
     path: Path
@@ -98,7 +98,7 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
     import yaml  # most jobs have no such file, and the import takes 20 ms
 
     try:
-        document = yaml.load(text, yaml.BaseLoader)  # this loader builds only texts, lists and mappings
+        document = yaml.load(text, yaml.BaseLoader)  # this loader builds only strings, lists and mappings
     except (yaml.YAMLError, RecursionError) as fault:
         mark = getattr(fault, "problem_mark", None)
         cause = f": line {mark.line + 1}: {getattr(fault, 'problem', '')}" if mark else ""
@@ -111,10 +111,7 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
 
 
 def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
-    """Raise InvalidField if YAML aliases expand the document too much.
-
-    An alias repeats a part of the file, so a small file can stand for millions of lines.
-    """
+    """Raise InvalidField if YAML aliases expand the document too much. A small file can expand to millions of lines."""
     due = [document]
     size = 0
     while due:
@@ -175,13 +172,13 @@ def _read_list(path: Path, text: str) -> EnvironmentFile:
 
 
 def _bind_packages(parsed: list[tuple[str, Requirement]]) -> dict[str, str]:
-    """Return the short name of the channel of each package that has one. conda-forge stands for Anaconda's."""
+    """Map each package that names a channel to its short name, with conda-forge in place of Anaconda's channels."""
     bound = {one.name: name for channel, one in parsed if channel for name in _short_names([channel])}
     return {package: CONDA_FORGE if name == ANACONDA else name for package, name in bound.items()}
 
 
 def _short_names(channels: list[str]) -> tuple[str, ...]:
-    """Return the distinct short names of the channels. An address is not kept, as it may hold a password."""
+    """Return the distinct short names of the channels. URLs are dropped, because they may contain a password."""
     names = []
     for channel in channels:
         parts = [part for part in channel.partition("/label/")[0].split("/") if part and not _SUBDIR.fullmatch(part)]

@@ -23,22 +23,22 @@ class InterpreterNeeds:
         self.is_in_environment = is_in_environment
         self.warnings: list[str] = []
         self.snapshot: datetime | None = None
-        """The day whose versions the project asks for. `--as-of` overrides it."""
+        """The date whose package versions the project requests. `--as-of` overrides it."""
         self.needs_compilers = False
         self.sources: dict[str, SourceWish] = {}
-        """Where the packages are that the job may build, by their conda names. `list_requirements` fills it."""
+        """The sources of the packages that the job may build, by conda name. `list_requirements` fills this in."""
         self.other_sources: list[SourceWish] = []
         """Further sources that the project names. Their packages may be indirect dependencies, or have other names."""
 
     def add_sought(self, packages: Sequence[str]) -> None:
-        """Take the R packages that an earlier run has tried to load."""
+        """Add the R packages that an earlier run tried to load to the requirements."""
 
     def list_requirements(self) -> Iterable[Requirement]:
         """Return the interpreter and the packages that the code needs. Raises a UserError if the code cannot run."""
         return [Requirement(self.package, label=self.title)]
 
     def find_recorded_versions(self, requirements: Sequence[Requirement]) -> dict[str, str]:
-        """Return the minor versions that saved the job's notebooks, by path, if they should decide on the version."""
+        """Return, by path, the interpreter's minor version that each notebook records, if that should be used."""
         return {}
 
     def is_package(self, name: str) -> bool:
@@ -46,24 +46,25 @@ class InterpreterNeeds:
         return False
 
     def list_origins(self, version: str, requirements: Sequence[Requirement]) -> list[str]:
-        """Return the files, other than the environment file, that have led to this `version` of the interpreter."""
+        """Return the files, other than the environment file, that determined this `version` of the interpreter."""
         return []
 
     @property
     def default_origin(self) -> str:
-        """Where the summary says that the versions come from, if no file has decided on them."""
+        """The origin of the versions that the summary shows if no file determined them."""
         return "conda-forge"
 
     def give_way(self, fault: QuorateError) -> bool:
-        """Give up installed versions that may have caused the fault, and return whether there were any."""
+        """Stop requiring locally installed versions that may have caused the error. Return whether to retry."""
         return False
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:
-        """Return name, locked version and installed version of each of these packages that the user has in another."""
+        """Return (name, locked version, installed version) for each package whose two versions differ."""
         return []
 
     def warn_of_versions(self, versions: Mapping[str, str]) -> Iterable[str]:
-        """Warn of those among all packages of the job, built or not, that are not as the user has installed them."""
+        """Return warnings for the job's packages, built or not, whose versions differ from the user's installed
+        ones."""
         return ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterable[str]:

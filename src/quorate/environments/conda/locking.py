@@ -1,4 +1,4 @@
-"""Locks the conda packages of a job: gathers what its project declares and its code needs, and has that solved."""
+"""Locks the conda packages of a job: collects what its project declares and its code needs, and runs the solver."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ __all__ = ["CondaLock", "CondaNeeds", "lock_conda"]
 REPLACED_SHOWN_MIN, REPLACED_SHOWN_MAX, LEFT_OUT_SHOWN = 3, 8, 10
 
 FORMAT = 3
-"""Raise this when the same question must get another answer, so that stored answers no longer count."""
+"""Increase this when the solver's result for the same input changes, to invalidate the cached results."""
 
 
 def lock_conda(
@@ -53,7 +53,7 @@ def lock_conda(
 ) -> CondaLock:
     """Lock the conda packages that the project declares and the job needs.
 
-    Raises UnmetPin or another UserError, or a WorldError if the channel does not answer.
+    Raises UnmetPin or another UserError, or a WorldError if the channel does not respond.
     """
     while True:
         try:
@@ -123,7 +123,7 @@ class _CondaJob:
         for interpreter in needs.interpreters:
             wanted += interpreter.list_requirements()
             self.warnings += interpreter.warnings
-        # R's library may have another version than the activated environment has recorded.
+        # The version in the user's R library overrides the one that the activated conda environment records.
         replaced = {name for one in needs.interpreters for name, wish in one.sources.items() if wish.is_installed}
         is_activated = self._environment is not None and self._environment.is_installed
         wanted = [*(one for one in self._listed if not (is_activated and one.name in replaced)), *wanted]
@@ -132,7 +132,7 @@ class _CondaJob:
             wanted += self._program_requirements(needs.programs)
         merged = merge_requirements(wanted)
         self.requirements = list(merged.values())
-        # A version in the environment file is one of conda-forge.
+        # A package with a version in the environment file comes from conda-forge, and is not built from source.
         pinned = {one.name for one in self._environment.requirements if one.version} if self._environment else set()
         pinned -= replaced
         wishes = (item for one in needs.interpreters for item in one.sources.items())
@@ -142,7 +142,7 @@ class _CondaJob:
             self._add_source(wish, merged.keys() - pinned)
 
     def _add_source(self, wish: SourceWish, needed: Collection[str]) -> None:
-        """Add a repository that has the name of no needed package. It may still hold one."""
+        """Add a source repository under the name of the package in it, which may differ from the repository's name."""
         from quorate.environments.conda.source_packages import find_package_name  # most jobs build nothing
 
         try:
@@ -158,7 +158,7 @@ class _CondaJob:
         environment = self._environment
         as_of = self._options.as_of
         interpreters = self._needs.interpreters
-        # An environment file may bring R to a job without R code, and the date holds for that R too.
+        # An environment file may add R to a job without R code, and the date applies to that R too.
         times = {PYTHON: as_of, R_BASE: as_of} | {one.package: as_of or one.snapshot for one in interpreters}
         recorded = (one.find_recorded_versions(self.requirements) for one in interpreters)
         names = {one.name for one in self.requirements}
@@ -221,7 +221,7 @@ class _CondaJob:
             yield BIOCONDA, some(of_bioconda)
 
     def undated_packages(self, answer: Answer) -> list[Requirement]:
-        """Return the packages that the job names and whose version neither a pin nor a date has decided."""
+        """Return the packages that the job names and whose version is determined by neither a pin nor a date."""
         if self._options.as_of or self._needs.preferred or any(one.snapshot for one in self._needs.interpreters):
             return []
         named = [one for one in self.requirements if not one.is_exact and (one.need != "optional" or one.if_missing)]
@@ -262,7 +262,7 @@ class _CondaJob:
             what = f"{some(unusable)} are left out, because a job runs on Linux and compiles with gcc"
             self.warnings.append(f"{source}: {what}")
         self._has_compilers |= bool(compilers) and not is_export  # an export has them because R depends on them
-        # R depends on none with a plain name. A library such as PyTensor computes differently if it finds one.
+        # R does not depend on these names, so the user installed them. PyTensor computes differently with a compiler.
         self._has_compilers |= environment.is_installed and not {"gcc", "gxx", "gfortran"}.isdisjoint(compilers)
         unusable += [] if self._has_compilers else compilers
         # conda runs pip last, so a version under `pip:` replaces the one that conda has installed.
@@ -282,7 +282,7 @@ class _CondaJob:
     def _with_python(self, declared: list[Requirement]) -> list[Requirement]:
         """Return the `declared` requirements plus those for Python and its packages.
 
-        The caller has weighed all files that name a version of Python, so its choice overrides the environment file.
+        The caller chose the Python version from all files that name one, so its choice overrides the environment file.
         """
         needs = self._needs
         source = "the list for pip"
@@ -302,7 +302,7 @@ class _CondaJob:
             for name, version in needs.python_constraints.items()
         ]
         if is_governed and needs.is_python_required:
-            # conda installs setuptools with every Python, and old packages import it without saying so.
+            # conda installs setuptools with every Python, and old packages import it without declaring it.
             listed = {pypi_name(one.name) for one in declared}
             names = [conda_name(name) for name in (*needs.python_packages, "setuptools")]
             wanted += [
@@ -320,12 +320,9 @@ class _CondaJob:
             yield Requirement(name, need="optional", if_missing=f"conda-forge does not have the library {name}")
 
 
-# Tells the user which pins `--nearest-versions` has changed. A lock file may have hundreds of them.
-
-
 def warn_of_changed_pins(pins: Sequence[ChangedPin], imported: Collection[str]) -> Iterator[VersionNote]:
-    """Yield one note for each file. It names what is left out, and the replaced packages that are required or
-    `imported`. It counts the rest."""
+    """Yield one warning per file about the pins that `--nearest-versions` changed. A file may have hundreds, so the
+    warning names omitted packages and replaced ones that are required or `imported`, and only counts the rest."""
     for source in dict.fromkeys(one.pin.source for one in pins):
         own = [one for one in pins if one.pin.source == source]
         loaded = [one for one in own if one.pin.need == "required" or one.pin.name in imported]
@@ -342,13 +339,13 @@ def warn_of_changed_pins(pins: Sequence[ChangedPin], imported: Collection[str]) 
         yield VersionNote(f"{source or 'dependencies'}: with --nearest-versions, {'; '.join(parts)}", details=details)
 
 
-# Stores the solver's answers, so that a job gets the same packages tomorrow, without rattler and without a network.
+# Solutions are cached, so that a job gets the same packages next time, without rattler and without a network.
 
 
 def answer_question(question: Question, note: Callable[[str], None], *, remembers: bool = True) -> Answer:
-    """Return the stored answer to the question if it `remembers`, or solve it and store the answer.
+    """Return the cached solution if there is one and `remembers` is true. Otherwise solve, and cache the result.
 
-    Raises a UserError, or a WorldError if the channel does not answer.
+    Raises a UserError, or a WorldError if the channel does not respond.
     """
     path = cache_folder() / "locks" / f"conda-{_key_of(question)}.json"
     with suppress(OSError, msgspec.MsgspecError, UserError):
@@ -371,7 +368,7 @@ def _solve(question: Question, note: Callable[[str], None]) -> Answer:
 def _key_of(question: Question) -> str:
     """Return the cache key of a question.
 
-    The line on which a script loads a package is left out, so that an edit elsewhere keeps the versions.
+    It omits the line number at which a script loads a package, so that editing the script keeps the versions.
     """
     requirements = tuple(
         replace(one, source=one.source if one.version else "", if_missing=one.if_missing and "reported")

@@ -15,19 +15,17 @@ if TYPE_CHECKING:
 
 
 class CondaNeeds(NamedTuple):
-    """What a job needs from conda-forge.
+    """What a job needs from conda-forge. Python packages are given by their PyPI names.
 
-    `python` is a version such as `3.8` or `3.8.5`, or a range such as `>=3.8,<3.11`, and `python_from` is the file that
-    asks for it. Unless `is_python_required`, it only constrains a Python that another package brings.
-
-    Python packages have their names on PyPI. The `python_packages` are added if an environment file governs Python and
-    conda-forge has them. `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
-    With `has_tools`, the lock gets the compilers for building others.
-    `python_constraints` are exact versions that hold if conda brings the package.
-
-    `interpreters` has the needs of the job's other languages, such as R. Shell scripts and Makefiles seem to start the
-    `programs`; that is None if the job has no such file. Unless the job `remembers`, stored answers do not count.
-    The `preferred` versions, by their names on conda-forge, hold wherever they fit the project's pins.
+    - `python` is a version such as `3.8` or `3.8.5`, or a range such as `>=3.8,<3.11`, from the file `python_from`.
+      Unless `is_python_required`, it only constrains a Python that another package depends on.
+    - `python_packages` are added if an environment file defines the Python environment and conda-forge has them.
+    - `python_pins` are exact versions that must come from conda-forge, because they have no wheel.
+    - `python_constraints` are exact versions that apply only if conda installs the package anyway.
+    - `interpreters` has the needs of the job's other languages, such as R.
+    - `programs` are those that its shell scripts and Makefiles seem to call, or None if it has no such file.
+    - `has_tools` adds the compilers for building packages from source. `remembers` allows cached solutions.
+    - `preferred` versions, by conda name, are used wherever they are compatible with the project's pins.
     """
 
     python: str = ""
@@ -47,13 +45,11 @@ class CondaLock(NamedTuple):
     """The conda packages that were locked for a job.
 
     `packages` are sorted by name. `python` is the full version of the Python among them, if there is one.
-    `distributions` has the version of each Python package among them by its normalised name on PyPI.
-
-    `summary` has lines for the start of the command's output: one for `python` if an environment file governs it, one
-    for each other language, and one for further `programs`. The `warnings` must never be left out.
-
-    The job also gets the results of the `builds`, which need the `tools`. The `spare` R packages are pinned by a lock
-    or installed by the user, but nothing is known to load them.
+    `distributions` has the version of each Python package among them by its normalised name on PyPI. `summary` has
+    lines for the start of the command's output: one for `python` if an environment file defines it, one for each other
+    language, and one for further `programs`. The `warnings` must always be shown. `builds` are the packages to build
+    from source with the `tools`. The `spare` R packages are in the project's lock file or installed by the user, but no
+    code is known to load them.
     """
 
     packages: tuple[CondaPackage, ...] = ()
