@@ -25,9 +25,9 @@ async def build_unless_failed(builder: PackageBuilder, recipe: BuildRecipe) -> C
         raise BuildFailed(message, field="packages", fix=f"{fix}; {again}")
     try:
         return await builder.build(recipe)
-    except BuildFailed as fault:
-        if fault.is_final:
-            store_json(_locate_failure(recipe), (fault.message, fault.fix))
+    except BuildFailed as error:
+        if error.is_final:
+            store_json(_locate_failure(recipe), (error.message, error.fix))
         raise
 
 

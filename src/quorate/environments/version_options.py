@@ -53,7 +53,7 @@ def version_options(as_of: str, nearest: bool, packages_from: Path | None, folde
     if packages_from is not None and not os.path.isfile(packages_from):
         fix = "pass a file such as requirements.txt or environment.yml"
         raise UnreadableFile(f"{packages_from} is not a file", field="packages-from", fix=fix)
-    moment = _moment(as_of, folder) if as_of else None
+    moment = _parse_as_of(as_of, folder) if as_of else None
     return VersionOptions(moment, nearest, packages_from and packages_from.absolute())
 
 
@@ -99,11 +99,11 @@ def suggest_commit_date(packages: list[str], commit: datetime, folder: Path) -> 
 
     Archivists and reviewers add commits years later, so the last change to the code in `folder` may be a better date.
     """
-    what = f"the job uses versions of {some(packages, 3)} that are newer than the last commit ({commit.date()})"
+    message = f"the job uses versions of {some(packages, 3)} that are newer than the last commit ({commit.date()})"
     changed = _find_end_of_work(folder)
     if changed and commit - changed > _MUCH_EARLIER:
-        return DateNote(f"{what}; for those with which the code was written, add --as-of {changed.date()}")
-    return DateNote(f"{what}; for those of that day, add --as-of commit")
+        return DateNote(f"{message}; for those with which the code was written, add --as-of {changed.date()}")
+    return DateNote(f"{message}; for those of that day, add --as-of commit")
 
 
 def suggest_earlier_date(as_of: datetime, folder: Path) -> str:
@@ -122,7 +122,7 @@ def suggest_earlier_date(as_of: datetime, folder: Path) -> str:
     return ""
 
 
-def _moment(text: str, folder: Path) -> datetime:
+def _parse_as_of(text: str, folder: Path) -> datetime:
     """Parse the value of `--as-of`. A date means the end of that day in UTC, so it is the same on every machine."""
     if text == "commit":
         if moment := last_commit_time(folder):

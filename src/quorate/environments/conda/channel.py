@@ -106,8 +106,8 @@ class CondaForge:
         self._gateway = self._make_gateway()
         try:
             self._channels = dict(zip(names, map(rattler.Channel, addresses), strict=True))
-        except exceptions.InvalidChannelError as fault:
-            raise _unreachable(fault, names) from None
+        except exceptions.InvalidChannelError as error:
+            raise _unreachable(error, names) from None
 
     def load(self, names: Iterable[str]) -> None:
         """Fetch the builds of several packages at once."""
@@ -175,11 +175,11 @@ class CondaForge:
         )
         try:
             records = self._wait_for(lambda: solving(gateway=self._gateway))
-        except exceptions.SolverError as fault:
-            if "cancelled" in str(fault).lower()[:80]:
-                what = f"the search for matching versions of the conda packages timed out after {SOLVE_S} s"
+        except exceptions.SolverError as error:
+            if "cancelled" in str(error).lower()[:80]:
+                message = f"the search for matching versions of the conda packages timed out after {SOLVE_S} s"
                 raise MissingPackage(
-                    what, field="dependencies", fix="pin the version of Python or R, which narrows the search"
+                    message, field="dependencies", fix="pin the version of Python or R, which narrows the search"
                 ) from None
             return None
         given = {build.name: build for build in fixed}
@@ -202,12 +202,12 @@ class CondaForge:
         if record.sha256:
             return package
         with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
-            fault = self._wait_for(partial(download, package, Path(folder)))
-            content = b"" if fault else Path(folder, package.file_name).read_bytes()
-        if fault or record.md5 not in (None, hashlib.md5(content, usedforsecurity=False).digest()):
-            cause = fault or "its MD5 is not the stated one"
-            what = f"{package.file_name} could not be downloaded from {package.channel}: {cause}"
-            raise WorldError(what, field="dependencies", fix="try again")
+            error = self._wait_for(partial(download, package, Path(folder)))
+            content = b"" if error else Path(folder, package.file_name).read_bytes()
+        if error or record.md5 not in (None, hashlib.md5(content, usedforsecurity=False).digest()):
+            cause = error or "its MD5 is not the stated one"
+            message = f"{package.file_name} could not be downloaded from {package.channel}: {cause}"
+            raise WorldError(message, field="dependencies", fix="try again")
         return replace(package, sha256=hashlib.sha256(content).digest(), size_bytes=len(content))
 
     async def _query(self, *arguments: Any, **options: Any) -> Any:
@@ -222,15 +222,15 @@ class CondaForge:
                 self._slow_at = None
                 self._note(ProgressNote(f"choosing the packages from {self.title}; the next run will remember them"))
             return result.result()
-        except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as fault:
-            if may_repeat and (busy := find_busy_address(str(fault))):
+        except (exceptions.GatewayError, exceptions.FetchRepoDataError, OSError) as error:
+            if may_repeat and (busy := find_busy_address(str(error))):
                 _wait_until_ready(busy, self.names)
                 return self._wait_for(work, may_repeat=False)
-            if may_repeat and "403 Forbidden" in str(fault):  # some mirrors send this for index formats that they lack
+            if may_repeat and "403 Forbidden" in str(error):  # some mirrors send this for index formats that they lack
                 plain = rattler.SourceConfig(zstd_enabled=False, bz2_enabled=False, sharded_enabled=False)
                 self._gateway = self._make_gateway(default_config=plain)
                 return self._wait_for(work, may_repeat=False)
-            raise _unreachable(fault, self.names) from None
+            raise _unreachable(error, self.names) from None
         finally:
             thread.shutdown(wait=False)
 
@@ -241,9 +241,9 @@ def _wait_until_ready(address: str, names: Sequence[CondaChannel]) -> None:
     mirrors = [os.environ.get(MIRROR_VARIABLES[name], "") for name in names]
     try:
         call_with_retries(partial(open_address, address, settings, {}, mirrors, REQUEST_S)).close()
-    except (OSError, HTTPException, ValueError) as fault:
-        if isinstance(fault, StatusError) and fault.is_temporary:  # rattler's next request reports any other failure
-            raise _unreachable(fault, names) from None
+    except (OSError, HTTPException, ValueError) as error:
+        if isinstance(error, StatusError) and error.is_temporary:  # rattler's next request reports any other failure
+            raise _unreachable(error, names) from None
 
 
 def _connect_to(mirrors: Iterable[str]) -> tuple[list[str], Any]:
@@ -305,8 +305,8 @@ def _without_dependencies(build: Build) -> Any:
     return rattler.RepoDataRecord(bare, record.file_name, record.url, record.channel)
 
 
-def _unreachable(fault: Exception, names: Sequence[CondaChannel]) -> WorldError:
-    cause = re.sub(r"\(?\w+://\S+", "", str(fault).strip().rpartition("\n")[2])  # a URL may contain a password
+def _unreachable(error: Exception, names: Sequence[CondaChannel]) -> WorldError:
+    cause = re.sub(r"\(?\w+://\S+", "", str(error).strip().rpartition("\n")[2])  # a URL may contain a password
     variables = {name: MIRROR_VARIABLES[name] for name in names}
     where = " or ".join(f"the mirror in {one}" if os.environ.get(one) else name for name, one in variables.items())
     fix = (

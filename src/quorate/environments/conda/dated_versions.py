@@ -111,12 +111,14 @@ class DatedVersions:
             self._bound_r_packages()
             self._bound_pandoc()
             return
-        due = [name for name in named if name in self._search.solution]
+        pending = [name for name in named if name in self._search.solution]
         for _ in range(ROUNDS_MAX + 1):
             solution = self._search.solution
-            due = [name for name in due if solution[name].interpreter == interpreter and name not in self._bounded]
-            self._bound(dict.fromkeys(due, self._time_s))
-            due = sorted(self._search.solution)
+            pending = [
+                name for name in pending if solution[name].interpreter == interpreter and name not in self._bounded
+            ]
+            self._bound(dict.fromkeys(pending, self._time_s))
+            pending = sorted(self._search.solution)
 
     def _bound_r_packages(self) -> None:
         """Limit each R package after the packages that depend on it, and to a date no earlier than theirs.
@@ -130,8 +132,8 @@ class DatedVersions:
             if not waiting:
                 return
             needed = {name for one in waiting for name, _ in one.depends}
-            due = sorted(one.name for one in waiting if one.name not in needed) or [waiting[0].name]
-            times_s = dict.fromkeys(due, self._time_s)
+            pending = sorted(one.name for one in waiting if one.name not in needed) or [waiting[0].name]
+            times_s = dict.fromkeys(pending, self._time_s)
             for one in packages:
                 for name in times_s.keys() & dict(one.depends).keys():
                     times_s[name] = max(times_s[name], release_times(self._channel.builds_of(one.name))[one.version])
@@ -147,7 +149,7 @@ class DatedVersions:
 
     def _bound(self, times_s: Mapping[str, int]) -> None:
         self._channel.load(times_s)
-        self._search.grant_what_fits([self._wish_for(name, time_s) for name, time_s in times_s.items()])
+        self._search.grant_what_fits([self._limit_for(name, time_s) for name, time_s in times_s.items()])
         self._bounded.update(times_s)
 
     def is_later(self, build: Build) -> bool:
@@ -156,7 +158,7 @@ class DatedVersions:
         times = release_times(self._channel.builds_of(build.name), by_minor=by_minor)
         return times.get(build.minor if by_minor else build.version, 0) > self._time_s
 
-    def _wish_for(self, name: str, time_s: int) -> Wish:
+    def _limit_for(self, name: str, time_s: int) -> Wish:
         solution = self._search.solution
         earlier, later = self._split_versions(name, solution[solution[name].interpreter], time_s)
         versions = (*earlier[-1:], *later[:LATER_VERSIONS_MAX])

@@ -79,8 +79,8 @@ def _read_yaml(path: Path, text: str) -> EnvironmentFile:
         elif key in ("", "sel(linux)", "sel(unix)") and isinstance(value, str):
             specs += [value] if value else []
         elif not key.startswith("sel("):
-            what = f"`dependencies` has an entry that is neither a package nor `pip:`: {key[:40] or 'a list'}"
-            raise InvalidField(what, field=path.name, fix="write each package like `- pandas=1.5.3`")
+            message = f"`dependencies` has an entry that is neither a package nor `pip:`: {key[:40] or 'a list'}"
+            raise InvalidField(message, field=path.name, fix="write each package like `- pandas=1.5.3`")
     parsed = [parse_requirement(spec, path.name) for spec in specs]
     named = [*(channels or [ANACONDA]), *(channel for channel, _ in parsed if channel)]
     variables = document.get("variables")
@@ -99,9 +99,9 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
 
     try:
         document = yaml.load(text, yaml.BaseLoader)  # this loader builds only strings, lists and mappings
-    except (yaml.YAMLError, RecursionError) as fault:
-        mark = getattr(fault, "problem_mark", None)
-        cause = f": line {mark.line + 1}: {getattr(fault, 'problem', '')}" if mark else ""
+    except (yaml.YAMLError, RecursionError) as error:
+        mark = getattr(error, "problem_mark", None)
+        cause = f": line {mark.line + 1}: {getattr(error, 'problem', '')}" if mark else ""
         raise InvalidField(f"the file is not valid YAML{cause[:160]}", field=name, fix="correct the file") from None
     if not isinstance(document, dict) or "dependencies" not in document:
         fix = "list the packages under `dependencies:`, or choose another file with --packages-from"
@@ -112,18 +112,18 @@ def _parse_yaml(text: str, name: str) -> dict[str, object]:
 
 def _require_few_repetitions(document: object, file_characters: int, name: str) -> None:
     """Raise InvalidField if YAML aliases expand the document too much. A small file can expand to millions of lines."""
-    due = [document]
+    pending = [document]
     size = 0
-    while due:
-        value = due.pop()
+    while pending:
+        value = pending.pop()
         if isinstance(value, dict):
-            due += [*value, *value.values()]
+            pending += [*value, *value.values()]
         elif isinstance(value, list):
-            due += value
+            pending += value
         size += len(value) if isinstance(value, str | list | dict) else 0
         if size > file_characters + REPEATED_CHARACTERS_MAX:
-            what = f"the file's YAML aliases repeat more than {REPEATED_CHARACTERS_MAX:,} characters"
-            raise InvalidField(what, field=name, fix="list each package once")
+            message = f"the file's YAML aliases repeat more than {REPEATED_CHARACTERS_MAX:,} characters"
+            raise InvalidField(message, field=name, fix="list each package once")
 
 
 def _flatten_entries(entries: list[object]) -> Iterator[tuple[str, object]]:

@@ -58,8 +58,8 @@ def lock_conda(
     while True:
         try:
             return _lock_once(project, needs, options, note)
-        except (UserError, WorldError) as fault:
-            if not any(one.give_way(fault) for one in needs.interpreters):
+        except (UserError, WorldError) as error:
+            if not any(one.give_way(error) for one in needs.interpreters):
                 raise
 
 
@@ -73,13 +73,13 @@ def _lock_once(
     solve = partial(answer_question, note=note, remembers=needs.remembers)
     try:
         answer = solve(without_unused_pins(question))
-    except UnusableChannel as fault:
+    except UnusableChannel as error:
         if project.environment and (for_pip := project.environment.path.with_name("requirements.txt")).is_file():
-            fix = Fix("use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", ", fault.advice)
-            raise UnmetPin(fault.message, field=fault.field, fix=fix) from None
+            fix = Fix("use the list for pip with ", Options(packages_from=os.path.relpath(for_pip)), ", ", error.advice)
+            raise UnmetPin(error.message, field=error.field, fix=fix) from None
         raise
     lock = CondaLock(answer.packages, tools=answer.tools)
-    if answer.unmet or any(wish.version or wish.obstacle for wish in job.sources.values()):
+    if answer.unmet or any(source.version or source.obstacle for source in job.sources.values()):
         from quorate.environments.conda.source_packages import SourcePackages  # most jobs build nothing
 
         sources = SourcePackages(question, job.indirect_sources | job.sources, note, solve)
@@ -98,7 +98,7 @@ def _lock_once(
     return lock._replace(
         python=versions.get(PYTHON, ""),
         distributions={pypi_name(name): versions[name] for name in answer.for_python},
-        spare=tuple(wish.package for name, wish in job.sources.items() if name not in versions),
+        spare=tuple(source.package for name, source in job.sources.items() if name not in versions),
         summary=tuple(job.summarise(answer, lock)),
         warnings=(*job.warnings, *job.warn_of_missing(answer, versions), *of_languages),
     )
@@ -124,7 +124,7 @@ class _CondaJob:
             wanted += interpreter.list_requirements()
             self.warnings += interpreter.warnings
         # The version in the user's R library overrides the one that the activated conda environment records.
-        replaced = {name for one in needs.interpreters for name, wish in one.sources.items() if wish.is_installed}
+        replaced = {name for one in needs.interpreters for name, source in one.sources.items() if source.is_installed}
         is_activated = self._environment is not None and self._environment.is_installed
         wanted = [*(one for one in self._listed if not (is_activated and one.name in replaced)), *wanted]
         wanted = self._with_python(wanted)
@@ -135,24 +135,24 @@ class _CondaJob:
         # A package with a version in the environment file comes from conda-forge, and is not built from source.
         pinned = {one.name for one in self._environment.requirements if one.version} if self._environment else set()
         pinned -= replaced
-        wishes = (item for one in needs.interpreters for item in one.sources.items())
-        self.sources = {name: wish for name, wish in wishes if name in merged and name not in pinned}
+        sources = (item for one in needs.interpreters for item in one.sources.items())
+        self.sources = {name: source for name, source in sources if name in merged and name not in pinned}
         self.indirect_sources: dict[str, SourceWish] = {}
-        for wish in (wish for one in needs.interpreters for wish in one.other_sources if wish.reference):
-            self._add_source(wish, merged.keys() - pinned)
+        for source in (source for one in needs.interpreters for source in one.other_sources if source.reference):
+            self._add_source(source, merged.keys() - pinned)
 
-    def _add_source(self, wish: SourceWish, needed: Collection[str]) -> None:
+    def _add_source(self, source: SourceWish, needed: Collection[str]) -> None:
         """Add a source repository under the name of the package in it, which may differ from the repository's name."""
         from quorate.environments.conda.source_packages import find_package_name  # most jobs build nothing
 
         try:
-            wish = replace(wish, package=find_package_name(wish))
-        except UserError as fault:
-            said = f"it is unknown whether the job should take a package from {wish.reference}"
-            self.warnings.append(VersionNote(f"{said}: {fault.message}; fix: {fault.fix}", said))
+            source = replace(source, package=find_package_name(source))
+        except UserError as error:
+            message = f"it is unknown whether the job should take a package from {source.reference}"
+            self.warnings.append(VersionNote(f"{message}: {error.message}; fix: {error.fix}", message))
             return
-        name = r_requirement(wish.package, "optional", "").name
-        (self.sources if name in needed else self.indirect_sources)[name] = wish
+        name = r_requirement(source.package, "optional", "").name
+        (self.sources if name in needed else self.indirect_sources)[name] = source
 
     def question(self) -> Question:
         environment = self._environment
@@ -259,8 +259,8 @@ class _CondaJob:
         unusable = [one.name for one in requirements if system_packages.is_unusable(one.name)]
         compilers = [one.name for one in requirements if system_packages.is_compiler(one.name)]
         if unusable and not is_export:
-            what = f"{some(unusable)} are left out, because a job runs on Linux and compiles with gcc"
-            self.warnings.append(f"{source}: {what}")
+            message = f"{some(unusable)} are left out, because a job runs on Linux and compiles with gcc"
+            self.warnings.append(f"{source}: {message}")
         self._has_compilers |= bool(compilers) and not is_export  # an export has them because R depends on them
         # R does not depend on these names, so the user installed them. PyTensor computes differently with a compiler.
         self._has_compilers |= environment.is_installed and not {"gcc", "gxx", "gfortran"}.isdisjoint(compilers)
@@ -358,8 +358,8 @@ def answer_question(question: Question, note: Callable[[str], None], *, remember
 
 def _solve(question: Question, note: Callable[[str], None]) -> Answer:
     if importlib.util.find_spec("rattler") is None:
-        what = "this job needs packages of conda-forge, and the solver for them is not installed"
-        raise MissingPackage(what, field="dependencies", fix="run pip install py-rattler")
+        message = "this job needs packages of conda-forge, and the solver for them is not installed"
+        raise MissingPackage(message, field="dependencies", fix="run pip install py-rattler")
     from quorate.environments.conda.solving import solve_question
 
     return solve_question(question, note)
