@@ -1,7 +1,8 @@
-"""Collects what a script needs of the user's machine besides files: the time zone, modification times and a seed.
+"""Collects the settings that a script takes from the user's machine: the time zone, modification times and a seed.
 
-Each is a value for a part of the starter. Where the job carries its starter, as in WebAssembly, a part is sent only if
-the code seems to need it. A native script always gets the times and observers, in `client/drafting/native_packing.py`.
+The starter, Quorate's startup code inside a job, applies each setting in an optional module called a part. A job that
+carries its own starter, as in WebAssembly, gets a part only if the code seems to need it. For a native script,
+`client/drafting/native_packing.py` always adds the parts that set file times and observe the run.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ _READS_TIMES = (
     rb"""|ZipFile\(.*["'][wax]["']"""
 )
 _MAY_DRAW = rb"urandom|uuid|secrets|networkx|statistics"
-"""These draw random numbers in a script that names neither `random` nor a library of numpy."""
+"""Modules that draw random numbers even if the script mentions neither `random` nor a numpy-based library."""
 _MAY_FORMAT_TIMES = rb"strftime|date|pandas|logging"
 _COUNTS_CORES = rb"cpu_count|sched_getaffinity"
 _READS_VARIABLES = rb"environ|getenv|expandvars"
@@ -63,7 +64,7 @@ _ZONE_OF_C = {
     "numpy's 'today'": rb"""^[^#\n]*datetime64\(\s*["']today["']""",
     "numpy's timezone='local'": rb"""^[^#\n]*datetime_as_string\(.*["']local["']""",
 }
-"""These ask the C library, which knows only UTC in WebAssembly."""
+"""Features that get the time zone from the C library, which supports only UTC in WebAssembly."""
 LOCAL_FILE = "/etc/localtime"
 TZIF_BYTES_MAX = 1 << 16
 _UTC_NAMES = ("", "UTC", "UTC0", "Etc/UTC")
@@ -71,20 +72,20 @@ _YEAR_S = 31_557_600
 
 
 class JobSurroundings(NamedTuple):
-    """What a job finds around its files. `parts` has a value for each part of the starter that needs one."""
+    """A job's directories, variables and settings. `parts` maps each needed part of the starter to its value."""
 
     folders: JobFolders
     empty_folders: list[str]
     variables: dict[str, str]
     parts: dict[str, Any]
     seed_of_calls: int | None = None
-    """The hidden seed of a function. It is no part, because the parts name an unfinished map."""
+    """The hidden seed of a function. It is not in `parts`, which identify an unfinished `map` when it is resumed."""
     large_file_times: tuple[tuple[str, int], ...] = ()
-    """They are no part either, because the first native edition cannot set the time of a large input."""
+    """The modification times of large inputs. They are not in `parts`, as the first native edition cannot set them."""
 
     @property
     def place(self) -> dict[str, object]:
-        """The settings of the working folder, for a starter that the job carries."""
+        """The working directory settings for a job that carries its own starter."""
         folder, home = self.folders
         seed = {} if self.seed_of_calls is None else {"seed": self.seed_of_calls}
         return {"folder": folder, "home": home, "empty": self.empty_folders, "environment": self.variables, **seed}
@@ -98,21 +99,20 @@ def own_code(script: str, files: Iterable[RunFile]) -> bytes:
 def world_parts(
     request: RunRequest, code: bytes, files: Iterable[RunFile], *, is_native: bool = False, has_commands: bool = False
 ) -> dict[str, object]:
-    """Return the values for the starter's parts that the code needs, and warn of what the job simulates.
+    """Return the values of the starter's parts that the code needs, and warn about simulated features that it uses.
 
-    `has_commands` is set for a job that runs R, a shell or make, which may compare the times of files. Raises a
-    UserError.
+    `has_commands` is set if the job runs R, a shell or make, which may compare file times. Raises a UserError.
     """
     contents = {file.path: file.content for file in files}
     is_secret = request.public or request.anonymous
-    # A native script records that it has read the wall clock. Most functions run in the first edition, which cannot.
+    # A native run records clock reads, except in the first edition, in which most functions run.
     is_function = any(path.startswith(PACKAGES) and _is_own_code(path) for path in contents)
     _note_made_up(request, code, is_clock_observed=is_native and not is_function)
     if re.search(_FOLLOWS_LINKS, code) and (links := _list_links(request)):
         request.note(f"the symbolic link {some(links)} is sent as a copy, so the job cannot tell where it points")
     parts = _native_parts(request, code, is_secret) if is_native else _zone(request, code, is_secret)
     if not is_native and re.search(_MAY_FORMAT_TIMES, code):
-        parts["time_patterns"] = None  # after the zone, whose strftime it wraps
+        parts["time_patterns"] = None  # it must follow the zone part, whose strftime it wraps
     if re.search(_COUNTS_CORES, code):
         parts["processor_count"] = None
     if has_commands and not is_secret and not request.is_uploaded:
@@ -128,7 +128,7 @@ def world_parts(
                 request.note(
                     "an upload includes no modification times: each new or replaced file has the time of the job there"
                 )
-    # The random bytes of a job follow from its whole input, so a seed only has to be in it.
+    # A job's random bytes are derived from its whole input, so including the seed in the input is enough.
     if request.seed is not None or re.search(_MAY_DRAW, code):
         parts["unseeded_random"] = request.seed
     if re.search(_READS_VARIABLES, code):
@@ -141,7 +141,7 @@ def _list_links(request: RunRequest) -> list[str]:
 
 
 def with_seed_part(parts: Mapping[str, object], seed: int) -> dict[str, object]:
-    """Return the parts with this seed, in the order of `world_parts`."""
+    """Return the parts with this seed added, in the order that `world_parts` uses."""
     last = {name: value for name, value in parts.items() if name == "variables"}
     return {name: value for name, value in parts.items() if name not in last} | {"unseeded_random": seed} | last
 
@@ -151,15 +151,12 @@ def _is_own_code(path: str) -> bool:
 
 
 def works_against_time(code: str) -> bool:
-    """Return whether the code seems to compute until a deadline. Computing moves the clock only in WebAssembly."""
+    """Return whether the code seems to compute until a deadline. Only in WebAssembly does that advance the clock."""
     return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
 
 
 def subtracts_times(code: bytes) -> bool:
-    """Return whether the code seems to measure a duration with the wall clock.
-
-    This is for runtimes that cannot observe that.
-    """
+    """Return whether the code seems to measure a duration with the wall clock, for runtimes that cannot observe it."""
     return len(re.findall(_READS_CLOCK, code)) > 1 and bool(re.search(_SUBTRACTS, code))
 
 
@@ -194,7 +191,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
     parts: dict[str, object] = {"static_findings": foreseen}
     if names := root_names(code):
         parts["root_names"] = names
-    found = _zone(request, b"", is_secret)  # no word of the code is an obstacle here
+    found = _zone(request, b"", is_secret)  # pass no code, because _ZONE_OF_C concerns only WebAssembly
     if isinstance(zone := found.get("zone"), tuple):
         parts["native_zone"] = (name_zone(request.environment.get("TZ", request.time_zone)), zone[0])
     elif found and re.search(_MAY_BE_LOCAL, code):
@@ -205,7 +202,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
 def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     given = request.environment.get("TZ", request.time_zone)
     if given is None and is_secret:
-        return {"zone": None}  # also in UTC, which would tell something too
+        return {"zone": None}  # hide the zone even if it is UTC, because that would reveal it too
     try:
         zone = zone_of(given)
     except InvalidField:
@@ -222,20 +219,20 @@ def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object
 
 
 def read_file_times(request: RunRequest, contents: Mapping[str, bytes]) -> dict[str, int]:
-    """Return the modification time in nanoseconds for each path of the job. An upload has only those that it states."""
+    """Return the modification time in nanoseconds of each job path. For an upload, return only the stated times."""
     return dict(request.file_times_ns if request.is_uploaded else sorted(_times_of_change(request, contents)))
 
 
 def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
-    """Yield the path and the modification time in nanoseconds of the user's files, and of the folders they lie in."""
+    """Yield the job path and the modification time in nanoseconds of the user's files and their directories."""
     sources = dict(request.sources)
     beside = Path(request.program).parent
-    for path in contents.keys() - sources.keys():  # the script, and what it imports or needs
+    for path in contents.keys() - sources.keys():  # the script, and the files that were added for it
         for source in () if path.startswith(PACKAGES) else (beside / path, Path(path)):
             if source.is_file() and source.stat().st_size == len(contents[path]):
                 sources[path] = source
     folders: dict[str, Path] = {}
-    # Of the files that share a folder both here and in the job, the last one speaks for all.
+    # One file is enough to map each directory in the job to its local directory.
     last = {(os.path.dirname(path), os.path.dirname(sources[path])): path for path in sorted(sources)}
     for path in sorted(last.values()):
         folders.update(zip(map(str, Path(path).parents[:-1]), sources[path].absolute().parents, strict=False))
@@ -245,20 +242,20 @@ def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iter
 
 
 class Zone(NamedTuple):
-    """A time zone as a TZif file. `constants` has the values of time.timezone, altzone, daylight and tzname."""
+    """A time zone as a TZif file. `constants` holds the values of time.timezone, altzone, daylight and tzname."""
 
     tzif: bytes
     constants: dict[str, object]
 
 
 def name_zone(given: str | None = None) -> str:
-    """Return the name of the zone that this value of TZ, or else this process, has. It is empty for a mere file."""
+    """Return the zone name for a TZ value, by default this process's, or "" for a file outside `zoneinfo/`."""
     name = (os.environ.get("TZ", LOCAL_FILE) if given is None else given).removeprefix(":")
     return os.path.realpath(name).partition("/zoneinfo/")[2] if name.startswith("/") else name
 
 
 def name_own_zone() -> str:
-    """Return a name under which other machines find the zone of this process, or an empty text if it has none."""
+    """Return a name by which other machines can look up this process's time zone, or "" if there is none."""
     try:
         return name_zone() if zone_of() else "UTC"
     except InvalidField:
@@ -266,18 +263,18 @@ def name_own_zone() -> str:
 
 
 def zone_of(given: str | None = None) -> Zone | None:
-    """Return the zone that this value of TZ names, or else that of this process; None for UTC. Raises InvalidField."""
+    """Return the zone for a TZ value, by default this process's, or None for UTC. Raises InvalidField."""
     name = os.environ.get("TZ", LOCAL_FILE) if given is None else given
     path = name.removeprefix(":")
     if path == LOCAL_FILE and (not os.path.exists(path) or os.path.realpath(path).endswith("/UTC")):
         return None
     if path in _UTC_NAMES:
         return None
-    from zoneinfo import ZoneInfo  # a user in UTC should not wait for it
+    from zoneinfo import ZoneInfo  # imported lazily, because UTC does not need it
 
     try:
         tzif = _file_of(path) or _of_rule(path)
-        if not tzif.endswith(b"\n"):  # zoneinfo would look for the end of a cut file forever
+        if not tzif.endswith(b"\n"):  # zoneinfo would loop forever on a truncated file
             raise ValueError(path)
         zone = ZoneInfo.from_file(io.BytesIO(tzif))
     except (ValueError, AssertionError, struct.error):

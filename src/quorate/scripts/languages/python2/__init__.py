@@ -1,1 +1,1 @@
-"""Python 2.7, which a job runs as it runs Julia or Octave: as a program from conda-forge."""
+"""Python 2.7, which a job runs as an external program from conda-forge, like Julia or Octave."""

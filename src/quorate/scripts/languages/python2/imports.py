@@ -1,4 +1,4 @@
-"""Searches code in Python 2 for its imports, because the parser of Python 3 cannot read it. The run finds the rest."""
+"""Finds imports in Python 2 code with a pattern, because `ast` cannot parse it. The run reports any missed imports."""
 
 from __future__ import annotations
 

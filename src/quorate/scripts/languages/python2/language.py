@@ -1,4 +1,4 @@
-"""The record of Python 2. It has no suffix of its own: `--python-version 2.7` makes a .py file such a step."""
+"""Defines Python 2 as a `Language`. It has no suffix of its own: `--python-version 2.7` selects it for a .py file."""
 
 from quorate.scripts.languages.record import Language, StepType
 

@@ -15,7 +15,7 @@ from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 
 
 class Python2Needs(InterpreterNeeds):
-    """The interpreter, what the project's `files` declare, and the well-known packages behind the `modules`."""
+    """The requirements: Python 2, the packages that `files` declare, and well-known packages that provide `modules`."""
 
     def __init__(self, files: ProjectFiles, modules: Collection[str], *, nearest: bool) -> None:
         super().__init__("python", PYTHON, is_in_environment=files.python_source is not None)

@@ -1,4 +1,4 @@
-"""The record of Quarto. A document's chunks are code in R, in Python or for the shell."""
+"""Defines Quarto as a `Language`. A document's chunks contain R, Python or shell code."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ PROJECT_FILES = ("_quarto.yml", "_quarto.yaml")
 
 
 def _list_commands(text: str) -> str:
-    """Quarto uses knitr for a document with any R code, and otherwise Jupyter."""
-    from quorate.scripts.languages.r.markdown import read_document  # other jobs should not wait for this
+    """Return shell commands with the document's needs. Quarto uses knitr if there is R code, and otherwise Jupyter."""
+    from quorate.scripts.languages.r.markdown import read_document  # lazy: only Quarto jobs need it
 
     chunks = [chunk for chunk in read_document(text, is_sure=True).chunks if chunk.engine in ("r", "python", "bash")]
     engines = {chunk.engine for chunk in chunks}

@@ -32,16 +32,16 @@ from quorate.scripts.languages.r.usage import RUsage
 
 _RUNTIME = re.compile(r"r-(?:(?P<version>\d(?:\.\d+){0,2})(?:-|$))?(?P<date>\d{4}-\d\d-\d\d)?")
 _INSTALLERS = ("renv", "remotes", "devtools", "BiocManager")
-"""A job installs nothing, so it needs these only if its own code uses them."""
+"""A job installs no packages, so it needs these installers only if its own code uses them."""
 
 
 @dataclass
 class RDeclarations:
-    """What a project declares about R and its packages.
+    """The R version and the packages that a project declares.
 
-    `wishes` says where the source of a package is, if the project states a version or an origin. `snapshot` is the day
-    of CRAN that the project names. `own_package` is the name of the project, if that is a package. With a lock,
-    `is_locked` is set, and the requirement of each of its packages is only a constraint.
+    `wishes` maps a package to its requested source, if the project states a version or an origin. `snapshot` is the
+    date of the project's CRAN snapshot. `own_package` is the project's name, if the project is a package. If there is a
+    lock file, `is_locked` is set, and each locked package only constrains the version without being required.
     """
 
     requirements: list[Requirement] = field(default_factory=list)
@@ -69,10 +69,7 @@ class _RenvLock(msgspec.Struct, rename="pascal"):
 
 
 def read_r_declarations(paths: Sequence[Path]) -> RDeclarations:
-    """Read the R declarations in these project files.
-
-    Raises a UserError if a file cannot be read or has another form.
-    """
+    """Read the R declarations in these project files. Raises a UserError if a file is unreadable or malformed."""
     declared = RDeclarations()
     readers = {"DESCRIPTION": _read_description, "runtime.txt": _read_runtime, "packrat.lock": _read_packrat_lock}
     for path in paths:
@@ -83,7 +80,7 @@ def read_r_declarations(paths: Sequence[Path]) -> RDeclarations:
 
 
 def warn_of_profile(lock: Path) -> Iterator[VersionNote]:
-    """Say so if renv would take the lock of a profile in place of this one."""
+    """Yield a warning if renv would use the lock file of an active profile instead of this one."""
     chooser = lock.with_name("renv") / "profile"
     name = os.environ.get("RENV_PROFILE") or (_text_of(chooser).strip() if chooser.is_file() else "")
     other = lock.with_name("renv") / "profiles" / name / "renv.lock"
@@ -93,10 +90,7 @@ def warn_of_profile(lock: Path) -> Iterator[VersionNote]:
 
 
 def _text_of(path: Path) -> str:
-    """Read a project file as text, and replace invalid bytes.
-
-    R files are often in Latin-1. The names of packages are ASCII, so other bytes do not matter.
-    """
+    """Read a project file, replacing invalid bytes. R files are often Latin-1, but package names are ASCII."""
     return plain_bytes(read_bytes(path, path.name, FILE_BYTES_MAX)).decode(errors="replace")
 
 
@@ -113,7 +107,7 @@ def _read_renv_lock(text: str, source: str, declared: RDeclarations) -> None:
 
 
 def _parse_old_renv_lock(text: str) -> _RenvLock:
-    """Parse the INI format of renv's first versions, which has the fields of today's format."""
+    """Parse the INI format of early renv versions, which has the same fields as the JSON format."""
     parser = configparser.RawConfigParser()
     parser.optionxform = str  # type: ignore[assignment, method-assign]
     parser.read_string(text)

@@ -1,4 +1,4 @@
-"""Finds the files that R code seems to read, and those that R and the package here look for by themselves."""
+"""Finds the files that R code seems to read, and those that R and its package `here` look for automatically."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _SHARED_FORMATS = ("_output.yml", "_output.yaml", "_site.yml")
 
 
 def find_files(source: Path, text: str, kind: str | None) -> NamedFiles:
-    """Return the files that the text names, those that R starts with, and those that mark the root of the project."""
+    """Return the files that the text names, R's startup files, and the files that mark the project root."""
     bases = list_start_folders(source)
     working_folder = bases[-1] if kind == "r_notebook" else Path()
     seeks_root = bool(_PROJECT_ROOT.search(text))
@@ -41,7 +41,7 @@ def find_files(source: Path, text: str, kind: str | None) -> NamedFiles:
         roots = [*glob.glob("*.Rproj"), *glob.glob(".here")] or filter(os.path.isfile, ("renv.lock", "DESCRIPTION"))
         found.stated.extend(map(Path, roots))
         markers = (Path(os.path.relpath(folder / ".git")) for folder in (Path.cwd(), *Path.cwd().parents))
-        found.folders.extend(islice(filter(os.path.isdir, markers), 1))  # it is created empty
+        found.folders.extend(islice(filter(os.path.isdir, markers), 1))  # the job gets an empty .git as a marker
     return found
 
 

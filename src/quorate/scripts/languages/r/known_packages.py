@@ -52,13 +52,13 @@ COMPILED_ENGINES = {
 
 
 def packages_on_demand(words: set[str]) -> list[str]:
-    """Return the packages that R or another package loads only when it is used in a certain way.
+    """Return the packages that R or another package loads lazily for features that the code seems to use.
 
-    `words` has the names, the strings and the file suffixes of the code.
+    `words` holds the names, strings and file suffixes that occur in the code.
     """
     found = (package for package, triggers in _WORDS_THAT_NEED.items() if not words.isdisjoint(triggers.split()))
     return [package for package in found if package not in _ONLY_WITH or _ONLY_WITH[package] in words]
 
 
 CONDA_PACKAGES = "r|r-.*"
-"""The names under which an environment file lists R and its packages."""
+"""A pattern for the names under which an environment file lists R and its packages."""

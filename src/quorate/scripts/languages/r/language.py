@@ -1,4 +1,4 @@
-"""The record of R. `environments/conda/project.py` finds the files that it reads from a project."""
+"""Defines R as a `Language`. `environments/conda/project.py` finds the project files that declare R packages."""
 
 from __future__ import annotations
 
@@ -25,13 +25,14 @@ _MAKES_TARGETS = re.compile(rb"(?m)^[^#\n]*\btar_make\w*\(")
 
 
 def _find_needs(code: Mapping[str, bytes], project: CondaProject, options: VersionOptions) -> InterpreterNeeds:
-    from quorate.scripts.languages.r.needs import RNeeds  # a job without R should not wait for this
+    from quorate.scripts.languages.r.needs import RNeeds  # lazy: only R jobs need it
 
     return RNeeds(code, project, options)
 
 
 def list_caches(files: Mapping[str, bytes]) -> Iterator[str]:
-    """Yield the folders in which targets, knitr and Quarto would keep what is merely up to date."""
+    """Yield the cache directories from which targets, knitr and Quarto would reuse results instead of computing
+    them."""
     if any(b"tar_make" in content and _MAKES_TARGETS.search(content) for content in files.values()):
         yield "_targets"
     for stem, suffix in map(os.path.splitext, files):
@@ -40,10 +41,11 @@ def list_caches(files: Mapping[str, bytes]) -> Iterator[str]:
 
 
 def simplify_profile(content: bytes) -> bytes:
-    """Simplify an .Rprofile that only starts a package manager."""
+    """Return the .Rprofile for a job: a canonical line if it only starts renv, and nothing if it only starts
+    packrat."""
     code = _COMMENT_LINE.sub(b"", content).strip()
     if code == _RENV_PROFILE:
-        return _RENV_PROFILE + b"\n"  # readers know this profile by its digest, and are warned of others
+        return _RENV_PROFILE + b"\n"  # a bundle's readers get a warning unless the digest is known
     return b"" if code in (b"", _PACKRAT_PROFILE) else content
 
 

@@ -16,10 +16,8 @@ _OUTPUT = re.compile(r"""^output *:(?:\s|#[^\n]*+)*+[-\[{ "']*(?P<format>[\w.]+(
 
 
 class Chunk(NamedTuple):
-    """A code chunk of a document.
-
-    `engine` is its language in lower case. `is_sure` is true if it runs and an error in it stops the job.
-    """
+    """A code chunk. `engine` is its language in lower case. `is_sure` means that it runs and its errors stop the
+    job."""
 
     engine: str
     line: int
@@ -29,10 +27,7 @@ class Chunk(NamedTuple):
 
 
 class Document(NamedTuple):
-    """A parsed R Markdown document.
-
-    `output_format` is the first one that the header names, which is the one that `rmarkdown::render` writes.
-    """
+    """A parsed R Markdown document. `output_format` is the header's first format, which `rmarkdown::render` writes."""
 
     chunks: list[Chunk]
     output_format: str

@@ -1,4 +1,4 @@
-"""Joins what the R code of a job uses with what its project declares and with what the user has installed."""
+"""Derives an R job's requirements from its code, its project's declarations and the user's installed packages."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ _RECOMMENDED = {
     *("KernSmooth", "MASS", "Matrix", "boot", "class", "cluster", "codetools", "foreign", "lattice", "mgcv", "nlme"),
     *("nnet", "rpart", "spatial", "survival"),
 }
-"""Every installation of R has these, so they do not show that the project runs with it."""
+"""Every R installation has these packages, so they are no evidence that the project uses the installed library."""
 _STEP_SUFFIXES = (".r", ".rmd", ".qmd", ".ipynb")
 _PROJECT_LOADERS = ("devtools", "pkgload", "remotes")
 
 
 class RNeeds(InterpreterNeeds):
-    """R, and the packages that the `code` of a job loads or that its project declares. Raises a UserError."""
+    """The requirements for R and the packages that a job's `code` loads or its project declares. Raises a UserError."""
 
     def __init__(self, code: Mapping[str, bytes], project: CondaProject, options: VersionOptions) -> None:
         super().__init__("R", R_BASE, is_in_environment=project.names_any([CONDA_PACKAGES]))
@@ -65,7 +65,7 @@ class RNeeds(InterpreterNeeds):
                 self.warnings.append(VersionNote(said, public))
 
     def _prefer_lock(self, folder: Path, lock: str) -> None:
-        """Drop another file's version of R, such as Binder's in runtime.txt, if the user runs that of the lock."""
+        """Ignore other files' R versions, such as Binder's in runtime.txt, if the user's R matches the lock file."""
         of_r = [one for one in self._declared.requirements if one.name == R_BASE]
         if other := next((one for one in of_r[1:] if disagree(of_r[0], one)), None):
             with suppress(UserError):
@@ -75,7 +75,7 @@ class RNeeds(InterpreterNeeds):
                     self.warnings.append(f"{lock} and your Rscript have R {library.r_version}, unlike {other.source}")
 
     def _pin_library(self, folder: Path) -> LibraryPins | None:
-        """Return the pins of the user's library, unless the project evidently does not run with it."""
+        """Return the versions in the user's R library, or None if the project evidently does not use that library."""
         library = read_library(folder)
         if library is None:
             return None
@@ -90,16 +90,17 @@ class RNeeds(InterpreterNeeds):
             said = "the job does not take the versions of {}, because " + cause
             self.warnings.append(VersionNote(said.format(OWN_LIBRARY), said.format("the author's R library")))
             return None
-        # A package from outside CRAN may be private, so a mere mention must not put it into the lock.
+        # A package from outside CRAN may be private, so it is locked only if the code surely loads it.
         own = {name for name, wish in library.packages.items() if wish.reference or wish.recorded}
         uses = [use for use in self._usage.uses if use.is_sure or use.package not in own]
-        # The user's own run does without what the library lacks, so only another target or script can load that.
+        # Local runs work without the packages that the library lacks, so keep those only if an R step surely loads
+        # them.
         installed = {*library.packages, *library.broken, self._declared.own_package}
         self._usage.uses[:] = [use for use in uses if use.package in installed or (use.is_sure and self._has_r_step)]
         return pins
 
     def _list_environment_pins(self, library: Library) -> Iterable[Requirement]:
-        """An activated environment pins only what R loads from it. `install.packages` may have replaced the rest."""
+        """Return the environment's requirements, without installed ones that `install.packages` has replaced."""
         if not self._is_activated:
             return self._in_environment
         installed = {f"r-{name.lower()}": wish.version.replace("-", "_") for name, wish in library.packages.items()}
@@ -110,7 +111,7 @@ class RNeeds(InterpreterNeeds):
         ]
 
     def _list_wishes(self) -> dict[str, SourceWish]:
-        """Return what the project says about sources, by conda's names."""
+        """Return the package sources that the code or the project requests, by conda package name."""
         return {f"r-{name.lower()}": wish for name, wish in (self._usage.wishes | self._declared.wishes).items()}
 
     def add_sought(self, packages: Sequence[str]) -> None:
@@ -120,7 +121,7 @@ class RNeeds(InterpreterNeeds):
                 self._usage.uses.append(Use(name, "dependencies", is_sure=name == sought))
 
     def list_requirements(self) -> Iterable[Requirement]:
-        """The project's own package is none of them. The job installs it when the code loads it."""
+        """Return all requirements except the project's own package, which the job installs when the code loads it."""
         declared = self._declared
         wishes = self._list_wishes()
         listed = list(_list_requirements(self._usage, declared))
@@ -148,7 +149,7 @@ class RNeeds(InterpreterNeeds):
         return self._library.list_differences(versions) if self._library else []
 
     def find_recorded_versions(self, requirements: Sequence[Requirement]) -> dict[str, str]:
-        """Return what notebooks have recorded, unless the project names a version of R or a date."""
+        """Return the R versions that notebooks have recorded, unless the project specifies an R version or a date."""
         return {} if _is_pinned(requirements) or self.snapshot else self._usage.recorded_r
 
     def is_package(self, name: str) -> bool:
@@ -168,7 +169,7 @@ class RNeeds(InterpreterNeeds):
         return self._library.warn(versions) if self._library else ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterator[str]:
-        """Warn of packages from another source, and of the settings of the user's own R."""
+        """Yield warnings about packages that come from another source than requested, and about local R settings."""
         for name, wish in self.sources.items():
             if wish.reference and not wish.version and name in versions:
                 said = f"the code would install {wish.package} from {ORIGIN_TITLES[wish.origin]}"
@@ -182,17 +183,17 @@ def _is_pinned(requirements: Sequence[Requirement]) -> bool:
 
 
 def _list_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requirement]:
-    """Yield the requirements of an R job. Those with `if_missing` are named by the user, and so are worth a build."""
+    """Yield the requirements of an R job. `if_missing` marks user-named packages, which may be built from source."""
     yield Requirement(R_BASE)
-    # R starts `which` while it loads its package utils.
+    # R runs the program `which` when it loads its package `utils`.
     yield Requirement("which", need="optional", if_missing="conda-forge does not have the program which")
-    yield Requirement("font-ttf-dejavu", need="optional")  # R brings no bold face, and ragg would draw a plain one
+    yield Requirement("font-ttf-dejavu", need="optional")  # without it, ragg draws bold text as plain text
     for package, place, is_sure in usage.uses:
         version = f"=={wish.version}" if (wish := usage.wishes.get(package)) and wish.version else ""
         source = place.rpartition(":")[0] if version else place
         need: Need = "required" if is_sure else "declared" if version else "optional"
         yield _name_for_user(r_requirement(package, need, source, version))
-    # Beside a lock, DESCRIPTION installs a package only if the code may load the project itself as a package.
+    # With a lock file, a package in DESCRIPTION is installed only if the code may load the project as a package.
     loads_project = any(use.package in (declared.own_package, *_PROJECT_LOADERS) for use in usage.uses)
     locked = {one.name for one in declared.requirements if one.need == "constraint"}
     for one in declared.requirements:
@@ -203,7 +204,7 @@ def _list_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requi
     yield from (r_requirement(package, "optional", "") for package in usage.guesses)
     if any(use.package == "rmarkdown" for use in usage.uses):
         yield Requirement("pandoc", need="optional")
-        yield Requirement("gmp", need="optional")  # some builds of pandoc 2 link it, and do not say so
+        yield Requirement("gmp", need="optional")  # an undeclared dependency of some pandoc 2 builds
 
 
 def _name_for_user(one: Requirement) -> Requirement:
@@ -216,7 +217,7 @@ def warn_of_own_settings() -> Iterator[str]:
     """Yield a warning for each setting that the user's R takes from outside the project."""
     for name in (".Rprofile", ".Renviron"):
         home_file = os.path.expanduser(f"~/{name}")
-        # R reads only the file of the working folder if there is one.
+        # R ignores the file in the home directory if the working directory has one.
         if os.path.isfile(home_file) and os.path.getsize(home_file) and not os.path.exists(name):
             yield f"the job does not read your ~/{name}; if the analysis depends on it, give the project a {name}"
     for category in ("LC_TIME", "LC_COLLATE"):

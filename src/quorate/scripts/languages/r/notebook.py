@@ -7,14 +7,11 @@ import re
 from quorate.scripts.languages.notebook_cells import parse_notebook
 
 _OTHER_KERNELS_OF_R = ("xr", "ark")
-"""IRkernel can be installed under any name, so the kernels that show other outputs are listed instead."""
+"""Other R kernels, whose outputs differ. IRkernel can be installed under any name, so it is recognised by exclusion."""
 
 
 def is_r_notebook(content: bytes) -> bool:
-    """Return whether the content is a notebook for IRkernel.
-
-    Malformed content raises nothing: whoever reads the notebook afterwards reports its faults.
-    """
+    """Return whether the content is a notebook for IRkernel. Malformed content gives False, and is reported later."""
     try:
         metadata = parse_notebook(content)["metadata"]
         kernel = metadata.get("kernelspec", {})
@@ -28,7 +25,7 @@ def is_r_notebook(content: bytes) -> bool:
 def read_r_version(content: bytes) -> str:
     """Return the minor version of R that saved the notebook, such as "4.1", or an empty string.
 
-    After a change of the kernel, the record may still be that of another language.
+    After the user switches kernels, the metadata may still describe another language, which is ignored.
     """
     language = parse_notebook(content)["metadata"].get("language_info", {})
     found = re.fullmatch(r"([2-9]\.\d{1,2})(\.\d{1,2})?", str(language.get("version", "")), re.ASCII)

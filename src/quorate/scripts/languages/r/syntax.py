@@ -1,7 +1,7 @@
 """Splits R code into statements and calls.
 
-It parses far enough to tell code from comments and strings, and to tell what surely runs from what runs only on a
-condition. It accepts any text: R itself reports a syntax error when the job runs.
+The parser only distinguishes code from comments and strings, and unconditional code from conditional code. It accepts
+any text, because R itself reports syntax errors when the job runs.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ _KINDS = {"raw": "string", "double": "string", "single": "string", "quoted": "na
 _HEADERS = frozenset({"if", "function", "\\", "while", "for"})
 _CONDITIONS = frozenset({"if", "else", "while", "switch", "ifelse", "try", "tryCatch", "&&", "||"})
 _GUARDS = _CONDITIONS | {"function", "\\", "~", "quote", "bquote", "substitute", "expression"}
-"""What follows one of these in a statement may never be evaluated, or may fail without harm."""
+"""After one of these tokens, the rest of a statement may never be evaluated, or may fail without harm."""
 
 
 class Token(NamedTuple):
@@ -45,8 +45,7 @@ class Token(NamedTuple):
 class Call:
     """A call of an R function.
 
-    `arguments` has the name of each argument, or "", and its tokens. A nested call is there with its name and its
-    brackets only.
+    `arguments` holds each argument's name, or "", and its tokens. A nested call contributes only its name and brackets.
     """
 
     function: Token
@@ -62,7 +61,7 @@ class Call:
 
 @dataclass
 class Statement:
-    """One statement at the top level of a file, with all that is nested in it."""
+    """A top-level statement, including all nested code."""
 
     tokens: list[Token] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
@@ -79,7 +78,7 @@ class Statement:
 
 @dataclass
 class _Bracket:
-    """A bracket that is open. `is_guarded` holds from a condition to the end of the current statement or argument."""
+    """An open bracket. `is_guarded` is true from a token of `_GUARDS` to the end of its statement or argument."""
 
     sign: str
     is_sure: bool

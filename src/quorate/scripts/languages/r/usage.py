@@ -1,6 +1,6 @@
-"""Finds the packages that R code loads, and where it would install them from.
+"""Finds the packages that R code loads, and the sources from which it would install them.
 
-This only spares the user a job that would fail. The guard is at run time, where a missing package stops the job.
+This analysis only avoids failed jobs. Correctness does not depend on it, because a missing package stops the job.
 """
 
 from __future__ import annotations
@@ -40,10 +40,11 @@ class Use(NamedTuple):
 
 
 class RUsage:
-    """What the R code of a job uses.
+    """The packages that the R code of a job uses.
 
-    `guesses` are packages that it may need without naming them. `wishes` says where the code installs a package from,
-    if it names a version or an origin. `recorded_r` has the minor version of R that saved each notebook, by its path.
+    `guesses` lists packages that the code may need without naming them. `wishes` maps a package to the source that the
+    code installs it from, if it names a version or origin. `recorded_r` maps each notebook to the R version that saved
+    it.
     """
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
@@ -74,8 +75,7 @@ class RUsage:
     def _parse_files(self, texts: Mapping[str, str]) -> dict[str, list[Statement]]:
         """Return the R statements of each file.
 
-        The first file is a step. Another file may never run, because a mention in a comment is enough to put it into
-        the job.
+        The first file is a step. Other files may never run, because a mention in a comment is enough to get them sent.
         """
         code: dict[str, list[Statement]] = {}
         mentioned = ""
@@ -99,7 +99,7 @@ class RUsage:
         return code
 
     def _read_notebook(self, path: str, content: bytes) -> dict[str, list[Statement]]:
-        """Return the statements of each cell by its name in messages."""
+        """Return the statements of each cell, keyed by the cell's label in messages."""
         self.uses.append(Use("IRkernel", path, True))
         if version := read_r_version(content):
             self.recorded_r[path] = version
@@ -107,9 +107,9 @@ class RUsage:
         return {f"{path}, cell {cell.number}": parse_statements(cell.code, is_sure=cell.is_sure) for cell in cells}
 
     def _read_document(self, path: str, document: Document, is_sure: bool, is_step: bool) -> None:
-        """Record the packages of an R Markdown document's output format and chunks.
+        """Record the packages that an R Markdown document's output format and chunks need.
 
-        The format is sure only for a step, because a program that renders the document can choose another one.
+        The format's package is sure only if the document is a step, because a calling program can pick another format.
         """
         self.uses.append(Use("rmarkdown", path, is_sure))
         package, separator, _ = document.output_format.partition("::")
@@ -117,7 +117,7 @@ class RUsage:
             self.uses.append(Use(package, path, is_step))
         for chunk in document.chunks:
             place = f"{path}:{chunk.line - 1}"
-            if chunk.is_cached:  # knitr needs it to find the variables of the chunk
+            if chunk.is_cached:  # knitr needs codetools to find the variables of a cached chunk
                 self.uses.append(Use("codetools", place, False))
             if chunk.engine == "python":
                 self.uses.append(Use("reticulate", place, False))
@@ -130,8 +130,8 @@ class RUsage:
             if following.is_sign("::", ":::"):
                 self.uses.append(Use(token.text, f"{path}:{token.line}", token.is_sure))
         names = _names_in(statement)
-        vector_items = _vector_items(statement)  # the first installer of Bioconductor uses them up
-        is_template = "substitute" in names  # then a bare name may stand for another
+        vector_items = _vector_items(statement)  # consumed by the first Bioconductor installer call
+        is_template = "substitute" in names  # a bare name may then be a placeholder
         for call in statement.calls:
             place = f"{path}:{call.function.line}"
             is_sure = call.function.is_sure and call.function.text in _STOPS_IF_MISSING
@@ -153,23 +153,25 @@ class RUsage:
             repository, *others = [*filter(None, [call.value_of("repo")]), *call.positional] or [[]]
             parts = {"": repository, ":": call.value_of("subdir"), "@": call.value_of("ref") or next(iter(others), [])}
             if not all(_is_string(tokens) for tokens in parts.values() if tokens):
-                return  # the job stops if it gets to this call
+                return  # the source is computed, and the job fails if it reaches this call
             text = "".join(sign + tokens[0].text for sign, tokens in parts.items() if tokens)
             wish = parse_remote(text, "github" if function.endswith("gh") else function.removeprefix("install_"))
-            # A call that installs only what is missing accepts conda-forge's release.
+            # A conditional call, or one that installs only missing packages, also accepts conda-forge's release.
             self.wishes[wish.package] = replace(wish, is_binding=call.function.is_sure and function != "p_load_gh")
             self.uses.append(Use(wish.package, place, False))
 
     def _computed_packages(self, path: str, statement: Statement) -> Iterator[Use]:
-        """Yield the strings that reach a statement which loads packages by computed names, as in
-        `lapply(packages, library, character.only = TRUE)`."""
+        """Yield the packages of a statement that loads computed names, by tracing its variables to string literals.
+
+        An example is `lapply(packages, library, character.only = TRUE)`.
+        """
         place = f"{path}:{statement.tokens[0].line}"
         is_plain = all(token.is_sure for token in statement.tokens) and "library" in _names_in(statement)
         for call in statement.calls:
             if call.function.text in self._own_loaders:
                 yield from (Use(tokens[0].text, place, False) for tokens in call.positional if _is_string(tokens))
         own_names = _names_in(statement)
-        # Each name is followed once in the whole job, and once more when it first makes its packages sure.
+        # Trace each variable once per job, and once more when its packages are first found to be surely loaded.
         newly_sure = {name for name in own_names - self._sure_names if is_plain and self._is_literal(name)}
         self._sure_names |= newly_sure
         self._followed_names -= newly_sure
@@ -180,7 +182,7 @@ class RUsage:
             yield from (Use(name, place, is_sure) for name in _vector_items(current))
             for name, version in _named_versions(current):
                 yield Use(name, place, False)
-                if self._installs_versions:  # otherwise they may be lower bounds
+                if self._installs_versions:  # without install_version, the numbers may be lower bounds
                     self.wishes.setdefault(name, SourceWish(name, version=version))
             names = _names_in(current) - self._followed_names
             self._followed_names |= names
@@ -240,10 +242,7 @@ def _named_versions(statement: Statement) -> Iterator[tuple[str, str]]:
 
 
 def _is_list_of_names(statement: Statement) -> bool:
-    """Return whether the statement only builds or filters a vector.
-
-    This keeps the search away from the analysis itself.
-    """
+    """Return whether the statement only builds or filters a vector. Other statements are not traced for names."""
     harmless = ("c", "list", "unique", "sort", "setdiff", "union", "append", "rownames", "installed.packages")
     return not _defines_function(statement) and all(call.function.text in harmless for call in statement.calls)
 

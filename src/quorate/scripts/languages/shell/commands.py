@@ -34,9 +34,9 @@ _INLINE_IMPORT = re.compile(r"(?m)(?:\b(?:python[\d.]*|uv run) +-m +|(?:^|[\"';]
 
 
 def programs_named_in(text: str) -> set[str]:
-    """Return the words that stand where a shell script or a Makefile would have the name of a program."""
+    """Return the words in command position in a shell script or a Makefile."""
     programs = {*_COMMAND.findall(text), *_BEHIND_TOOL.findall(text)}
-    for folder in environments_named_in(text):  # the last name tells that the job uses the Python of this environment
+    for folder in environments_named_in(text):  # ENV/bin/python marks that the job uses this environment's Python
         programs |= {*_IN_BIN.findall(text), f"{Path(folder).name}/bin/python"}
     return programs
 
@@ -46,13 +46,13 @@ def is_environment(folder: Path) -> bool:
 
 
 def environments_named_in(text: str) -> list[str]:
-    """Return the folders of virtual and conda environments that a shell script or a Makefile names."""
+    """Return the directories of the virtual and conda environments that a shell script or a Makefile names."""
     found = []
     for folder, program in _IN_ENVIRONMENT.findall(text):
         folder = re.sub(r"^\$[({]?HOME[)}]?(?=/)", "~", folder)
         if not re.search(r"[$(){}#]", folder) and (program in ("", "activate") or "env" in Path(folder).name):
             found.append(folder)
-    if "/bin/" in text:  # a variable may hold the name, or the folder above it
+    if "/bin/" in text:  # a variable may hold the environment's directory or its parent
         words = islice(dict.fromkeys(WORD.findall(VARIABLE.sub(".", text.replace("$HOME", "~")))), NAMES_MAX)
         folders = (word.partition("/bin/")[0] for word in words if "\0" not in word)
         found += [folder for folder in folders if folder and is_environment(Path(os.path.expanduser(folder)))]

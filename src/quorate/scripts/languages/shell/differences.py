@@ -1,7 +1,7 @@
-"""Warns where a shell script or a Makefile would behave differently on this machine.
+"""Warns where a shell script or a Makefile would behave differently in a job than on this machine.
 
 bash and make copy the whole environment when they start, so a run cannot observe which variables they use. These
-warnings therefore come from the text, and they can miss a use.
+warnings therefore come from searching the text, and they can miss a use.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from quorate.files.file_formatting import some
 from quorate.scripts.user_locale import find_user_locale
 
 _OF_EVERY_SHELL = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
-"""A job has its own values of these, or its shell sets them."""
+"""Variables that the job or its shell sets itself."""
 _COMMENT = r"(?m)(^|\s)#.*$"
 _USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"
 _ASSIGNMENT = r"(?m)(?:^[ \t]*(?:export[ \t]+)?|;[ \t]*)([A-Za-z_]\w*) *:?=(?![^\n]*\$[{(]?\1\b)"
@@ -28,7 +28,7 @@ _COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"
 
 
 def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[str]:
-    """Yield the notes for the text of a job's shell scripts and Makefiles."""
+    """Yield the warnings for the text of a job's shell scripts and Makefiles."""
     code = re.sub(_COMMENT, "", text)
     used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _OF_EVERY_SHELL
     if unsent := sorted(name for name in used if name in os.environ and name not in sent_variables):

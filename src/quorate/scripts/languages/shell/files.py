@@ -1,4 +1,4 @@
-"""Finds the files that a shell script or a Makefile seems to read. Their names need no quotes."""
+"""Finds the files that a shell script or a Makefile seems to read, whether or not their names are quoted."""
 
 from __future__ import annotations
 
@@ -39,6 +39,6 @@ def _list_names(text: str) -> Iterator[tuple[str, Use]]:
         written = [name.lstrip("> ").strip("\"'") for name in _REDIRECTION.findall(line)]
         yield from ((name, "write") for name in keep_relative(written))
         words = WORD.findall(VARIABLE.sub("*", _REDIRECTION.sub("", line)))
-        # In "$HERE/clean.py", the variable most likely holds one of the directories that are tried anyway.
+        # In "$HERE/clean.py", the variable probably holds a directory that is searched anyway, so drop it.
         words = [re.sub(r"^\*?/(?=.)", "", word) if word.startswith("*/") else word for word in words]
         yield from ((name, "read") for name in keep_relative((*quoted, *words)))

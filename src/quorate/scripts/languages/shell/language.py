@@ -1,10 +1,10 @@
-"""The record of shell scripts and make. They need no interpreter, only the programs that `commands.py` finds."""
+"""Defines shell scripts and make as a `Language`. They need only the programs that `commands.py` finds."""
 
 from quorate.scripts.languages.record import Language, StepType
 from quorate.scripts.languages.shell.files import find_files
 
 MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
-"""In the order in which GNU make looks for them."""
+"""The names of a Makefile, in the order in which GNU make looks for them."""
 
 SHELL = Language(
     name="shell",
