@@ -107,10 +107,10 @@ def world_parts(
     is_secret = request.public or request.anonymous
     # A native run records clock reads, except in the first edition, in which most functions run.
     is_function = any(path.startswith(PACKAGES) and _is_own_code(path) for path in contents)
-    _note_made_up(request, code, is_clock_observed=is_native and not is_function)
+    _warn_of_simulation(request, code, is_clock_observed=is_native and not is_function)
     if re.search(_FOLLOWS_LINKS, code) and (links := _list_links(request)):
         request.note(f"the symbolic link {some(links)} is sent as a copy, so the job cannot tell where it points")
-    parts = _native_parts(request, code, is_secret) if is_native else _zone(request, code, is_secret)
+    parts = _native_parts(request, code, is_secret) if is_native else _zone_part(request, code, is_secret)
     if not is_native and re.search(_MAY_FORMAT_TIMES, code):
         parts["time_patterns"] = None  # it must follow the zone part, whose strftime it wraps
     if re.search(_COUNTS_CORES, code):
@@ -160,7 +160,7 @@ def subtracts_times(code: bytes) -> bool:
     return len(re.findall(_READS_CLOCK, code)) > 1 and bool(re.search(_SUBTRACTS, code))
 
 
-def _note_made_up(request: RunRequest, code: bytes, *, is_clock_observed: bool) -> None:
+def _warn_of_simulation(request: RunRequest, code: bytes, *, is_clock_observed: bool) -> None:
     if works_against_time(code.decode(errors="replace")):
         request.note(
             "the job's clock is simulated: a loop that runs until a deadline may take far longer or shorter; count "
@@ -191,7 +191,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
     parts: dict[str, object] = {"static_findings": foreseen}
     if names := root_names(code):
         parts["root_names"] = names
-    found = _zone(request, b"", is_secret)  # pass no code, because _ZONE_OF_C concerns only WebAssembly
+    found = _zone_part(request, b"", is_secret)  # pass no code, because _ZONE_OF_C concerns only WebAssembly
     if isinstance(zone := found.get("zone"), tuple):
         parts["native_zone"] = (name_zone(request.environment.get("TZ", request.time_zone)), zone[0])
     elif found and re.search(_MAY_BE_LOCAL, code):
@@ -199,7 +199,7 @@ def _native_parts(request: RunRequest, code: bytes, is_secret: bool) -> dict[str
     return parts
 
 
-def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
+def _zone_part(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object]:
     given = request.environment.get("TZ", request.time_zone)
     if given is None and is_secret:
         return {"zone": None}  # hide the zone even if it is UTC, because that would reveal it too
@@ -220,10 +220,10 @@ def _zone(request: RunRequest, code: bytes, is_secret: bool) -> dict[str, object
 
 def read_file_times(request: RunRequest, contents: Mapping[str, bytes]) -> dict[str, int]:
     """Return the modification time in nanoseconds of each job path. For an upload, return only the stated times."""
-    return dict(request.file_times_ns if request.is_uploaded else sorted(_times_of_change(request, contents)))
+    return dict(request.file_times_ns if request.is_uploaded else sorted(_list_mtimes(request, contents)))
 
 
-def _times_of_change(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
+def _list_mtimes(request: RunRequest, contents: Mapping[str, bytes]) -> Iterator[tuple[str, int]]:
     """Yield the job path and the modification time in nanoseconds of the user's files and their directories."""
     sources = dict(request.sources)
     beside = Path(request.program).parent
@@ -273,7 +273,7 @@ def zone_of(given: str | None = None) -> Zone | None:
     from zoneinfo import ZoneInfo  # imported lazily, because UTC does not need it
 
     try:
-        tzif = _file_of(path) or _of_rule(path)
+        tzif = _read_tzif(path) or _build_tzif(path)
         if not tzif.endswith(b"\n"):  # zoneinfo would loop forever on a truncated file
             raise ValueError(path)
         zone = ZoneInfo.from_file(io.BytesIO(tzif))
@@ -293,14 +293,14 @@ def zone_of(given: str | None = None) -> Zone | None:
 
 
 def utc_zone() -> Zone:
-    return Zone(_of_rule("UTC0"), {})
+    return Zone(_build_tzif("UTC0"), {})
 
 
 def _west_s(moment: datetime) -> int:
     return -int((moment.utcoffset() or timedelta()).total_seconds())
 
 
-def _file_of(name: str) -> bytes:
+def _read_tzif(name: str) -> bytes:
     from importlib.util import find_spec
     from zoneinfo import TZPATH
 
@@ -314,7 +314,7 @@ def _file_of(name: str) -> bytes:
     return b""
 
 
-def _of_rule(rule: str) -> bytes:
+def _build_tzif(rule: str) -> bytes:
     """Build a TZif file without transitions for a POSIX rule such as CET-1CEST,M3.5.0,M10.5.0/3."""
     if not any(map(str.isdigit, rule)):
         raise ValueError(rule)

@@ -24,8 +24,10 @@ class Python2Needs(InterpreterNeeds):
                 raise UnmetPin(f"{request}, but the command asks for 2.7", field="python", fix="correct one of them")
         declared = Declarations(files, (), None, nearest).for_python(PYTHON_2_VERSION)
         if declared.hashes or declared.addresses or declared.options or declared.entries:
-            said = "Python 2 gets its packages from conda-forge, so it cannot use locks, hashes, URLs or other indexes"
-            raise UnmetPin(said, field="dependencies", fix="list names and versions, and pass --packages-from FILE")
+            message = (
+                "Python 2 gets its packages from conda-forge, so it cannot use locks, hashes, URLs or other indexes"
+            )
+            raise UnmetPin(message, field="dependencies", fix="list names and versions, and pass --packages-from FILE")
         self.warnings += declared.warnings
         self._patches = [request for request in files.python_requests if request.patch_release]
         self._declared = declared

@@ -99,9 +99,9 @@ def _read_renv_lock(text: str, source: str, declared: RDeclarations) -> None:
     try:
         is_old = re.match(r"\s*\[(renv|R)\]", text)
         lock = _parse_old_renv_lock(text) if is_old else msgspec.json.decode(text, type=_RenvLock)
-    except (msgspec.MsgspecError, configparser.Error, RecursionError) as fault:
+    except (msgspec.MsgspecError, configparser.Error, RecursionError) as error:
         raise InvalidField(
-            f"the file is not a valid renv lock file: {' '.join(str(fault).split())[:120]}", field=source, fix=fix
+            f"the file is not a valid renv lock file: {' '.join(str(error).split())[:120]}", field=source, fix=fix
         ) from None
     _add_lock(lock, source, declared, fix)
 
@@ -153,7 +153,7 @@ def _read_install_script(text: str, source: str, declared: RDeclarations) -> Non
 def _read_description(text: str, source: str, declared: RDeclarations) -> None:
     fields = read_fields(text)
     declared.own_package = fields.get("Package", "")
-    declared.wishes = {wish.package: wish for wish in list_remotes(fields)} | declared.wishes
+    declared.wishes = {remote.package: remote for remote in list_remotes(fields)} | declared.wishes
     for name, version in list_dependencies(fields, ("Depends", "Imports", "LinkingTo"), source).items():
         declared.requirements.append(r_requirement(name, "declared" if version else "optional", source, version))
 

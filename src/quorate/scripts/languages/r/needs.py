@@ -59,10 +59,10 @@ class RNeeds(InterpreterNeeds):
         if project.folder and not is_decided:
             try:
                 self._library = self._pin_library(project.folder)
-            except UserError as fault:
+            except UserError as error:
                 public = "the versions of R and its packages were not compared with those of the author"
-                said = f"{fault.message}, so the job may have other versions than you; fix: {fault.fix}"
-                self.warnings.append(VersionNote(said, public))
+                message = f"{error.message}, so the job may have other versions than you; fix: {error.fix}"
+                self.warnings.append(VersionNote(message, public))
 
     def _prefer_lock(self, folder: Path, lock: str) -> None:
         """Ignore other files' R versions, such as Binder's in runtime.txt, if the user's R matches the lock file."""
@@ -80,18 +80,18 @@ class RNeeds(InterpreterNeeds):
         if library is None:
             return None
         stated = [*_list_requirements(self._usage, self._declared), *self._list_environment_pins(library)]
-        pins = LibraryPins(library, stated, self._list_wishes())
+        pins = LibraryPins(library, stated, self._list_source_specs())
         loaded = {use.package for use in self._usage.uses if use.is_sure} - {self._declared.own_package}
         cause = "" if pins.fits_r else f"the project asks for another R than {library.r_version}"
         lacking = loaded.difference(library.packages, library.broken)
         if lacking and loaded - lacking <= _RECOMMENDED:
             cause = f"it lacks {some(sorted(lacking))}"
         if cause:
-            said = "the job does not take the versions of {}, because " + cause
-            self.warnings.append(VersionNote(said.format(OWN_LIBRARY), said.format("the author's R library")))
+            message = "the job does not take the versions of {}, because " + cause
+            self.warnings.append(VersionNote(message.format(OWN_LIBRARY), message.format("the author's R library")))
             return None
         # A package from outside CRAN may be private, so it is locked only if the code surely loads it.
-        own = {name for name, wish in library.packages.items() if wish.reference or wish.recorded}
+        own = {name for name, spec in library.packages.items() if spec.reference or spec.recorded}
         uses = [use for use in self._usage.uses if use.is_sure or use.package not in own]
         # Local runs work without the packages that the library lacks, so keep those only if an R step surely loads
         # them.
@@ -103,16 +103,16 @@ class RNeeds(InterpreterNeeds):
         """Return the environment's requirements, without installed ones that `install.packages` has replaced."""
         if not self._is_activated:
             return self._in_environment
-        installed = {f"r-{name.lower()}": wish.version.replace("-", "_") for name, wish in library.packages.items()}
+        installed = {f"r-{name.lower()}": spec.version.replace("-", "_") for name, spec in library.packages.items()}
         return [
             one
             for one in self._in_environment
             if one.name not in installed or one.version == f"=={installed[one.name]}"
         ]
 
-    def _list_wishes(self) -> dict[str, SourceWish]:
+    def _list_source_specs(self) -> dict[str, SourceWish]:
         """Return the package sources that the code or the project requests, by conda package name."""
-        return {f"r-{name.lower()}": wish for name, wish in (self._usage.wishes | self._declared.wishes).items()}
+        return {f"r-{name.lower()}": spec for name, spec in (self._usage.wishes | self._declared.wishes).items()}
 
     def add_sought(self, packages: Sequence[str]) -> None:
         for sought in packages:
@@ -123,11 +123,11 @@ class RNeeds(InterpreterNeeds):
     def list_requirements(self) -> Iterable[Requirement]:
         """Return all requirements except the project's own package, which the job installs when the code loads it."""
         declared = self._declared
-        wishes = self._list_wishes()
+        specs = self._list_source_specs()
         listed = list(_list_requirements(self._usage, declared))
         if self._library:
             listed += self._library.list_requirements()
-            wishes |= self._library.wishes
+            specs |= self._library.wishes
         named = {one.name for one in (*listed, *self._in_environment) if one.need != "constraint"}
         requirements = []
         self.sources = {}
@@ -136,14 +136,16 @@ class RNeeds(InterpreterNeeds):
                 continue
             is_pin = one.need == "constraint"
             if self.is_package(one.name) and (is_pin or one.if_missing):
-                wish = wishes.get(one.name, SourceWish(one.label))
-                self.sources.setdefault(one.name, replace(wish, package=one.label))
-            requirements.append(_name_for_user(replace(one, need="declared")) if is_pin and one.name in named else one)
-        self.other_sources = [wish for name, wish in wishes.items() if name not in self.sources]
+                spec = specs.get(one.name, SourceWish(one.label))
+                self.sources.setdefault(one.name, replace(spec, package=one.label))
+            requirements.append(
+                _mark_user_named(replace(one, need="declared")) if is_pin and one.name in named else one
+            )
+        self.other_sources = [spec for name, spec in specs.items() if name not in self.sources]
         return requirements
 
-    def give_way(self, fault: QuorateError) -> bool:
-        return self._library is not None and self._library.give_way(fault)
+    def give_way(self, error: QuorateError) -> bool:
+        return self._library is not None and self._library.give_way(error)
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:
         return self._library.list_differences(versions) if self._library else []
@@ -170,10 +172,10 @@ class RNeeds(InterpreterNeeds):
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterator[str]:
         """Yield warnings about packages that come from another source than requested, and about local R settings."""
-        for name, wish in self.sources.items():
-            if wish.reference and not wish.version and name in versions:
-                said = f"the code would install {wish.package} from {ORIGIN_TITLES[wish.origin]}"
-                yield VersionNote(f"{said}, but the job has {versions[name]} from conda-forge")
+        for name, spec in self.sources.items():
+            if spec.reference and not spec.version and name in versions:
+                message = f"the code would install {spec.package} from {ORIGIN_TITLES[spec.origin]}"
+                yield VersionNote(f"{message}, but the job has {versions[name]} from conda-forge")
         if self._has_project:
             yield from warn_of_own_settings()
 
@@ -189,10 +191,10 @@ def _list_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requi
     yield Requirement("which", need="optional", if_missing="conda-forge does not have the program which")
     yield Requirement("font-ttf-dejavu", need="optional")  # without it, ragg draws bold text as plain text
     for package, place, is_sure in usage.uses:
-        version = f"=={wish.version}" if (wish := usage.wishes.get(package)) and wish.version else ""
+        version = f"=={spec.version}" if (spec := usage.wishes.get(package)) and spec.version else ""
         source = place.rpartition(":")[0] if version else place
         need: Need = "required" if is_sure else "declared" if version else "optional"
-        yield _name_for_user(r_requirement(package, need, source, version))
+        yield _mark_user_named(r_requirement(package, need, source, version))
     # With a lock file, a package in DESCRIPTION is installed only if the code may load the project as a package.
     loads_project = any(use.package in (declared.own_package, *_PROJECT_LOADERS) for use in usage.uses)
     locked = {one.name for one in declared.requirements if one.need == "constraint"}
@@ -200,14 +202,14 @@ def _list_requirements(usage: RUsage, declared: RDeclarations) -> Iterator[Requi
         if one.need == "constraint" or (one.name in locked and not loads_project):
             yield replace(one, need="constraint")
         else:
-            yield _name_for_user(one)
+            yield _mark_user_named(one)
     yield from (r_requirement(package, "optional", "") for package in usage.guesses)
     if any(use.package == "rmarkdown" for use in usage.uses):
         yield Requirement("pandoc", need="optional")
         yield Requirement("gmp", need="optional")  # an undeclared dependency of some pandoc 2 builds
 
 
-def _name_for_user(one: Requirement) -> Requirement:
+def _mark_user_named(one: Requirement) -> Requirement:
     return (
         one if one.name == R_BASE else replace(one, if_missing=f"conda-forge does not have the R package {one.label}")
     )

@@ -155,10 +155,10 @@ class RUsage:
             if not all(_is_string(tokens) for tokens in parts.values() if tokens):
                 return  # the source is computed, and the job fails if it reaches this call
             text = "".join(sign + tokens[0].text for sign, tokens in parts.items() if tokens)
-            wish = parse_remote(text, "github" if function.endswith("gh") else function.removeprefix("install_"))
+            spec = parse_remote(text, "github" if function.endswith("gh") else function.removeprefix("install_"))
             # A conditional call, or one that installs only missing packages, also accepts conda-forge's release.
-            self.wishes[wish.package] = replace(wish, is_binding=call.function.is_sure and function != "p_load_gh")
-            self.uses.append(Use(wish.package, place, False))
+            self.wishes[spec.package] = replace(spec, is_binding=call.function.is_sure and function != "p_load_gh")
+            self.uses.append(Use(spec.package, place, False))
 
     def _computed_packages(self, path: str, statement: Statement) -> Iterator[Use]:
         """Yield the packages of a statement that loads computed names, by tracing its variables to string literals.
@@ -175,9 +175,9 @@ class RUsage:
         newly_sure = {name for name in own_names - self._sure_names if is_plain and self._is_literal(name)}
         self._sure_names |= newly_sure
         self._followed_names -= newly_sure
-        due = [statement]
-        while due:
-            current = due.pop()
+        pending = [statement]
+        while pending:
+            current = pending.pop()
             is_sure = is_plain and current.target in own_names and self._is_literal(current.target)
             yield from (Use(name, place, is_sure) for name in _vector_items(current))
             for name, version in _named_versions(current):
@@ -186,7 +186,9 @@ class RUsage:
                     self.wishes.setdefault(name, SourceWish(name, version=version))
             names = _names_in(current) - self._followed_names
             self._followed_names |= names
-            due += (one for name in sorted(names) for one in self._assignments.get(name, ()) if _is_list_of_names(one))
+            pending += (
+                one for name in sorted(names) for one in self._assignments.get(name, ()) if _is_list_of_names(one)
+            )
 
     def _is_literal(self, name: str) -> bool:
         assignments = self._assignments.get(name, ())

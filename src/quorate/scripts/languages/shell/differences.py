@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator
 from quorate.files.file_formatting import some
 from quorate.scripts.user_locale import find_user_locale
 
-_OF_EVERY_SHELL = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
+_SHELL_VARIABLES = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
 """Variables that the job or its shell sets itself."""
 _COMMENT = r"(?m)(^|\s)#.*$"
 _USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"
@@ -30,7 +30,7 @@ _COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"
 def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[str]:
     """Yield the warnings for the text of a job's shell scripts and Makefiles."""
     code = re.sub(_COMMENT, "", text)
-    used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _OF_EVERY_SHELL
+    used = set(re.findall(_USE, code)) - set(re.findall(_ASSIGNMENT, code)) - _SHELL_VARIABLES
     if unsent := sorted(name for name in used if name in os.environ and name not in sent_variables):
         yield f"the script uses the variable {some(unsent)}, which is set here only; --env {unsent[0]} sends it"
     if re.search(_UNSORTED_FIND, code):
