@@ -1,7 +1,7 @@
-"""The kinds of programs: one file for each. To add a kind, write its file and add it to `KINDS`.
+"""The kinds of programs, with one module for each. To add a kind, write its module and add it to `KINDS`.
 
-`Program.kind` may be any word, so that a ledger can hold the money for jobs of kinds that it cannot run.
-Every client loads all of these files. So they import what is large only in the methods that need it.
+`Program.kind` may be any word, so that a ledger can hold the money for jobs of kinds that it cannot run. Every client
+loads all of these modules, so they import large dependencies only inside the methods that need them.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ _ON_ANY_ENGINE = frozenset(kind.word for kind in KINDS if kind.any_engine)
 
 
 def kind_of(program: Program) -> ProgramKind:
-    """Raises InvalidField for an unknown kind or profile, and lists the known ones."""
+    """Return the program's kind. For an unknown kind or profile, raise InvalidField with the known ones."""
     for kind in KINDS:
         if kind.word == program.kind and program.profile in kind.profiles:
             return kind
@@ -57,13 +57,12 @@ def kind_of(program: Program) -> ProgramKind:
 
 
 def agreed_engine(word: str, engine: str) -> str:
-    """What the members of a job with a program of this kind have in common if they run `engine`: the engine itself, or
-    an empty text if each member may run another one."""
+    """Return the engine that all members must share for the kind `word`: `engine`, or "" if any engine will do."""
     return "" if word in _ON_ANY_ENGINE else engine
 
 
 def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
-    """All blobs that the members need, or the one in place `number`, each with the name of its field."""
+    """Return (field name, digest) of each blob that member `number` needs, or that any member needs if it is 0."""
     program = job.core.program
     module, *dependencies = job.core.module_blobs
     return (
@@ -75,5 +74,5 @@ def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
 
 
 def is_revised(program: Program) -> bool:
-    """Return whether the program's kind says that its entry is revised."""
+    """Return whether the program is a container with the `v2` behaviour (see `execute/containers/task.py`)."""
     return kind_of(program).is_revised(program)

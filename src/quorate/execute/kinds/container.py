@@ -107,13 +107,13 @@ class ContainerKind(ProgramKind):
         )
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        self.require_options(core)  # the requester's node may have left this out
+        self.require_options(core)  # do not rely on the requester's node to have checked
         return ContainerTask(**msgspec.structs.asdict(super().task(key, core, guest)))
 
 
 class PinnedContainerKind(ContainerKind):
-    """A kind of its own, because the sentences of a container say that its clock is real. A ledger of protocol 9
-    demands a common engine for each kind that it does not know."""
+    """A container with the determinism shim. It is a separate kind because the caveats of ordinary containers state
+    that the clock is real. `any_engine` is off, as a protocol 9 ledger requires one engine for unknown kinds."""
 
     word = PINNED_CONTAINER
     profiles = (REPEATABLE,)

@@ -1,7 +1,6 @@
-"""Contracts: a job calls one function on a state, and leaves a new state behind. A contract is bytecode or WebAssembly.
+"""Contracts, in bytecode or WebAssembly: a job calls one function on a state, and produces a new state.
 
-`execute/contracts/` and `execute/contract_wasm/` are their engines. `ledger/contracts.py` decides whether a call takes
-effect.
+`execute/contracts/` and `execute/contract_wasm/` run them. `ledger/contracts.py` decides whether a call takes effect.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest, MicroCredits
 
 CALL_OUTPUT_BYTES_MIN = 1024
-"""The least output limit of a call: enough to say how it failed."""
+"""The minimum output limit of a call, which is enough to report how it failed."""
 
 # (module (memory (export "memory") 1) (func (export "run") (result i64) i64.const 42)), and the section in which it
 # declares tier light, one page of memory, 1000 cycles, 64 bytes of state and the function run without parameters
@@ -48,7 +47,7 @@ CALLED = bytes.fromhex(
 
 
 def empty_world() -> bytes:
-    """What a function sees that is not deployed: an empty state, and zero for every id, the epoch and its balance."""
+    """Return the context for an undeployed function: an empty state, and zeros for all ids, epoch and balance."""
     from quorate.execute.contracts.outcomes import balances_of, world_of
 
     state = ContractState()
@@ -65,7 +64,7 @@ def empty_world() -> bytes:
 
 
 class ContractKind(ProgramKind):
-    """What both forms of contracts share. The function `run` of the contract `known` answers 42."""
+    """The base of both forms of contract. `known` is a self-test contract whose function `run` returns 42."""
 
     profiles = (CONTRACT,)
     is_judged = True
@@ -101,7 +100,7 @@ class ContractKind(ProgramKind):
         return {"state": core.call.state}
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        """The contract sees the requester of the job as the sender of the call."""
+        """Build the task of a call. The contract sees the job's requester as the sender."""
         from quorate.execute.contracts.outcomes import world_of
 
         assert core.call is not None
@@ -109,8 +108,8 @@ class ContractKind(ProgramKind):
         return msgspec.structs.replace(super().task(key, core, guest), world=encode(world))
 
     def left_behind(self, guest: Guest, execution: Execution) -> bytes:
-        """The state after the call; empty if the call changed nothing. Raises MalformedBytes if the changes in the
-        outcome do not lead to the state that it names."""
+        """Return the state after the call, or b"" if it is unchanged. Raise MalformedBytes if the outcome's changes do
+        not produce the state key that it reports."""
         from quorate.execute.contracts.outcomes import next_state
 
         if execution.status != RunStatus.SUCCESS:
@@ -141,7 +140,7 @@ class BytecodeFunctionKind(ProgramKind):
         return True
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        """That of bytecode contracts covers it."""
+        """Return no tests, because the self-test of bytecode contracts covers this kind."""
         return ()
 
     def admit(self, core: JobCore) -> None:

@@ -22,7 +22,7 @@ METERED = (
 
 
 class FunctionKind(ProgramKind):
-    """It needs no self-test, because a provider loads each function that it sells."""
+    """An installed function. This kind has no self-test, because a provider loads each function that it sells."""
 
     word = FUNCTION
     suffix = ".txt"
@@ -69,7 +69,7 @@ class FunctionKind(ProgramKind):
         return "exit code and output; floats in a text or a .npy may be off by a thousandth of the largest"
 
     def difference(self, program: Program, given: ElementOutcome, known: ElementOutcome) -> str:
-        """Raises InexactFunction if the two runs neither confirm nor refute each other."""
+        """Describe the difference, within tolerance. Raise InexactFunction if the outputs cannot be compared."""
         from quorate.execute.functions.tolerance import are_alike, has_rule
 
         if not self.is_repeatable(program):
@@ -85,6 +85,6 @@ class FunctionKind(ProgramKind):
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         from quorate.execute.functions.task import FunctionTask
 
-        self.require_options(core)  # the requester's node may have left this out
+        self.require_options(core)  # do not rely on the requester's node to have checked
         usual = msgspec.structs.asdict(super().task(key, core, guest))
         return FunctionTask(**usual, engine=guest.engine, needs_gpu=bool(core.resources.gpu_units))

@@ -20,7 +20,7 @@ TIME = "A model is billed by the processor time that its provider reports."
 
 
 class ModelKind(ProgramKind):
-    """Its self-test is `execute/models/selftest.py`."""
+    """An ONNX model. Its self-test is in `execute/models/selftest.py`."""
 
     word = MODEL
     suffix = ".onnx"
@@ -60,5 +60,5 @@ class ModelKind(ProgramKind):
         return "no provider runs models; fix: run pip install 'quorate[models]' on the providers, and restart them"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        self.require_options(core)  # the requester's node may have left this out
+        self.require_options(core)  # do not rely on the requester's node to have checked
         return ModelTask(**msgspec.structs.asdict(super().task(key, core, guest)))

@@ -1,5 +1,5 @@
-"""Scripts in real CPython, R or a shell. The program is the lock of their packages, and the scripts are among the
-job's files. `execute/native/` runs them."""
+"""Native scripts, which run in ordinary CPython, R or a shell. The program is the lock file of their packages, and the
+scripts are among the job's files. `execute/native/` runs them."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from quorate.model.sentences.sentence_wording import SHOWN
 
 
 class NativeKind(ProgramKind):
-    """No jury judges it, because a script can split honest members on purpose. It needs no engine, but a ledger of
-    protocol 9 demands a common one for each kind that it does not know."""
+    """A native script. No jury may judge it, because a script can make honest members disagree on purpose. It works on
+    any engine, but `any_engine` is off because a protocol 9 ledger requires one engine for unknown kinds."""
 
     word = NATIVE
     suffix = ".py"
@@ -48,7 +48,7 @@ class NativeKind(ProgramKind):
             )
 
     def count_sealable(self, program: Program, output_media: str) -> int:
-        """A model on which providers vote is the only dependency of its job. Locks and wheels stay readable."""
+        """Return 1 for a model job, whose only dependency is the model, else 0. Locks and wheels stay readable."""
         return int(output_media == TENSORS and len(program.dependencies) == 1)
 
     def allows_large(self, program: Program) -> bool:
@@ -86,10 +86,10 @@ class NativeKind(ProgramKind):
         return "no provider has the runtime native; fix: quorate runtime add native"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        self.require_options(core)  # the requester's node may have left this out
+        self.require_options(core)  # do not rely on the requester's node to have checked
         task = super().task(key, core, guest)
         files = {file.path: file.content for file in task.workspace.files}
         files |= {one.digest.hex(): one.code for one in task.dependencies if not is_wheel(one.code)}
         workspace = msgspec.structs.replace(task.workspace, files=tuple(RunFile(*one) for one in sorted(files.items())))
-        # The wheels are in the store by now.
+        # Drop the dependencies: the wheels are already in the store, and the others are now files.
         return msgspec.structs.replace(task, profile=NATIVE, dependencies=(), workspace=workspace)

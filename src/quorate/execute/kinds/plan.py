@@ -1,4 +1,4 @@
-"""Plans: the program is plain data, and three members compute it together on shares. `execute/parties/` runs them."""
+"""Plans: computations, described as data, that three members run on secret shares. `execute/parties/` runs them."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from quorate.model.serialization.codec import decode
 
 
 class PlanKind(ProgramKind):
-    """It has no self-test, so that a provider without such jobs never loads numpy. If the first worker cannot load it,
-    or cannot lock itself in, the provider withdraws that part of its offer."""
+    """A plan. It has no self-test, so that a provider without such jobs never loads numpy. If the first worker cannot
+    load numpy or cannot jail itself, the provider withdraws this capability from its offer."""
 
     word = "plan"
     suffix = ".py"
@@ -51,7 +51,7 @@ class PlanKind(ProgramKind):
         )
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        """A member checks the plan itself: the requester's node may have left that out, or priced another one."""
+        """Build the task, and check the plan and its cost here, because the requester's node is not trusted to."""
         from quorate.execute.parties.task import PartyTask
         from quorate.model.shares.mpc_owners import plan_in
         from quorate.mpc.plans.checker import check

@@ -20,7 +20,8 @@ TRUNKS = {
     "wide_resnet50_2": (66_840_000, 2048),
     "wide_resnet101_2": (124_840_000, 2048),
 }
-"""The weights before the classifier, and its inputs. Other ResNets have other stems, shortcuts or groups."""
+"""By architecture: the weights before the classifier, and the classifier's inputs. Other ResNets are built
+otherwise."""
 INTERPOLATIONS = {"c": "bicubic", "l": "bilinear"}
 SIDE_MIN, SIDE_MAX, SCALED_MAX = 32, 512, 999
 IMAGENET_CLASSES = 1000
@@ -33,7 +34,7 @@ FOR_TRAINING = ("drop_rate", "drop_path_rate", "drop_block_rate", "zero_init_las
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the network, its labels and the preparation of a photo, which the variant tells to a buyer."""
+    """Check the architecture, labels and image preprocessing. The variant encodes the preprocessing for buyers."""
     if "architecture" not in config.values:
         raise unsupported("this ResNet has the layout of transformers, but only that of timm is supported")
     trunk, features = TRUNKS[config.choice("architecture", *TRUNKS)]
@@ -67,7 +68,7 @@ def _is_label(value: object) -> bool:
 
 
 def _describe_photo(photo: Config) -> str:
-    """Return the side of the square, a letter for the interpolation, and the side to which a photo is first scaled."""
+    """Return the variant, such as `224c256`: the crop's side, the interpolation, and the side before cropping."""
     size = photo.get("input_size")
     side = size[-1] if isinstance(size, list) and size else None
     if type(side) is not int or size != [3, side, side] or not SIDE_MIN <= side <= SIDE_MAX:
@@ -88,7 +89,7 @@ def _describe_photo(photo: Config) -> str:
 
 
 def needs(millions: int, variant: str) -> Needs:
-    """Scale the measurements of resnet18 and resnet50."""
+    """Estimate the model's resource needs by scaling the measurements of resnet18 and resnet50."""
     found = re.fullmatch(r"([1-9]\d+)([cl])([1-9]\d+)", variant)
     if not found or not SIDE_MIN <= int(found[1]) <= min(SIDE_MAX, int(found[3])) or int(found[3]) > SCALED_MAX:
         raise ValueError(variant)
@@ -101,7 +102,7 @@ def needs(millions: int, variant: str) -> Needs:
 
 
 def is_resnet(config: Config) -> bool:
-    """Include the kinds that `describe` refuses, because it says why."""
+    """Return whether this is any ResNet, even an unsupported one, so that `describe` can explain the refusal."""
     return "resnet" in str(config.get("architecture") or config.get("model_type"))
 
 

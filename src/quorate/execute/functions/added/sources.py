@@ -1,5 +1,5 @@
-"""Builds the entry of a model from a revision in the hub or from a directory. It reads only text files of bounded size,
-and downloads no weights: the hub states their hash."""
+"""Builds the catalogue entry of a model from a revision in the model hub or from a directory. It reads only text files
+of bounded size, and downloads no weights, because the hub reports their hash."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ _SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
 def describe_hub_model(reference: str) -> CatalogueModel:
-    """Return the entry for `hf:OWNER/NAME@REVISION`. Raises a UserError or a WorldError."""
+    """Return the entry for `hf:OWNER/NAME@REVISION`. Raise a UserError or a WorldError."""
     parts = _REFERENCE.fullmatch(reference)
     if parts is None or ".." in reference:
         fix = "write hf:OWNER/NAME@REVISION, where the revision is a commit, a tag or a branch"
@@ -47,7 +47,7 @@ def describe_hub_model(reference: str) -> CatalogueModel:
 
 
 def describe_directory(directory: Path) -> CatalogueModel:
-    """Return the entry for the model in a directory. Raises a UserError."""
+    """Return the entry for the model in a directory. Raise a UserError if it is unreadable or unsupported."""
     try:
         return _describe(_Directory(directory))
     except OSError as fault:
@@ -117,7 +117,7 @@ def _pin_weights(files: _Files, family: Family, bytes_max: int) -> list[Publishe
 
 
 class _Files(abc.ABC):
-    """Pins a file to the very bytes that were checked, so that no other content can be converted later."""
+    """A model's files. `pin` hashes exactly the bytes that were checked, so no other content can be converted later."""
 
     def __init__(self) -> None:
         self._contents: dict[str, bytes] = {}
@@ -128,7 +128,7 @@ class _Files(abc.ABC):
 
     @abc.abstractmethod
     def fetch(self, path: str) -> Path:
-        """Return the file on this machine."""
+        """Return a local path to the file, downloading it if necessary."""
 
     def hash_of(self, path: str) -> str:
         with self.fetch(path).open("rb") as file:
@@ -208,6 +208,6 @@ class _Revision(_Files):
         return hub.download_from([self._repository, self._commit, path], file, "model")
 
     def hash_of(self, path: str) -> str:
-        """The tag of a large file is its SHA-256. The download is checked against it."""
+        """Return the file's SHA-256. For a large file this is the hub's ETag, which the download is checked against."""
         found = self._look_up(path)
         return found.tag if found and _SHA256.fullmatch(found.tag) else super().hash_of(path)

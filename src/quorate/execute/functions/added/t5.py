@@ -28,7 +28,7 @@ TOKENS = {"decoder_start_token_id": 0, "pad_token_id": 0, "eos_token_id": 1}
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the network, the tasks that it was trained for, and the tokenizer."""
+    """Check the architecture, the tasks that the model was trained for, and the tokenizer."""
     for key, value in (FIXED | TOKENS).items():
         config.choice(key, value)
     width, layers = config.integer("d_model", 1, 4096), config.integer("num_layers", 1, 48)
@@ -64,7 +64,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
 
 
 def needs(millions: int, variant: str) -> Needs:
-    """Scale the measurements of t5-small and t5-base."""
+    """Estimate the model's resource needs by scaling the measurements of t5-small and t5-base."""
     if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions

@@ -1,4 +1,4 @@
-"""Describes a multilingual Whisper model with the vocabulary and the spectrogram of the catalogue's."""
+"""Describes a multilingual Whisper model that has the same vocabulary and spectrogram as those in the catalogue."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ FOR_TRAINING = (
 )
 UNUSED = ("classifier_proj_size", "use_weighted_layer_sum", "median_filter_width", "num_hidden_layers")
 SET_BY_DECODER = ("bos_token_id", "pad_token_id", "forced_decoder_ids", "begin_suppress_tokens", "max_length")
-"""The decoder follows Whisper's own rules for timestamps. `read_defaults` finds a forced language or task."""
+"""Keys that our decoder sets itself by Whisper's timestamp rules. `read_defaults` finds a forced language or task."""
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the network, the special tokens and the spectrogram."""
+    """Check the architecture, the special tokens and the spectrogram."""
     if config.get("vocab_size") != VOCABULARY:
         raise config.refused("vocab_size", f"{VOCABULARY}, as in the multilingual models before large-v3,")
     config.choice("architectures", ["WhisperForConditionalGeneration"])
@@ -69,9 +69,9 @@ def _check_sound(files: ModelFiles) -> None:
 
 
 def _check_generation(config: Config, older_forced: object) -> dict[str, str]:
-    """Return the model's own defaults for the arguments of a call.
+    """Check the generation settings, and return the model's own defaults for the arguments of a call.
 
-    `older_forced` has the forced tokens of config.json. transformers falls back to them, but the decoder does not.
+    `older_forced` holds the forced tokens of config.json. transformers falls back to them, but our decoder does not.
     """
     fixed = {"is_multilingual": True, "no_timestamps_token_id": 50363, "prev_sot_token_id": 50361}
     for key, value in TOKENS.items():
@@ -96,7 +96,7 @@ def _check_generation(config: Config, older_forced: object) -> dict[str, str]:
 
 
 def needs(millions: int, variant: str) -> Needs:
-    """Scale the measurements of the catalogue's three sizes."""
+    """Estimate the model's resource needs by scaling the measurements of the catalogue's three Whisper sizes."""
     if variant not in ("", V2):
         raise ValueError(variant)
     weights_bytes = 4_100_000 * millions

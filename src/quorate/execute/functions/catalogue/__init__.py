@@ -1,5 +1,5 @@
-"""The models that `quorate function add` can download: one file in models/ for each, and their wheels in wheels/.
-scripts/pin_models.py renews the hashes in both."""
+"""The catalogue of models that `quorate function add` can download. Each model has a file in models/, and the locked
+versions of its wheels are in wheels/. scripts/pin_models.py updates the hashes in both."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ ADDED_RANK = 0
 
 
 class PublishedFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`path` is the one in the publisher's repository. `sha256` is in hex."""
+    """A file that a model needs. `path` is its path in the publisher's repository, and `sha256` is in hex."""
 
     path: str
     size_bytes: int
     sha256: str
     origin: str = ""
-    """`REPOSITORY REVISION PATH`, if it is a file of another repository than the model's."""
+    """`REPOSITORY REVISION PATH`, if the file comes from a repository other than the model's."""
 
 
 class CatalogueModel(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -37,25 +37,25 @@ class CatalogueModel(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     rank: int
     """Among the models of a task, 1 gives the best answers and is the default."""
     target: str
-    """`module:Class`."""
+    """The class that runs the model, as `module:Class`."""
     repository: str
     revision: str
     licence: str
-    """As the model card states it."""
+    """The licence that the model card states."""
     notice: str = ""
-    """A further licence that comes with it."""
+    """An additional licence that applies to the model."""
     lock: str
-    """The name of its file in wheels/."""
+    """The name of the lock file in wheels/."""
     converted_bytes: int
     loaded_bytes: int
     call_memory_bytes: int
     cpu_ms_per_unit: float
-    """For time limits. The unit is a second of sound, a character, a token or an image."""
+    """The processor time per second of sound, character, token or image. It is used to set time limits."""
     answer: str
-    """The SHA-256, in hex, of what the self-test must give."""
+    """The SHA-256, in hex, of the self-test's expected output."""
     files: tuple[PublishedFile, ...]
     settings: dict[str, int | float | str] = {}
-    """What a client needs to prepare the input."""
+    """The settings that a client needs to prepare the input."""
 
     @property
     def is_added(self) -> bool:
@@ -70,7 +70,7 @@ class CatalogueModel(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
         return sum(file.size_bytes for file in self.files)
 
     def origin_of(self, file: PublishedFile) -> list[str]:
-        """The repository, the revision and the path in the hub."""
+        """Return the file's repository, revision and path in the hub."""
         return file.origin.split() or [self.repository, self.revision, file.path]
 
 
@@ -81,19 +81,19 @@ def catalogue() -> dict[str, CatalogueModel]:
 
 
 def models_of(task: str) -> list[CatalogueModel]:
-    """The best first. Empty if `task` is none."""
+    """Return the models for a task, best first, or an empty list for an unknown task."""
     return sorted((model for model in catalogue().values() if model.task == task), key=lambda model: model.rank)
 
 
 def conversion_name(model: CatalogueModel) -> str:
-    """Its entry in the native store. Other files, wheels or code give another name."""
-    files = () if model.is_added else model.files  # the name of an added model covers them
+    """Return the converted model's name in the native store, which changes with its files, wheels and code."""
+    files = () if model.is_added else model.files  # an added model's name already includes their digest
     inputs = msgspec.json.encode((files, model.wheels.wheels, _code_digest(model.target)))
     return f"model-{model.name}-{hashlib.sha256(inputs).hexdigest()[:32]}"
 
 
 def converted_folder(model: CatalogueModel) -> Path:
-    """It exists only when it is complete."""
+    """Return the directory of the converted model, which exists only once the conversion is complete."""
     from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
     from quorate.execute.native.wheel_trees import TREE
 
@@ -102,7 +102,7 @@ def converted_folder(model: CatalogueModel) -> Path:
 
 @functools.cache
 def _code_digest(target: str) -> bytes:
-    """Covers the module of `target`, and all that it imports from its own package."""
+    """Return a digest of the module of `target` and of all modules that it imports from its own package."""
     sources: dict[str, str] = {}
     waiting = [target.partition(":")[0].rpartition(".")[2]]
     for module in waiting:

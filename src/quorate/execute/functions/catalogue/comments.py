@@ -1,4 +1,4 @@
-"""Takes the comments out of a model's code, so that rewording one changes no build."""
+"""Strips the comments from a model's code, so that rewording a comment does not change the build digest."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _PARSING = threading.Lock()
 
 
 def without_comments(source: str) -> str:
-    """Also drops docstrings and blank lines. It cuts the text, because trees and tokens differ between Pythons."""
+    """Remove comments, docstrings and blank lines. Edit the text, since syntax trees vary by Python version."""
     lines = dict(enumerate(source.split("\n"), 1))
     for token in tokenize.generate_tokens(io.StringIO(source).readline):
         row, column = token.start

@@ -1,4 +1,4 @@
-"""Downloads a model's files into the cache of huggingface_hub, which knows the hub's address."""
+"""Downloads a model's files from the model hub through huggingface_hub, into that library's cache."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from quorate.model.units import MIB
 
 RESTARTS_MAX = 3
 WAIT_S_MAX = 330
-"""The hub counts requests in periods of five minutes, and may ask to wait for the next one."""
+"""The longest wait before a retry. The hub limits requests per five minutes, and may ask to wait for the next
+period."""
 FROM_DIRECTORY = "pass --from DIRECTORY to quorate function add"
 OTHER_WAYS = f"set HF_ENDPOINT to a mirror, or {FROM_DIRECTORY}"
 _INCOMPATIBLE = "the server is not a compatible mirror of the hub: it redirects elsewhere, or omits the commit or size"
@@ -29,7 +30,7 @@ DISK_FIX = "free some disk space, or set HF_HUB_CACHE to another directory"
 
 
 class RemoteFile(NamedTuple):
-    """What the hub states about a file."""
+    """The hub's metadata of a file. `tag` is its ETag."""
 
     commit: str
     tag: str
@@ -37,7 +38,7 @@ class RemoteFile(NamedTuple):
 
 
 def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
-    """Ask the hub about a file, without a download. None if it has none. Raises MissingExtra or WorldError."""
+    """Return a file's metadata without downloading it, or None if it is missing. Raise MissingExtra or WorldError."""
     hub = _library()
     from httpx2 import NetworkError, RemoteProtocolError, TimeoutException
 
@@ -55,7 +56,7 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
             fix = "set HF_ENDPOINT to another mirror, or download the model and run quorate function add ./DIRECTORY"
             raise WorldError(_INCOMPATIBLE, fix=fix)
         return RemoteFile(found.commit_hash, found.etag or "", int(found.size))
-    except Exception as fault:  # those of the library and of its two transports have no common class
+    except Exception as fault:  # the library's and its transports' errors share no base class
         status = getattr(getattr(fault, "response", None), "status_code", None)
         if status == HTTPStatus.NOT_FOUND:
             return None
@@ -73,7 +74,7 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
 
 
 def missing_files(model: CatalogueModel) -> list[PublishedFile]:
-    """Those that the cache lacks. Raises MissingExtra, or DiskFull if they would not fit."""
+    """Return the model's files that are not cached. Raise MissingExtra, or DiskFull if they would not fit."""
     hub = _library()
     missing = []
     for file in model.files:
@@ -89,19 +90,19 @@ def missing_files(model: CatalogueModel) -> list[PublishedFile]:
 
 
 def download(model: CatalogueModel, file: PublishedFile, advance: Callable[[int], None] = lambda count: None) -> Path:
-    """The file in the cache, not yet checked. `advance` gets the size of each part that arrives. Raises WorldError."""
+    """Download a file and return its unverified cached copy. `advance` gets each part's size. Raise WorldError."""
     return download_from(model.origin_of(file), file, model.name, advance)
 
 
 def download_from(
     origin: list[str], file: PublishedFile, field: str, advance: Callable[[int], None] = lambda count: None
 ) -> Path:
-    """Download a file by its repository, revision and path. `field` is that of the errors."""
+    """Download a file by its repository, revision and path. Errors carry `field` as their field name."""
     hub = _library()
     from tqdm import tqdm
 
     class Counter(tqdm):  # type: ignore[misc]
-        """The library reports its progress only to a progress bar. It sets no bound while bytes arrive."""
+        """A fake progress bar, which is the library's only hook for reporting progress and limiting the size."""
 
         def __init__(self, **options: Any) -> None:
             super().__init__(total=options.get("total"), file=io.StringIO())
@@ -123,18 +124,18 @@ def download_from(
     repository, revision, path = origin
     try:
         return Path(_call_hub(lambda: hub.hf_hub_download(repository, path, revision=revision, tqdm_class=Counter)))
-    except Exception as fault:  # those of the library and of its two transports have no common class
+    except Exception as fault:  # the library's and its transports' errors share no base class
         raise _explained(fault, field, f"{path} of {repository}") from None
 
 
 def discard(cached: Path) -> None:
-    """The next download fetches it again. The cache has a link, and the content behind it."""
+    """Delete a cached file, both the link and its target, so that the next download fetches it again."""
     for path in (cached.resolve(), cached):
         path.unlink(missing_ok=True)
 
 
 def _call_hub(request: Callable[[], Any]) -> Any:
-    """Call the library with Quorate's retries. Its own omit some requests, and wait as long as any server asks."""
+    """Call the library with Quorate's retries. Its own retries skip some requests, and have no maximum wait."""
     from quorate.execute.packages.retries import StatusError, call_with_retries  # slow to import
 
     hub = _library()
@@ -199,6 +200,6 @@ def _library() -> ModuleType:
         import huggingface_hub.utils
     except ImportError:
         raise MissingExtra("huggingface-hub", "models") from None
-    huggingface_hub.utils.logging.set_verbosity(logging.ERROR)  # it would print two lines for each retry
+    huggingface_hub.utils.logging.set_verbosity(logging.ERROR)  # the library would print two lines for each retry
     library: ModuleType = huggingface_hub
     return library

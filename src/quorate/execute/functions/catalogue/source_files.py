@@ -1,4 +1,4 @@
-"""The publisher's files of a model: from the hub or from a folder, and always checked against the catalogue."""
+"""Gets a model's original files from the hub or from a directory, and verifies them against the catalogue."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from quorate.execute.functions.catalogue import CatalogueModel, PublishedFile, h
 from quorate.model.units import MIB
 
 DownloadProgress = Callable[[int], AbstractContextManager[Callable[[int], None]]]
-"""Takes the bytes of a whole download, and gives the function that counts those that arrive."""
+"""Takes a download's total size, and returns a context manager that yields a callback for the bytes received."""
 
 
 class SourceFiles:
-    """Without `folder` they come from the hub. Raises at once if a file, the hub's library or disk space is missing."""
+    """A model's files in `folder`, or else in the hub. Fails early if a file, the library or disk space is missing."""
 
     def __init__(self, model: CatalogueModel, folder: Path | None) -> None:
         if not folder and not model.repository:
@@ -37,17 +37,17 @@ class SourceFiles:
             self._paths = {file: hub.download(self._model, file) for file in self._model.files}
 
     def copy_checked(self, target: Path) -> None:
-        """Hashes the very bytes that it writes, so a source that changes meanwhile cannot slip through."""
+        """Copy the files to `target` and verify the bytes written, so that a source cannot change after its check."""
         for file, path in self._paths.items():
             if (size_bytes := path.stat().st_size) != file.size_bytes:
                 raise self._refused(file, f"has {size_bytes:,} bytes, not {file.size_bytes:,}")
             if (sha256 := _copy(path, target / file.path)) != file.sha256:
                 raise self._refused(file, f"has the SHA-256 {sha256[:16]}, not {file.sha256[:16]}")
         for path in target.rglob("*"):
-            path.chmod(0o755 if path.is_dir() else 0o644)  # the jail may be another user
+            path.chmod(0o755 if path.is_dir() else 0o644)  # the jail may run as another user
 
     def _found_in(self, folder: Path, file: PublishedFile) -> Path:
-        """A browser saves a file without the folders that it has in the hub."""
+        """Find a file in `folder`, also by its bare name, because browsers save files without their subdirectories."""
         if not os.path.isdir(folder):
             fix = "pass the directory that contains the model's files to quorate function add"
             raise UnreadableFile(f"{folder} is not a directory", field="from", fix=fix)
