@@ -48,4 +48,4 @@ def _last_digit(number: bytes) -> float:
 def _are_near(given: Sequence[float], known: Sequence[float], slack: Sequence[float]) -> bool:
     limit = TOLERANCE * max((abs(value) for value in known if math.isfinite(value)), default=0.0)
     triples = zip(given, known, slack, strict=True)
-    return all(abs(one - other) <= limit + extra or repr(one) == repr(other) for one, other, extra in triples)
+    return all(abs(actual - other) <= limit + extra or repr(actual) == repr(other) for actual, other, extra in triples)

@@ -55,8 +55,8 @@ class ContainerKind(ProgramKind):
 
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]
-        walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
-        for field, asked, why, fix in (
+        unsupported = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
+        for field, is_set, reason, fix in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}", "omit this option"),
             ("data", core.data[self.is_revised(core.program) :], "cannot read data sets", "use --file or --dir"),
             ("array", core.is_array, "runs once in a job", "submit one job for each input"),
@@ -64,13 +64,13 @@ class ContainerKind(ProgramKind):
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier", "omit this option"),
             (
                 "jail_layers_min",
-                walls,
-                f"cannot guarantee these jail layers: {', '.join(walls)}",
+                unsupported,
+                f"cannot guarantee these jail layers: {', '.join(unsupported)}",
                 "do not require those layers",
             ),
         ):
-            if asked:
-                raise ContradictoryOptions(f"a container {why}", field=field, fix=fix)
+            if is_set:
+                raise ContradictoryOptions(f"a container {reason}", field=field, fix=fix)
 
     def is_revised(self, program: Program) -> bool:
         return REVISED in program.entry.split()

@@ -33,14 +33,14 @@ class ModelKind(ProgramKind):
     instead_of_votes = "--proof spot; for a vote, quorate run and the client in Python send a model as a native job"
 
     def require_options(self, core: JobCore) -> None:
-        for field, asked, why in (
+        for field, is_set, reason in (
             ("array", core.is_array, "cannot run as an array job: it accepts many inputs as the rows of one array"),
             ("arguments", core.arguments, "accepts no arguments"),
             ("dependencies", core.program.dependencies, "cannot link dependencies"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier"),
         ):
-            if asked:
-                raise ContradictoryOptions(f"a model {why}", field=field, fix="omit this option")
+            if is_set:
+                raise ContradictoryOptions(f"a model {reason}", field=field, fix="omit this option")
         for field, media in (("input-type", core.input_media), ("output-type", core.output_media)):
             if media != TENSORS:
                 raise InvalidField(

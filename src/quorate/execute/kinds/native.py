@@ -39,12 +39,12 @@ class NativeKind(ProgramKind):
                 "the job has no script", field="workspace", fix="specify which of the job's files is the script"
             )
         if core.is_array and core.limits.output_bytes > OUTPUT_BYTES_MAX:
-            said, limit = (
+            message, limit = (
                 f"the output limit of {core.limits.output_bytes} bytes is too high for an array job",
                 str(OUTPUT_BYTES_MAX),
             )
             raise InvalidField(
-                said, field="output_bytes", limit=limit, fix="lower the output limit, or submit single jobs"
+                message, field="output_bytes", limit=limit, fix="lower the output limit, or submit single jobs"
             )
 
     def count_sealable(self, program: Program, output_media: str) -> int:
@@ -58,25 +58,25 @@ class NativeKind(ProgramKind):
 
     def require_options(self, core: JobCore) -> None:
         withheld = [word for word in GIVEN if word not in core.program.given]
-        walls = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
-        for field, asked, why in (
+        unsupported = [layer for layer in core.demands.jail_layers_min if layer not in LAYERS]
+        for field, is_set, reason in (
             ("without", withheld, f"cannot be denied {', '.join(withheld)}"),
             ("tier", core.program.wasm_tier != "none", "has no WebAssembly tier"),
-            ("jail_layers_min", walls, f"cannot guarantee these jail layers: {', '.join(walls)}"),
+            ("jail_layers_min", unsupported, f"cannot guarantee these jail layers: {', '.join(unsupported)}"),
         ):
-            if asked:
-                raise ContradictoryOptions(f"a native script {why}", field=field, fix="omit this option")
+            if is_set:
+                raise ContradictoryOptions(f"a native script {reason}", field=field, fix="omit this option")
 
     def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
         from quorate.execute.native.editions import entry_has_starter, find_edition  # most commands need no edition
 
         entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
         if entries and entry_has_starter(program.entry) and not any(map(entry_has_starter, entries)):
-            said = (
+            message = (
                 "the providers need a newer Quorate than 0.3.0 for large files, more than 4 GiB of memory, "
                 "conda packages, or anything but a single Python script"
             )
-            return f"{said}; fix: upgrade Quorate on the providers, or run the job with --here"
+            return f"{message}; fix: upgrade Quorate on the providers, or run the job with --here"
         if entries:
             edition = find_edition(program.entry)
             since = edition.release if edition else ""
@@ -89,7 +89,9 @@ class NativeKind(ProgramKind):
         self.require_options(core)  # do not rely on the requester's node to have checked
         task = super().task(key, core, guest)
         files = {file.path: file.content for file in task.workspace.files}
-        files |= {one.digest.hex(): one.code for one in task.dependencies if not is_wheel(one.code)}
-        workspace = msgspec.structs.replace(task.workspace, files=tuple(RunFile(*one) for one in sorted(files.items())))
+        files |= {item.digest.hex(): item.code for item in task.dependencies if not is_wheel(item.code)}
+        workspace = msgspec.structs.replace(
+            task.workspace, files=tuple(RunFile(*item) for item in sorted(files.items()))
+        )
         # Drop the dependencies: the wheels are already in the store, and the others are now files.
         return msgspec.structs.replace(task, profile=NATIVE, dependencies=(), workspace=workspace)

@@ -33,12 +33,12 @@ class PlanKind(ProgramKind):
                 field="privacy",
                 fix="add --privacy shares",
             )
-        for field, asked in (
+        for field, is_set in (
             ("arguments", core.arguments),
             ("dependencies", program.dependencies),
             ("tier", program.wasm_tier != "none"),
         ):
-            if asked:
+            if is_set:
                 raise ContradictoryOptions(
                     "a plan does not support this option (a plan is the program of a job on secret shares)",
                     field=field,

@@ -76,7 +76,7 @@ def _describe_photo(photo: Config) -> str:
     for key, least in (("mean", -math.inf), ("std", 0)):
         values = photo.get(key)
         is_list = isinstance(values, list) and len(values) == len(size)
-        if not is_list or not all(type(one) in (int, float) and least < one < math.inf for one in values):
+        if not is_list or not all(type(item) in (int, float) and least < item < math.inf for item in values):
             raise photo.refused(key, "a list of three numbers")
     photo.choice("crop_mode", "center")
     if "interpolation" not in photo.values:

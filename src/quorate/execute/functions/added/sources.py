@@ -50,9 +50,9 @@ def describe_directory(directory: Path) -> CatalogueModel:
     """Return the entry for the model in a directory. Raise a UserError if it is unreadable or unsupported."""
     try:
         return _describe(_Directory(directory))
-    except OSError as fault:
-        said = f"{fault.filename or directory} cannot be read: {fault.strerror}"
-        raise UnreadableFile(said, field="model", fix="check the directory and its permissions") from None
+    except OSError as error:
+        message = f"{error.filename or directory} cannot be read: {error.strerror}"
+        raise UnreadableFile(message, field="model", fix="check the directory and its permissions") from None
 
 
 def _resolve_revision(repository: str, revision: str) -> str:
@@ -63,8 +63,10 @@ def _resolve_revision(repository: str, revision: str) -> str:
 
 
 def _no_revision(repository: str, revision: str) -> NoSuchFunction:
-    said = f"the hub has no {CONFIG} for {repository} at the revision {revision}"
-    return NoSuchFunction(said, field="model", fix="check the name and the revision; give a commit with all 40 digits")
+    message = f"the hub has no {CONFIG} for {repository} at the revision {revision}"
+    return NoSuchFunction(
+        message, field="model", fix="check the name and the revision; give a commit with all 40 digits"
+    )
 
 
 @functools.lru_cache(64)
@@ -80,17 +82,19 @@ def _describe(files: _Files) -> CatalogueModel:
         fix = "merge the adapter with merge_and_unload() of peft, and save the model to an empty directory"
         raise InvalidField(f"the model has an adapter ({ADAPTER}), which is not supported", field="model", fix=fix)
     config = files.config(CONFIG)
-    family = next((one for one in FAMILIES if one.recognises(config)), None)
+    family = next((item for item in FAMILIES if item.recognises(config)), None)
     if family is None:
         found = config.get("model_type") or config.get("architecture") or config.get("architectures")
-        supported = ", ".join(one.word for one in FAMILIES)
+        supported = ", ".join(item.word for item in FAMILIES)
         raise unsupported(f"the architecture {found!a:.60} is not supported; Quorate runs {supported}")
     description = family.describe(config, files)
     millions = -(-description.parameters // 1_000_000)
     if millions > MILLIONS_MAX:
         raise unsupported(f"the model has {millions:,} million parameters, and at most {MILLIONS_MAX:,} are supported")
     weights = _pin_weights(files, family, BYTES_PER_PARAMETER_MAX * 1_000_000 * millions)
-    others = (one if isinstance(one, PublishedFile) else files.pin(one, SMALL_BYTES_MAX) for one in description.files)
+    others = (
+        item if isinstance(item, PublishedFile) else files.pin(item, SMALL_BYTES_MAX) for item in description.files
+    )
     pinned = (files.pin(CONFIG, SMALL_BYTES_MAX), *weights, *others)
     model = find_model(derive_name(family, millions, description.variant, pinned))
     if model is None:
@@ -199,8 +203,8 @@ class _Revision(_Files):
     def size_of(self, path: str) -> int | None:
         found = self._look_up(path)
         if found and found.commit != self._commit:
-            said = f"the hub offers another revision of {self._repository} than {self._commit}"
-            raise WorldError(said, field="model", fix="set HF_ENDPOINT to a hub that has this revision")
+            message = f"the hub offers another revision of {self._repository} than {self._commit}"
+            raise WorldError(message, field="model", fix="set HF_ENDPOINT to a hub that has this revision")
         return found.size_bytes if found else None
 
     def fetch(self, path: str) -> Path:

@@ -58,7 +58,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
         check_tokenizer_options(files).choice("tokenizer_class", "T5Tokenizer", "T5TokenizerFast")
     model = files.config("tokenizer.json").section("model")
     vocabulary = model.get("vocab")
-    first = [one[:1] for one in vocabulary[:3] if isinstance(one, list)] if isinstance(vocabulary, list) else []
+    first = [item[:1] for item in vocabulary[:3] if isinstance(item, list)] if isinstance(vocabulary, list) else []
     if first != [["<pad>"], ["</s>"], ["<unk>"]]:
         raise unsupported("the vocab of tokenizer.json does not start with <pad>, </s> and <unk>")
 

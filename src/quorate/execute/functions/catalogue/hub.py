@@ -45,10 +45,10 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
     def request() -> Any:
         try:
             return hub.get_hf_file_metadata(hub.hf_hub_url(repository, path, revision=revision))
-        except (NetworkError, RemoteProtocolError) as fault:
-            raise ConnectionError from fault
-        except TimeoutException as fault:
-            raise TimeoutError from fault
+        except (NetworkError, RemoteProtocolError) as error:
+            raise ConnectionError from error
+        except TimeoutException as error:
+            raise TimeoutError from error
 
     try:
         found = _call_hub(request)
@@ -56,21 +56,21 @@ def look_up(repository: str, revision: str, path: str) -> RemoteFile | None:
             fix = "set HF_ENDPOINT to another mirror, or download the model and run quorate function add ./DIRECTORY"
             raise WorldError(_INCOMPATIBLE, fix=fix)
         return RemoteFile(found.commit_hash, found.etag or "", int(found.size))
-    except Exception as fault:  # the library's and its transports' errors share no base class
-        status = getattr(getattr(fault, "response", None), "status_code", None)
+    except Exception as error:  # the library's and its transports' errors share no base class
+        status = getattr(getattr(error, "response", None), "status_code", None)
         if status == HTTPStatus.NOT_FOUND:
             return None
         if hub.constants.HF_HUB_OFFLINE:
-            why, fix = "HF_HUB_OFFLINE is set", "unset it"
-        elif isinstance(fault, WorldError):
-            why, fix = fault.message, fault.fix
-        elif "CERTIFICATE_VERIFY_FAILED" in str(fault.__cause__):
-            why, fix = _NOT_TRUSTED, CERTIFICATE_FIX
+            reason, fix = "HF_HUB_OFFLINE is set", "unset it"
+        elif isinstance(error, WorldError):
+            reason, fix = error.message, error.fix
+        elif "CERTIFICATE_VERIFY_FAILED" in str(error.__cause__):
+            reason, fix = _NOT_TRUSTED, CERTIFICATE_FIX
         elif status:
-            why, fix = f"the hub responds with status {status}", "check the name; for a gated model, set HF_TOKEN"
+            reason, fix = f"the hub responds with status {status}", "check the name; for a gated model, set HF_TOKEN"
         else:
-            why, fix = f"the request failed ({type(fault).__name__})", "check the name, the network and HF_ENDPOINT"
-        raise WorldError(f"{repository}@{revision} was not looked up: {why}", field="model", fix=fix) from None
+            reason, fix = f"the request failed ({type(error).__name__})", "check the name, the network and HF_ENDPOINT"
+        raise WorldError(f"{repository}@{revision} was not looked up: {reason}", field="model", fix=fix) from None
 
 
 def missing_files(model: CatalogueModel) -> list[PublishedFile]:
@@ -84,8 +84,8 @@ def missing_files(model: CatalogueModel) -> list[PublishedFile]:
     cache = Path(hub.constants.HF_HUB_CACHE).absolute()
     free_bytes = shutil.disk_usage(next(filter(Path.exists, (cache, *cache.parents)))).free
     if missing and (needed_bytes := SPARE_BYTES + sum(file.size_bytes for file in missing)) > free_bytes:
-        what = f"the download needs {needed_bytes // MIB:,} MiB free in {cache}, which has {free_bytes // MIB:,} MiB"
-        raise DiskFull(what, field=model.name, fix=DISK_FIX)
+        message = f"the download needs {needed_bytes // MIB:,} MiB free in {cache}, which has {free_bytes // MIB:,} MiB"
+        raise DiskFull(message, field=model.name, fix=DISK_FIX)
     return missing
 
 
@@ -125,7 +125,7 @@ def download_from(
     try:
         return Path(_call_hub(lambda: hub.hf_hub_download(repository, path, revision=revision, tqdm_class=Counter)))
     except Exception as fault:  # the library's and its transports' errors share no base class
-        raise _explained(fault, field, f"{path} of {repository}") from None
+        raise _download_error(fault, field, f"{path} of {repository}") from None
 
 
 def discard(cached: Path) -> None:
@@ -144,17 +144,17 @@ def _call_hub(request: Callable[[], Any]) -> Any:
     def raise_if_busy(response: Any) -> None:
         limit = hub.utils.parse_ratelimit_headers(response.headers)
         reset = str(limit.reset_in_seconds + 1) if limit and not limit.remaining else ""
-        fault = StatusError(response.status_code, response.headers.get("Retry-After", reset))
-        if fault.is_temporary and threading.get_ident() == caller:  # the whole process shares the session
-            raise fault
+        error = StatusError(response.status_code, response.headers.get("Retry-After", reset))
+        if error.is_temporary and threading.get_ident() == caller:  # the whole process shares the session
+            raise error
 
     hooks = hub.get_session().event_hooks["response"]
     hooks.append(raise_if_busy)
     try:
         return request() if hub.constants.HF_HUB_OFFLINE else call_with_retries(request, wait_s_max=WAIT_S_MAX)
-    except StatusError as fault:
+    except StatusError as error:
         fix = "try again later, or set HF_ENDPOINT to a mirror"
-        raise WorldError(f"the hub responds with {fault.detail}", fix=fix) from None
+        raise WorldError(f"the hub responds with {error.detail}", fix=fix) from None
     finally:
         hooks.remove(raise_if_busy)
 
@@ -170,28 +170,28 @@ def _require_bounds(file: PublishedFile, size_bytes: int, restarts: int) -> None
         raise WorldError(f"the download was interrupted {restarts} times, and the hub cannot resume it", fix=OTHER_WAYS)
 
 
-def _explained(fault: Exception, name: str, what: str) -> WorldError:
+def _download_error(error: Exception, name: str, subject: str) -> WorldError:
     hub = _library()
-    cause = fault.__cause__ or fault
-    if isinstance(fault, OSError) and fault.errno in DISK_FULL_CODES:
-        return DiskFull(f"the disk has too little free space for {what}", field=name, fix=DISK_FIX)
-    if isinstance(fault, WorldError):
-        why, fix = fault.message, fault.fix
-    elif isinstance(fault, OSError) and fault.filename:
-        why, fix = f"{fault.filename}: {fault.strerror}", "fix that, or set HF_HUB_CACHE to another directory"
+    cause = error.__cause__ or error
+    if isinstance(error, OSError) and error.errno in DISK_FULL_CODES:
+        return DiskFull(f"the disk has too little free space for {subject}", field=name, fix=DISK_FIX)
+    if isinstance(error, WorldError):
+        reason, fix = error.message, error.fix
+    elif isinstance(error, OSError) and error.filename:
+        reason, fix = f"{error.filename}: {error.strerror}", "fix that, or set HF_HUB_CACHE to another directory"
     elif hub.constants.HF_HUB_OFFLINE:
-        why, fix = "HF_HUB_OFFLINE is set", f"unset it, or {FROM_DIRECTORY}"
+        reason, fix = "HF_HUB_OFFLINE is set", f"unset it, or {FROM_DIRECTORY}"
     elif "CERTIFICATE_VERIFY_FAILED" in str(cause):
-        why, fix = _NOT_TRUSTED, CERTIFICATE_FIX
+        reason, fix = _NOT_TRUSTED, CERTIFICATE_FIX
     elif isinstance(cause, hub.errors.FileMetadataError):
-        why, fix = _INCOMPATIBLE, OTHER_WAYS
+        reason, fix = _INCOMPATIBLE, OTHER_WAYS
     elif (response := getattr(cause, "response", None)) is not None:
-        why, fix = f"the hub responds with status {response.status_code}", f"try again later, {OTHER_WAYS}"
-    elif isinstance(fault, hub.errors.LocalEntryNotFoundError):
-        why, fix = "the hub cannot be reached", f"check the network, {OTHER_WAYS}"
+        reason, fix = f"the hub responds with status {response.status_code}", f"try again later, {OTHER_WAYS}"
+    elif isinstance(error, hub.errors.LocalEntryNotFoundError):
+        reason, fix = "the hub cannot be reached", f"check the network, {OTHER_WAYS}"
     else:
-        why, fix = f"the transfer failed ({type(fault).__name__})", "try again; whole files are kept"
-    return WorldError(f"{what} was not downloaded: {why}", field=name, fix=fix)
+        reason, fix = f"the transfer failed ({type(error).__name__})", "try again; whole files are kept"
+    return WorldError(f"{subject} was not downloaded: {reason}", field=name, fix=fix)
 
 
 def _library() -> ModuleType:

@@ -25,7 +25,7 @@ class SourceFiles:
             raise UnreadableFile(f"{model.name} must be converted again from its files", field="function", fix=fix)
         self._model = model
         self._folder = folder
-        self._paths = {file: self._found_in(folder, file) for file in model.files} if folder else {}
+        self._paths = {file: self._find_file(folder, file) for file in model.files} if folder else {}
         self._missing = [] if folder else hub.missing_files(model)
 
     def fetch(self, progress: DownloadProgress) -> None:
@@ -40,13 +40,13 @@ class SourceFiles:
         """Copy the files to `target` and verify the bytes written, so that a source cannot change after its check."""
         for file, path in self._paths.items():
             if (size_bytes := path.stat().st_size) != file.size_bytes:
-                raise self._refused(file, f"has {size_bytes:,} bytes, not {file.size_bytes:,}")
+                raise self._reject_file(file, f"has {size_bytes:,} bytes, not {file.size_bytes:,}")
             if (sha256 := _copy(path, target / file.path)) != file.sha256:
-                raise self._refused(file, f"has the SHA-256 {sha256[:16]}, not {file.sha256[:16]}")
+                raise self._reject_file(file, f"has the SHA-256 {sha256[:16]}, not {file.sha256[:16]}")
         for path in target.rglob("*"):
             path.chmod(0o755 if path.is_dir() else 0o644)  # the jail may run as another user
 
-    def _found_in(self, folder: Path, file: PublishedFile) -> Path:
+    def _find_file(self, folder: Path, file: PublishedFile) -> Path:
         """Find a file in `folder`, also by its bare name, because browsers save files without their subdirectories."""
         if not os.path.isdir(folder):
             fix = "pass the directory that contains the model's files to quorate function add"
@@ -58,12 +58,12 @@ class SourceFiles:
             raise UnreadableFile(f"you may not read {found}", field="from", fix="change its permissions")
         return found
 
-    def _refused(self, file: PublishedFile, what: str) -> InvalidField | WorldError:
+    def _reject_file(self, file: PublishedFile, problem: str) -> InvalidField | WorldError:
         if self._folder:
-            return InvalidField(f"{self._paths[file]} {what}", field="from", fix=self._how_to_get(file))
+            return InvalidField(f"{self._paths[file]} {problem}", field="from", fix=self._how_to_get(file))
         hub.discard(self._paths[file])
         fix = f"try again, {hub.OTHER_WAYS}"
-        return WorldError(f"the download of {file.path} {what}, and was deleted", field=self._model.name, fix=fix)
+        return WorldError(f"the download of {file.path} {problem}, and was deleted", field=self._model.name, fix=fix)
 
     def _how_to_get(self, file: PublishedFile) -> str:
         repository, revision, path = self._model.origin_of(file)
