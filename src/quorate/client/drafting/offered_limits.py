@@ -1,5 +1,5 @@
-"""Raises the open limits of a native job with large limits to what the machines offer. Neither memory nor output
-has a price, so this changes no payment and no escrow."""
+"""Raises a native job's default memory and output limits to what the machines offer, if its program allows large
+limits. Neither has a price, so this changes no payment and no escrow."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from quorate.verify.methods import method_of
 
 
 def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) -> Draft:
-    """Return the draft with the memory and storage that enough operators offer. Those are a majority, and one more than
-    the job needs if there are so many, so that a member that fails can still be replaced."""
+    """Raise the draft's limits to the memory and storage that enough operators offer. Enough is a majority, and if
+    possible one more than the job needs, so that a failed member can still be replaced."""
     if not kind_of(draft.program).allows_large(draft.program) or not (offers := select_usable_offers(draft, offers)):
         return draft
     operators = len({offer.operator for offer in offers})
@@ -34,12 +34,12 @@ def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) 
 
 
 def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes: int) -> Draft:
-    """Return the draft with these amounts as its memory and output limits, as far as they are higher, the user has
-    left them open, and the job and the network allow them."""
+    """Raise the memory and output limits to these amounts, unless the user set them, within the job's and the network's
+    caps."""
     if not kind_of(draft.program).allows_large(draft.program):
         return draft
     offered = {"memory_bytes": min(memory_bytes, caps.memory_bytes)}
-    # A job that names its storage must fit its whole output limit into it.
+    # A job that requests an amount of storage must fit its whole output limit into that amount.
     if supports_large_results(draft.program, draft.elements, draft.tier) and not draft.resources.storage_bytes:
         offered["output_bytes"] = min(storage_bytes, caps.output_bytes)
     raised = {name: max(offered[name], getattr(draft.limits, name)) for name in offered.keys() & draft.left_open}

@@ -1,4 +1,4 @@
-"""From what a user has said about proof and place to the proof of a draft."""
+"""Chooses a draft's proof method from the user's options for the proof and for where the job runs."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from quorate.verify.methods import (
 )
 
 CHECKED_BY_VOTE = ("trust", "rerun")
-"""A quorum checks all that these methods check."""
+"""The methods that a quorum is at least as strong as."""
 
 
 def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
@@ -34,7 +34,7 @@ def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
 
 
 class AskedProof(NamedTuple):
-    """What the user has named. `rest` always has the other fields of the draft."""
+    """The proof options that the user set. In the methods, `rest` holds the draft's other fields."""
 
     method: ProofMethod | None = None
     replicas: int | None = None
@@ -47,12 +47,12 @@ class AskedProof(NamedTuple):
         return self.method is not None and METHODS[self.method].is_proved
 
     def for_way(self, buy: Buy | None) -> AskedProof:
-        """Some ways to buy take one provider, unless the user says otherwise."""
+        """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
         is_unsaid = self.replicas is None and self.method is None
         return self._replace(method=TRUST.method) if is_unsaid and is_of_one(buy) else self
 
     def for_model(self, one_in: int | None) -> AskedProof:
-        """Where providers are compared, a model's `one_in` belongs to the proof. Raises ContradictoryOptions."""
+        """Use a model's `one_in` for the proof if providers check each other. Raises ContradictoryOptions."""
         name = self.method or (QUORUM.method if (self.replicas or 1) > 1 else None)
         if one_in is None or name is None or name not in (QUORUM.method, DEFAULT_FOR_ONE):
             return self
@@ -60,8 +60,8 @@ class AskedProof(NamedTuple):
         return self._replace(one_in=self.one_in or one_in)
 
     def decided(self, program: Program, rest: dict[str, Any], *, is_everyday: bool) -> tuple[Proof, tuple[str, ...]]:
-        """The proof, and what `Client.fit` may still change. A model's terms in `rest` get the same `one_in`."""
-        # Only the offers say whether providers can vote on a function.
+        """Return the proof, and the settings that `Client.fit` may still change. May update `rest["model"].one_in`."""
+        # Whether providers can vote on a sold function is only known from their offers.
         is_unsure = is_everyday and bool(program.function) and self.replicas is None
         name = self.method if is_unsure else self._method_for(program)
         is_usual = name in (None, QUORUM.method) and self.replicas is None and not self.threshold
@@ -72,8 +72,8 @@ class AskedProof(NamedTuple):
         return self._proof(name, program, rest), ()
 
     def require_met_by(self, fixed: Proof) -> None:
-        """The owner of a contract has fixed the proof of its calls, so what a caller names is the least that it
-        accepts. Raises ContradictoryOptions if the contract gives less, and what `chosen` raises."""
+        """Raise ContradictoryOptions if the proof that a contract's owner `fixed` is weaker than the caller's options,
+        which are a minimum. Invalid options raise as in `choose_proof`."""
         if self.replicas is not None:
             choose_proof(self.method, self.replicas, self.threshold, self.one_in)
         least, replicas = method_of(fixed).least, self.replicas or 1
@@ -94,7 +94,7 @@ class AskedProof(NamedTuple):
             )
 
     def leaves_place_open(self, rest: Mapping[str, Any]) -> bool:
-        """Whether the job may run here or away. Raises ContradictoryOptions."""
+        """Return whether the job may run either on the user's node or at providers. Raises ContradictoryOptions."""
         if self.place == "here" and (self.replicas or self.method not in (None, OWN.method)):
             fix = "omit one of them: a job that runs on this machine has no proof"
             raise ContradictoryOptions(
@@ -109,12 +109,12 @@ class AskedProof(NamedTuple):
         return not (self.method or self.replicas or rest.get("privacy") or self.place)
 
     def _method_for(self, program: Program) -> ProofMethod | None:
-        """By default, a single provider runs a program on which providers cannot vote."""
+        """Return the user's method. The default is `trust` if providers cannot vote on the program, or else None."""
         differs = not kind_of(program).is_repeatable(program)
         return self.method or (TRUST.method if differs and self.replicas in (None, 1) else None)
 
     def _proof(self, name: ProofMethod | None, program: Program, rest: dict[str, Any]) -> Proof:
-        """The one provider is checked by `spot` if results can be compared. A model's check has one number for both."""
+        """Build the proof. A lone provider gets spot checks if results are comparable, at the model's rate if any."""
         terms = rest.get("model")
         is_unchecked = rest.get("privacy") or (terms and not terms.one_in)
         if name and not self.method and kind_of(program).compared(program) and not is_unchecked:

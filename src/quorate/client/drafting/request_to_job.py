@@ -81,9 +81,9 @@ PYTHONS = ("python", "python3")
 
 
 class Runnable(NamedTuple):
-    """A builder that has its program. `name` is the program's first argument, and `files` travel with it, such as a
-    script. A `pure` program has no use for a workspace. Scripts have `steps`. If their lane is still open, `files`
-    lacks their packages. A container has its `image` if that is large."""
+    """A builder whose program is set. `name` is the program's first argument, and `files`, such as a script, are sent
+    with it. A `pure` program needs no workspace. Scripts have `steps`; with `has_lanes`, their runtime is not chosen
+    yet, so `files` lacks their packages. `image` holds a container's image if that is large."""
 
     builder: Builder
     name: str
@@ -95,8 +95,8 @@ class Runnable(NamedTuple):
 
 
 def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder:
-    """A builder with program, input and limits. The caller may add a proof, a budget and demands. Without `runnable`,
-    the name of the program says what it is. Raises a UserError."""
+    """Return a builder with program, input and limits; the caller may add a proof, a budget and demands. Without
+    `runnable`, the kind of program is detected from its name. Raises a UserError."""
     is_script = is_step(request.program, request.arguments) or _starts_command(request)
     if request.runtime and not is_script:
         raise InvalidField(
@@ -124,7 +124,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     if runnable is None and is_script and has_lanes(request):
         request = with_build_step(request)
     read_ns = time.time_ns()
-    sees_project = request.is_observed and not request.files  # before the files that the code names are added
+    sees_project = request.is_observed and not request.files  # read before `settle_files` adds more files
     runnable = runnable or _runnable(request)
     data = find_data(request)
     sieve = Sieve(keeps_packages=request.container)
@@ -162,7 +162,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
 
 
 def refuse_script_options(needed: str, seed: int | None) -> None:
-    """For a program that is no script."""
+    """Reject the file and seed options that apply only to scripts. Call this for any other program."""
     for name, is_given in (("send-needed", needed == "send"), ("skip-missing", needed == "skip")):
         if is_given:
             fix = "omit this option, and pass the program's files with --file or --dir"
@@ -181,7 +181,7 @@ def refuse_script_options(needed: str, seed: int | None) -> None:
 
 
 def refuse_step_options(then: Sequence[str], versions: VersionOptions, variables: Mapping[str, str]) -> None:
-    """For a program that is no script."""
+    """Reject the step and package options that apply only to scripts. Call this for any other program."""
     for name, value in (
         ("then", then),
         ("render-to", variables.get(RENDER_VARIABLE)),
@@ -203,13 +203,13 @@ def is_model(program: str | os.PathLike[str]) -> bool:
 
 
 def is_function(program: str | os.PathLike[str]) -> bool:
-    """A plain word that names no file here. `./word` is always a file."""
+    """Return whether `program` names a function that providers sell: a plain word that is not a local file."""
     name = os.fspath(program)
     return bool(NAME.fullmatch(name)) and name not in PYTHONS and not os.path.lexists(name) and not command_kind(name)
 
 
 def companions_of(request: RunRequest) -> dict[str, bytes]:
-    """The files that are given for a model. Refuses what a model cannot use."""
+    """Return the companion files that were passed for a model, and reject options that a model cannot use."""
     from quorate.client.drafting.models import COMPANIONS
 
     files = {file.path: file.content for file in gathered(request.files, ())}
@@ -230,7 +230,7 @@ def companions_of(request: RunRequest) -> dict[str, bytes]:
 
 
 def started(request: RunRequest) -> ModelStart:
-    """Checks the model of the request, and reads its input."""
+    """Validate the request's model, and read its input."""
     from quorate.client.drafting.models import model_start
 
     files, memory_bytes = companions_of(request), request.limits.memory_bytes or 0
@@ -251,8 +251,8 @@ def model_builder(request: RunRequest, start: ModelStart) -> Builder:
 def _read_given_files(
     request: RunRequest, runnable: Runnable, data: GivenData, found: Sequence[FoundFile]
 ) -> tuple[tuple[RunFile, ...], GivenData]:
-    """Return the user's files that the input holds, and `data` with the large files of a script."""
-    if runnable.steps and not request.is_uploaded:  # the files of a form are removed before the job is submitted
+    """Return the user's files for the job's input, and `data` extended with a script's large files."""
+    if runnable.steps and not request.is_uploaded:  # uploaded files are deleted before the job is submitted
         found, large = split_large(request, found, runnable.files)
         require_native(request, large, has_lanes=runnable.has_lanes)
         data = data.with_files(large)
@@ -263,7 +263,7 @@ def _read_given_files(
 def _workspace(
     request: RunRequest, runnable: Runnable, given: Sequence[RunFile], data: GivenData, sieve: Sieve
 ) -> tuple[Workspace, JobFolders, ScriptLanes | None, SeedKind]:
-    """A script finds each folder that `sieve` has listed, even if no file lies in it."""
+    """Build the job's workspace. A script gets every directory that `sieve` listed, even an empty one."""
     files = {file.path: file for file in given}
     sieve.tell(request.note)
     for file in runnable.files:
@@ -304,7 +304,7 @@ def _surroundings(
     code = own_code(steps[0].path, files)
     job = folders_for(request, code, paths, is_native=is_native)
     empty = {*sieve.folders, *request.empty_folders} - {"", *map(os.path.dirname, paths)}
-    defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
+    defaults = {"HOME": job.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # keeps its cache out of the results
     variables = {name: value for name, value in defaults.items() if name not in request.environment}
     has_commands = any(not step.script for step in steps) or any(Path(path).name in MAKEFILES for path in paths)
     parts = world_parts(request, code, files, is_native=is_native, has_commands=is_native and has_commands)
@@ -312,14 +312,14 @@ def _surroundings(
     if large_times and not is_native:
         names = some([file.path for file in data.local_files])
         request.note(ImportantNote(f"large files keep no modification time, so {names} will have the time of the job"))
-    if request.hidden_seed is not None and steps[0].kind != "function":  # a bundle allows a seed only there
+    if request.hidden_seed is not None and steps[0].kind != "function":  # a bundle allows a seed only in this part
         parts = with_seed_part(parts, request.hidden_seed)
     seed_of_calls = request.hidden_seed if steps[0].kind == "function" else None
     return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls, large_times)
 
 
 def _arguments_in_folders(request: RunRequest) -> list[str]:
-    """A file of a sent folder that an argument names is read, whatever it holds."""
+    """Return the arguments that name files inside a sent directory. These files are sent whatever they contain."""
     tops = [
         Path(os.path.realpath(source)) for path, source in map(placed, request.folders) if path == placed(source)[0]
     ]
@@ -329,8 +329,8 @@ def _arguments_in_folders(request: RunRequest) -> list[str]:
 
 
 def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
-    """After `--file *.csv`, all names but the first are arguments, and a sum over the files would be too small."""
-    if request.container or request.data or request.is_uploaded:  # the path may be one of the image or of a data set
+    """Warn if an argument is a local file that is not sent. With `--file *.csv`, all but the first are arguments."""
+    if request.container or request.data or request.is_uploaded:  # the path may be inside an image or a data set
         return
     sent = {file.path for file in workspace.files} | {file.path for file in request.local_files}
     job = usual_folders(request)
@@ -339,15 +339,15 @@ def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
 
 
 def _container(request: RunRequest) -> tuple[RunRequest, Runnable]:
-    """Also returns the request, with the arguments and the environment that the image adds."""
-    from quorate.client.drafting.containers import container_start  # other jobs should not wait for tarfile and gzip
+    """Return the request with the image's arguments and environment added, and the container's program."""
+    from quorate.client.drafting.containers import container_start  # tarfile and gzip are slow to import
 
     with advise_for_container(request.container):
         start = container_start(request)
     request.note(
         ImportantNote("the image is not sealed; it runs on the provider's kernel, which is the only security boundary")
     )
-    # A draft that is submitted without `Client.fit` keeps this program, so all providers should offer it.
+    # A draft that is submitted without `Client.fit` keeps this program, so pick one that all providers offer.
     usual = min(start.choices, key=lambda choice: is_revised(choice[0]))
     builder = Builder().any_program(*start.choices).program(*usual)
     name, *arguments = start.request.arguments
@@ -423,7 +423,7 @@ def _module(request: RunRequest) -> Runnable:
 
 
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
-    """A checked script with what it imports. Without `script`, it is the program of the request."""
+    """Validate a Python script and collect its imports. `script` defaults to the request's program."""
     step = _python_step(request, script or script_of(request.program, request.arguments))
     if has_lanes(request):
         return _steps_runnable(request, step, published())
@@ -435,7 +435,7 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
 
 
 def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[PublishedRuntime]) -> Runnable:
-    """The builder has the `runtimes` until a lane is chosen."""
+    """Collect all steps of a script job. The builder uses `runtimes` until native or WebAssembly is chosen."""
     if len(request.then) >= STEPS_MAX:
         limit, fix = f"{STEPS_MAX} steps", "start them from a shell script"
         raise InvalidField(
@@ -459,7 +459,7 @@ def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[Publ
 def _later_step(request: RunRequest, command: str) -> JobStep:
     program, arguments = split_command(command)
     if is_plain_command(program, arguments) and not request.is_uploaded:
-        if not request.is_project:  # a saved command also runs on machines that lack its programs
+        if not request.is_project:  # a saved command must also run on machines that lack its programs
             require_program(program, arguments, is_first=False)
         step = read_command_step(request, program, arguments)
     elif kind := _find_command_kind(request, program, arguments):
@@ -490,13 +490,13 @@ def _python_step(request: RunRequest, script: Script) -> JobStep:
             field=Path(script.path).name,
             fix=fix,
         )
-    if request.is_uploaded:  # the folder of the uploads may lie below the current one
+    if request.is_uploaded:  # the upload directory may be below the current one, so drop its path
         script = script._replace(path=Path(script.path).name, project=None, is_alone=True, is_uploaded=True)
     script = script._replace(versions=request.versions)
     sent = [file.path for file in listed(request.files, request.folders)]
     read = read_script(script._replace(needs=(*script.needs, *request.modules)), sent, request.note)
     if has_lanes(request):
-        read.report(read.sources.problems_of(is_native=True), lambda line: None)  # no lane can run these
+        read.report(read.sources.problems_of(is_native=True), lambda line: None)  # these problems affect both runtimes
     start, parts = start_of(script, read.sources.own)
     kind = "python"
     if script.function or script.notebook or script.module:
@@ -512,6 +512,6 @@ BY_SUFFIX: Mapping[str, Callable[[RunRequest], Runnable]] = {
     ".py": python_runnable,
     ".ipynb": python_runnable,
 }
-"""How a file becomes a program. A file with another suffix is read as a module."""
+"""The function that reads a program, by file suffix. A file with another suffix is read as a WebAssembly module."""
 MODEL_SUFFIX = ".onnx"
 SUFFIXES = sorted((*BY_SUFFIX, MODEL_SUFFIX))

@@ -1,4 +1,4 @@
-"""Prepares both lanes of a script. The user's files are read at once; packages are sought when a lane is packed."""
+"""Prepares both runtimes ("lanes") of a script. Files are read at once; packages are resolved when one is packed."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ from quorate.scripts.settings.host_settings import JobSurroundings, works_agains
 from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
-"""Is told whether the lane is native."""
+"""A function that returns a job's surroundings. Its second argument is true for the native runtime."""
 _OF_THE_JOB = ("quorate", "__main__")
 _NEEDS_SYSTEM = ("ctypes", "mmap", "subprocess")
-"""WebAssembly can import these, but they can do little there."""
+"""Modules that WebAssembly can import, but that barely work there."""
 _SAVES = re.compile(r"quorate\.saved?\(")
 _PICKLED = re.compile(rb"(numpy|pandas|pyarrow|scipy|sklearn|statsmodels|networkx|sympy|xgboost|lightgbm)\.[a-z_]")
 
 
 def has_lanes(request: RunRequest) -> bool:
-    """Whether the script of the request may run natively. Raises a UserError."""
+    """Return whether the request's script may run natively as well as in WebAssembly. Raises a UserError."""
     if request.runtime == NATIVE and host_requirements.is_hidden():
         raise InvalidField(
             f"the native runtime is disabled by {host_requirements.VARIABLE}=off",
@@ -55,7 +55,7 @@ def has_lanes(request: RunRequest) -> bool:
 
 
 def refuse_native_options(request: RunRequest) -> None:
-    """For a program that cannot run as a native script."""
+    """Reject the options that apply only to native scripts. Call this for any other program."""
     has_cores = (request.cores or 1) > 1 and not request.container
     for name, is_given in (("cores", has_cores), ("same-processor", request.same_processor)):
         if is_given:
@@ -74,7 +74,7 @@ def choices_of(runtimes: Sequence[PublishedRuntime], memory_bytes: int | None) -
 def lanes_of(
     request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], surroundings: Surroundings
 ) -> ScriptLanes:
-    """`files` are those of the job."""
+    """Prepare both runtimes for a job with these `steps` and `files`, without packing either yet."""
     makers = MAKERS if request.same_processor else ("",)
     modules = [*_pickled(chain(files, read_pickle_heads(request.local_files))), *request.modules]
     first = steps[0]
@@ -110,7 +110,7 @@ def lanes_of(
     return ScriptLanes(
         native=lane(native, tuple(native_program(NO_WHEELS, maker) for maker in makers)),
         webassembly=lane(webassembly, choices_of(published()[::-1], None)),
-        note=cache(partial(request.note)),  # a draft may be fitted more than once
+        note=cache(partial(request.note)),  # shows each note once, as a draft may be fitted repeatedly
         prefers_native=is_native_better or (first.read is not None and _prefers_native(first.read)),
         forced_by=forced_by,
         is_anonymous=request.anonymous,
@@ -139,7 +139,7 @@ def _pack_lane(
     notes: list[str],
     tell: Callable[[str], None],
 ) -> Packing:
-    """The notes wait until the lane is chosen, except those that explain a delay."""
+    """Pack the job for one runtime. Progress notes are shown at once; other notes only if this runtime is chosen."""
     if isinstance(around, UserError):
         raise around
     packing = pack(around, lambda line: tell(line) if isinstance(line, ProgressNote) else notes.append(line))
@@ -154,8 +154,7 @@ def _native_loss(read: ReadScript) -> str:
 
 
 def _prefers_native(read: ReadScript) -> bool:
-    """Whether the script needs another Python, or more than the part of the standard library that works in
-    WebAssembly."""
+    """Return whether the script needs another Python version, or modules beyond WebAssembly's standard library."""
     if _native_loss(read):
         return False
     recorded = read.recorded_python
@@ -174,6 +173,6 @@ def _prefers_native(read: ReadScript) -> bool:
 
 
 def _pickled(files: Iterable[RunFile]) -> list[str]:
-    """The libraries that loading the job's pickles would import."""
+    """Return the libraries that loading the job's pickles would import."""
     pickles = (file.content[:MIB] for file in files if re.match(rb"\x80[\2-\5]", file.content))
     return sorted({name.decode() for content in pickles for name in _PICKLED.findall(content)})

@@ -1,4 +1,4 @@
-"""The seed from which the random numbers of a script follow."""
+"""Chooses the seed for a script's random numbers."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ _ASKS_FOR_SECRETS = re.compile(
     rb"\b(import +([\w.]+( as \w+)?, *)*|from +)(secrets|%s)\b|\bSystemRandom\b|(?<!/)\b(u|get)random\b"
     % "|".join(SECRET_LIBRARIES).encode()
 )
-"""This only chooses the seed. The record of the run tells whether a script needed a fresh one."""
+"""Matches code that seems to use secret randomness. It is only a guess; the run's record shows the real use."""
 
 
 def with_hidden_seed(request: RunRequest, code: bytes, data: Sequence[DataSet]) -> tuple[RunRequest, SeedKind]:
-    """Give a sealed job a fresh seed if its `code` seems to want secret numbers. Otherwise let the seed follow its data
-    sets and large files, or the same noise would be added to a count before and after a new row."""
+    """Give a sealed job a fresh seed if its `code` seems to need secret random numbers. Otherwise derive the seed from
+    its data sets and large files, so that a count does not get the same noise before and after a new row is added."""
     if request.seed is not None or request.public:
         return request, "known"
     if _ASKS_FOR_SECRETS.search(re.sub(rb"#.*", b"", code)):
         return replace(request, hidden_seed=secrets.randbits(FRESH_SEED_BITS)), "fresh"
     if data or request.local_files:
-        # A key seals only one content. Large files are not read, so size and time of change stand for theirs.
+        # A data set's key identifies its content. Large files are not read, so size and modification time are used.
         stamps = (msgspec.msgpack.encode((one.path, one.size_bytes, one.modified_ns)) for one in request.local_files)
         of_data = digest("job seed", *sorted(one.key for one in data), *stamps)
         return replace(request, hidden_seed=int.from_bytes(of_data)), "derived"
@@ -42,7 +42,7 @@ def with_hidden_seed(request: RunRequest, code: bytes, data: Sequence[DataSet]) 
 
 
 def choose_seed(request: RunRequest, steps: Sequence[Step], files: Mapping[str, bytes]) -> bytes:
-    """Without a fresh seed, the same command on the same files draws the same numbers, in any folder and on any day."""
+    """Return the seed. By default it depends only on the command and its files, not on the directory or the date."""
     if request.seed is not None:
         return named_seed(request.seed)
     variables = sorted((name, os.fsencode(value)) for name, value in request.environment.items())

@@ -1,4 +1,4 @@
-"""Fits the call of a function to what providers sell. Only their offers say whether it is exact."""
+"""Fits a function call to the providers' offers, which state whether the function is exact (deterministic)."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ from quorate.model.units import MIB
 from quorate.verify.methods import DEFAULT_IF_RESULTS_DIFFER, choose_proof, method_of
 
 USUAL_LIMITS = ResourceLimits(memory_bytes=256 * MIB, **AskedLimits().of_model().named)
-"""The time is short, as for a model: it bounds what a provider can charge."""
+"""The default limits. As for a model, the time is short because it bounds what a provider can charge."""
 OUTPUT_PER_INPUT = 4
 
 
 def voted_on(program: Program) -> Program:
-    """Only providers with one exact build fit it."""
+    """Return the program with the profile that requires all providers to have the same exact build."""
     return msgspec.structs.replace(program, profile=REPEATABLE)
 
 
 def _with_usual_output(draft: Draft) -> Draft:
-    """A provider that sells by the byte can fill the limit of the output, so an open limit follows the input."""
+    """Cap the default output limit by the input's size, because a provider that charges per byte could fill it."""
     if "output_bytes" not in draft.left_open:
         return draft
     most = min(draft.limits.output_bytes, MIB * (1 + OUTPUT_PER_INPUT * len(draft.input) // MIB))
@@ -38,12 +38,12 @@ def _with_usual_output(draft: Draft) -> Draft:
 
 
 def _is_exact(offers: Sequence[OfferLine]) -> bool:
-    """Most operators must say so: one provider must not take the vote away from all jobs."""
+    """Return whether most operators declare the function exact. A single provider must not be able to prevent votes."""
     return 2 * len({offer.operator for offer in offers if offer.is_exact}) > len({offer.operator for offer in offers})
 
 
 def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -> Draft:
-    """`offers` are those of any build. Raises NoSuchFunction or InexactFunction."""
+    """Fit the program and proof to the `offers` of all builds. Raises NoSuchFunction or InexactFunction."""
     name = draft.program.function
     if not offers:
         if draft.resources.gpu_units and all(line.startswith("rule capability ") or "GPUs" in line for line in removed):
@@ -60,7 +60,7 @@ def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -
             raise NoSuchFunction(
                 f"{name} is not a file here, and no provider sells a function of that name", field="function", fix=fix
             )
-        return draft  # its own quote says why nobody fits
+        return draft  # the draft's quote will explain why no provider fits
     draft = _with_usual_output(draft)
     method = method_of(draft.proof)
     is_voted = method.places > 1 or "proof" in draft.left_open
@@ -80,7 +80,7 @@ def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -
 
 
 def depends_on_build(draft: Draft) -> bool:
-    """Whether `with_one_build` has anything to do."""
+    """Return whether the draft must go through `with_one_build`."""
     if not draft.program.function:
         return False
     is_open = method_of(draft.proof).is_checked_by_owner and not draft.program.needs_one_build
@@ -88,8 +88,10 @@ def depends_on_build(draft: Draft) -> bool:
 
 
 async def with_one_build(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]]) -> Draft:
-    """Binds a job to the build that most operators sell, so that none escapes a spot check with a build of its own.
-    If that is not the catalogue's build of this name, it warns, or raises NoSuchFunction if the draft needs it."""
+    """Bind a job to the build that most operators sell, so that none can evade a spot check with its own build.
+
+    If that differs from the catalogue's build, warn, or raise NoSuchFunction if the draft requires the catalogue's.
+    """
     bound = dataclasses.replace(draft, program=voted_on(draft.program))
     engine = _catalogue_engine(draft)
     if engine and draft.needs_catalogue_build:

@@ -1,7 +1,7 @@
-"""Builds a program in Go or Rust with the user's own compiler.
+"""Builds a Go or Rust program into a WebAssembly module, with the user's own compiler.
 
-Providers get the module, and never the source. A module may be public, so the build leaves the user's folders out of
-it. The same source gives the same module, which providers then compile only once.
+Providers get the module, never the source. A module may be public, so the user's directory names are stripped from it.
+The same source gives the same module, which providers then compile only once.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _COMPLAINT = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
 
 
 def built(source: Path) -> bytes:
-    """The module of a `.go` or `.rs` file, of a Go package or of a Cargo project. Raises a UserError."""
+    """Compile a `.go` or `.rs` file, a Go package or a Cargo project, and return the module. Raises a UserError."""
     if not os.path.exists(source):
         raise UnreadableFile(f"{source}: No such file or directory", field="program", fix="pass a file that exists")
     path = source.resolve()
@@ -54,7 +54,7 @@ def built(source: Path) -> bytes:
 
 
 def rust_target(folder: Path) -> str:
-    """The name of the WASI target of the Rust that is used in `folder`. Raises MissingCompiler."""
+    """Return the WASI target name of the Rust toolchain that applies in `folder`. Raises MissingCompiler."""
     try:
         root = Path(_run(("rustc", "--print", "sysroot"), folder).strip())
     except CompileError as fault:
@@ -103,12 +103,12 @@ def _by_cargo(folder: Path) -> bytes:
 
 
 def _without_home() -> str:
-    """The message of a panic names its source file, and libraries lie in the user's home."""
+    """Return the flag that hides the user's home directory, which panic messages would include in source paths."""
     return f"--remap-path-prefix={Path.home()}=~"
 
 
 def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
-    """What the tool printed. It must not read standard input, which belongs to the job."""
+    """Run a build tool and return its output. It gets no standard input, because that is meant for the job."""
     tool = command[0]
     if shutil.which(tool) is None:
         raise MissingCompiler(f"`{tool}` is not on your PATH", field="program", fix=INSTALL[tool])
@@ -132,6 +132,6 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
 
 
 def _complaint(printed: str) -> str:
-    """The first error with a place in the source, or else the beginning of all that the tool said."""
+    """Return the first error with a source location, or else the beginning of the tool's output."""
     first = _COMPLAINT.search(printed)
     return (first[0] if first else printed)[:ERROR_CHARACTERS_MAX]

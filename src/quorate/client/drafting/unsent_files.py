@@ -1,7 +1,7 @@
-"""Runs a script again with the files, packages or downloads that it has looked for in vain, or refuses its result.
+"""Reruns a script with the files, packages or downloads that it looked for but did not find, or rejects its result.
 
-With the user's consent, the responses to its plain GET requests become files of the job. The starter's module
-`downloads` describes those files, and answers from them.
+With the user's consent, the responses to its plain GET requests become files of the job. The module `downloads` of the
+job's startup code documents those files, and serves the script's requests from them.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ from quorate.scripts.steps.named_files import PYTHON_SUFFIXES
 from quorate.scripts.steps.step_files import needs_of_found_scripts
 
 ADDRESSES_MAX = 100
-"""The most addresses that are fetched after one run."""
+"""The maximum number of URLs that are fetched after one run."""
 INDEX = f"{SENT_DOWNLOADS}/index"
 
 
 class RunAgain(Exception):
-    """The last run does not count. `request` describes the next one, and `reason` tells the user why it is needed."""
+    """Raised to discard the last run. `request` describes the next run, and `reason` explains it to the user."""
 
     def __init__(self, request: RunRequest, lacked: str = "files", *, reason: str = "") -> None:
         self.request = request
@@ -48,7 +48,7 @@ class RunAgain(Exception):
 
 
 def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep], read_ns: int) -> Origin:
-    """Other programs than scripts have no `steps`."""
+    """Record where on this machine the job's files came from. `steps` is empty unless the program is a script."""
     script = steps[0].path if steps else ""
     seen = {module.name for step in steps if step.read for module in step.read.foreign}
     own = [file for file in workspace.files if not file.path.startswith(PACKAGES)]
@@ -77,7 +77,7 @@ def origin_of(request: RunRequest, workspace: Workspace, steps: Sequence[JobStep
 
 
 def _find_sites(request: RunRequest, step: JobStep) -> list[Path]:
-    """A script with a block, or with --packages-from, gets only what is named there."""
+    """Return the user's package directories, or none if a `# /// script` block or --packages-from sets the packages."""
     importer = step.script.importer if step.script else None
     if request.versions.packages_from or (importer and importer.has_block):
         return []
@@ -88,7 +88,7 @@ def _find_sites(request: RunRequest, step: JobStep) -> list[Path]:
 def send_unsent(
     request: RunRequest, workspace: Workspace, script: str, unsent: Sequence[Unsent], *, is_function: bool = False
 ) -> None:
-    """Returns if the result may stand. Raises RunAgain, or UnsentFiles if nobody can be asked."""
+    """Handle what a run lacked: return if its result is acceptable, or raise RunAgain or UnsentFiles."""
     sent = {file.path for file in workspace.files} | {file.path for file in request.local_files}
     texts = [
         own_code(script, workspace.files),
@@ -96,7 +96,7 @@ def send_unsent(
         *map(os.fsencode, (script, *request.arguments)),
     ]
     own_words = b"\n".join(texts).decode(errors="replace")
-    if unsent[0].is_probe and request.readers:  # another run would cost money, so the user gets a note
+    if unsent[0].is_probe and request.readers:  # a rerun would cost money, so the user only gets a note
         return
     if unsent[0].tool:
         _follow_opened(request, script, unsent, own_words)
@@ -126,10 +126,8 @@ def send_unsent(
 
 
 def _follow_opened(request: RunRequest, script: str, unsent: Sequence[Unsent], own_words: str) -> None:
-    """Raise RunAgain if the run has asked for other packages of the activated environment than the job had.
-
-    Only an observed run becomes a lock or a bundle, so no other is repeated to leave out a package.
-    """
+    """Raise RunAgain if the run used other packages of the activated environment than the job had. Only an observed run
+    becomes a lock or a bundle, so only such a run is repeated to remove an unused package."""
     lacked = [one.source for one in unsent if one.tool == "package" and not request.opened.get(one.source)]
     if lacked and _may_send_modules(request, script, lacked, own_words):
         more = replace(request, opened={**request.opened, **dict.fromkeys(lacked, True)})
@@ -142,7 +140,7 @@ def _follow_opened(request: RunRequest, script: str, unsent: Sequence[Unsent], o
 
 
 def _add_tools(request: RunRequest, unsent: Sequence[Unsent]) -> None:
-    """Raise RunAgain, unless the job was asked to have all of them. They are public, so nothing leaves this machine."""
+    """Raise RunAgain with the missing tools that were not yet requested. They are public, so no consent is needed."""
     programs = [one.source for one in unsent if one.tool == "program" and one.source not in request.programs]
     packages = [one.source for one in unsent if one.tool == "r_package" and one.source not in request.r_packages]
     modules = [one.source for one in unsent if one.tool == "module" and one.source not in request.modules]
@@ -153,8 +151,8 @@ def _add_tools(request: RunRequest, unsent: Sequence[Unsent]) -> None:
 
 
 def _add_python(request: RunRequest, workspace: Workspace, programs: Sequence[str]) -> None:
-    """Raise RunAgain if the job had none of the project's Python packages, because those may bring the programs."""
-    from quorate.scripts.steps.step_imports import starts_python  # a run that lacks nothing should not wait for this
+    """Raise RunAgain if the job had none of the project's Python packages, which may provide the missing programs."""
+    from quorate.scripts.steps.step_imports import starts_python  # slow to import
 
     has_python = any(file.path.endswith(PYTHON_SUFFIXES) for file in workspace.files)
     words = b"\n".join(_command_texts(workspace)).decode(errors="replace").split()
@@ -167,14 +165,14 @@ def _add_python(request: RunRequest, workspace: Workspace, programs: Sequence[st
 
 
 def _may_send_modules(request: RunRequest, script: str, modules: Sequence[str], own_words: str) -> bool:
-    """A package may be private, so the word of the providers alone does not send it."""
+    """Return whether the modules may be sent. They may be private, so ask the user if only providers name them."""
     doubtful = [name for name in modules if request.readers and not _is_hinted(name, own_words)]
     question = f"The providers say that {script} imports {some(doubtful, len(doubtful))} from your environment. Send?"
     return not doubtful or bool(request.ask and request.ask(question))
 
 
 def _without_contents(request: RunRequest, unsent: Sequence[Unsent]) -> RunRequest:
-    """Let the job have a folder empty if the run only wanted to write there, or to see that it exists."""
+    """Send a directory without its files if the run only wrote there, or only checked that it exists."""
     whole = {each.path for each in unsent if not each.is_empty}
     empty = {named_as(each.path, Path(each.source)): each.path for each in unsent if each.path not in whole}
     folders = [named for named in request.folders if named not in empty]
@@ -183,7 +181,7 @@ def _without_contents(request: RunRequest, unsent: Sequence[Unsent]) -> RunReque
 
 
 def _command_texts(workspace: Workspace) -> Iterator[bytes]:
-    """Yield the user's code that is not Python. Shell and make need no quotes, so each word gets a line."""
+    """Yield the user's non-Python code. Shell and make have unquoted paths, so each of their words gets a line."""
     for file in workspace.files:
         kind = None if file.path.startswith(PACKAGES) else kind_of_file(Path(name_of(file.path)))
         if kind:
@@ -191,15 +189,15 @@ def _command_texts(workspace: Workspace) -> Iterator[bytes]:
 
 
 def _is_hinted(source: str, own_words: str) -> bool:
-    """Whether a text in the user's own code, or an argument, names the file or the folder that it lies in."""
+    """Return whether the user's code or arguments mention the file, or the first directory of its path."""
     path = Path(source)
     names = (re.escape(name) for name in (path.name, path.stem, *path.parts[:-1][:1]) if name.strip("./"))
     return any(re.search(rf"""(?m)(^|["'/]){name}($|["'/.])""", own_words) for name in names)
 
 
 def with_downloads(request: RunRequest, script: str, attempts: Sequence[Unsent], own_words: str) -> RunRequest:
-    """Return the request with the responses that the run lacked. `own_words` has the user's code and arguments.
-    Raises a UserError if there is nothing to fetch, if the user does not agree, or if fetching fails."""
+    """Return the request with the downloads that the run lacked. `own_words` has the user's code and arguments. Raises
+    a UserError if there is nothing to fetch, if the user does not agree, or if fetching fails."""
     fetched = _list_fetched(request.downloads)
     urls = [each.source for each in attempts if each.network == "url" and each.source not in fetched]
     if not urls or request.command_with is None or len(urls) > ADDRESSES_MAX:
@@ -224,7 +222,7 @@ def _has_consent(request: RunRequest, script: str, urls: Sequence[str], own_word
 
 
 def _is_hearsay(request: RunRequest, url: str, own_words: str) -> bool:
-    """Whether only the providers name the server. Where private servers may be asked, the whole address counts."""
+    """Return whether the user's code lacks the URL's server, or the whole URL if private servers may be fetched."""
     named = url if request.fetch == "anywhere" else "/".join(url.partition("?")[0].split("/")[:3])
     return not re.search(rf"{re.escape(named)}(?![\w.:-])", own_words)
 
@@ -239,7 +237,7 @@ def _fetch_all(request: RunRequest, urls: Sequence[str]) -> dict[str, bytes]:
     files = {INDEX: b"", **request.downloads}
     for url in urls:
         fetched = _list_fetched(files)
-        if url in fetched:  # an earlier address has redirected to it
+        if url in fetched:  # an earlier URL redirected to it
             continue
         room = INPUT_BYTES_MAX - sum(map(len, files.values()))
         if room < 0:
