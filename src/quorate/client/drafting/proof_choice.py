@@ -48,8 +48,8 @@ class AskedProof(NamedTuple):
 
     def for_way(self, buy: Buy | None) -> AskedProof:
         """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
-        is_unsaid = self.replicas is None and self.method is None
-        return self._replace(method=TRUST.method) if is_unsaid and is_of_one(buy) else self
+        is_unset = self.replicas is None and self.method is None
+        return self._replace(method=TRUST.method) if is_unset and is_of_one(buy) else self
 
     def for_model(self, one_in: int | None) -> AskedProof:
         """Use a model's `one_in` for the proof if providers check each other. Raises ContradictoryOptions."""
@@ -78,12 +78,12 @@ class AskedProof(NamedTuple):
             choose_proof(self.method, self.replicas, self.threshold, self.one_in)
         least, replicas = method_of(fixed).least, self.replicas or 1
         is_weaker = self.method in CHECKED_BY_VOTE and fixed.method == QUORUM.method
-        faults = {
+        unmet = {
             "proof": self.method not in (None, fixed.method) and not is_weaker,
             "replication": replicas > fixed.replicas or (not self.threshold and 10 * least < 7 * replicas),
             "threshold": self.threshold > least,
         }
-        for name in (name for name, is_unmet in faults.items() if is_unmet):
+        for name in (name for name, is_unmet in unmet.items() if is_unmet):
             limit = f"proof {fixed.method}, {least} of {fixed.replicas} must agree, as its owner chose"
             fix = "omit this option, or deploy the contract again with it"
             raise ContradictoryOptions(

@@ -125,7 +125,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         request = with_build_step(request)
     read_ns = time.time_ns()
     sees_project = request.is_observed and not request.files  # read before `settle_files` adds more files
-    runnable = runnable or _runnable(request)
+    runnable = runnable or _read_runnable(request)
     data = find_data(request)
     sieve = Sieve(keeps_packages=request.container)
     writes = list[str]()
@@ -139,7 +139,10 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         found = listed([*request.files, *named], request.folders, sieve)
         files, data = _read_given_files(request, runnable, data, found)
     request = replace(request, local_files=data.local_files, sources={file.path: file.source for file in found})
-    builder, (workspace, job, lanes, seed_kind) = runnable.builder, _workspace(request, runnable, files, data, sieve)
+    builder, (workspace, job, lanes, seed_kind) = (
+        runnable.builder,
+        _build_workspace(request, runnable, files, data, sieve),
+    )
     if not sees_project:
         _note_unsent(request, workspace)
     if not runnable.pure or workspace.files or workspace.environment or workspace.data or data.local_files:
@@ -260,7 +263,7 @@ def _read_given_files(
     return read_files(found), data
 
 
-def _workspace(
+def _build_workspace(
     request: RunRequest, runnable: Runnable, given: Sequence[RunFile], data: GivenData, sieve: Sieve
 ) -> tuple[Workspace, JobFolders, ScriptLanes | None, SeedKind]:
     """Build the job's workspace. A script gets every directory that `sieve` listed, even an empty one."""
@@ -358,7 +361,7 @@ def _starts_command(request: RunRequest) -> bool:
     return request.is_project and is_plain_command(request.program, request.arguments)
 
 
-def _runnable(request: RunRequest) -> Runnable:
+def _read_runnable(request: RunRequest) -> Runnable:
     path = Path(request.program)
     if _starts_command(request):
         step = read_command_step(request, os.fspath(request.program), request.arguments)
@@ -427,8 +430,8 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     step = _python_step(request, script or script_of(request.program, request.arguments))
     if has_lanes(request):
         return _steps_runnable(request, step, published())
-    if fault := native_only_fault(request, step.kind):
-        raise fault
+    if error := native_only_fault(request, step.kind):
+        raise error
     assert step.read is not None
     files, runtimes, _ = packed_for(step.read, request.runtime, request.note)
     return _steps_runnable(request, step._replace(files=files, read=None), runtimes)
@@ -477,8 +480,8 @@ def _find_command_kind(request: RunRequest, program: Named, arguments: Sequence[
 def _command_step(request: RunRequest, kind: str, program: Named, arguments: Sequence[str]) -> JobStep:
     if request.is_uploaded:
         raise BadScript("a form accepts only Python scripts and notebooks", field="program", fix="use quorate run")
-    if not has_lanes(request) and (fault := native_only_fault(request, kind)):
-        raise fault
+    if not has_lanes(request) and (error := native_only_fault(request, kind)):
+        raise error
     return command_step(kind, program, arguments)
 
 

@@ -32,7 +32,7 @@ from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
 """A function that returns a job's surroundings. Its second argument is true for the native runtime."""
-_OF_THE_JOB = ("quorate", "__main__")
+_BUILT_IN_MODULES = ("quorate", "__main__")
 _NEEDS_SYSTEM = ("ctypes", "mmap", "subprocess")
 """Modules that WebAssembly can import, but that barely work there."""
 _SAVES = re.compile(r"quorate\.saved?\(")
@@ -76,7 +76,7 @@ def lanes_of(
 ) -> ScriptLanes:
     """Prepare both runtimes for a job with these `steps` and `files`, without packing either yet."""
     makers = MAKERS if request.same_processor else ("",)
-    modules = [*_pickled(chain(files, read_pickle_heads(request.local_files))), *request.modules]
+    modules = [*_list_pickled_libraries(chain(files, read_pickle_heads(request.local_files))), *request.modules]
     first = steps[0]
     obstacle = native_only_fault(request, first.kind)
 
@@ -100,8 +100,8 @@ def lanes_of(
         around: JobSurroundings | UserError
         try:
             around = surroundings(replace(request, note=notes.append), pack is native)
-        except UserError as fault:
-            around = fault
+        except UserError as error:
+            around = error
         return ScriptLane(cache(partial(_pack_lane, pack, around, notes, request.note)), probes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
@@ -137,12 +137,12 @@ def _pack_lane(
     pack: Callable[[JobSurroundings, Callable[[str], None]], Packing],
     around: JobSurroundings | UserError,
     notes: list[str],
-    tell: Callable[[str], None],
+    note: Callable[[str], None],
 ) -> Packing:
     """Pack the job for one runtime. Progress notes are shown at once; other notes only if this runtime is chosen."""
     if isinstance(around, UserError):
         raise around
-    packing = pack(around, lambda line: tell(line) if isinstance(line, ProgressNote) else notes.append(line))
+    packing = pack(around, lambda line: note(line) if isinstance(line, ProgressNote) else notes.append(line))
     older = tuple(one._replace(notes=tuple(notes)) for one in packing.older)
     return packing._replace(notes=tuple(notes), older=older)
 
@@ -166,13 +166,15 @@ def _prefers_native(read: ReadScript) -> bool:
             is_lacking = not one.name.startswith("_") and not any(one.name in each.modules for each in published())
             if one.name in _NEEDS_SYSTEM or (one.reach and is_lacking):
                 return True
-        elif one.name not in _OF_THE_JOB and (one.reach or one.name in PACKAGE_OF or may_be_found(one, read.importer)):
+        elif one.name not in _BUILT_IN_MODULES and (
+            one.reach or one.name in PACKAGE_OF or may_be_found(one, read.importer)
+        ):
             return True
-    obstacles = {str(fault.error) for fault in read.sources.problems if fault.reach and fault.error.fix}
-    return bool(obstacles and obstacles - {str(fault.error) for fault in read.sources.problems_of(is_native=True)})
+    obstacles = {str(issue.error) for issue in read.sources.problems if issue.reach and issue.error.fix}
+    return bool(obstacles and obstacles - {str(issue.error) for issue in read.sources.problems_of(is_native=True)})
 
 
-def _pickled(files: Iterable[RunFile]) -> list[str]:
+def _list_pickled_libraries(files: Iterable[RunFile]) -> list[str]:
     """Return the libraries that loading the job's pickles would import."""
     pickles = (file.content[:MIB] for file in files if re.match(rb"\x80[\2-\5]", file.content))
     return sorted({name.decode() for content in pickles for name in _PICKLED.findall(content)})

@@ -33,8 +33,8 @@ def _with_usual_output(draft: Draft) -> Draft:
     """Cap the default output limit by the input's size, because a provider that charges per byte could fill it."""
     if "output_bytes" not in draft.left_open:
         return draft
-    most = min(draft.limits.output_bytes, MIB * (1 + OUTPUT_PER_INPUT * len(draft.input) // MIB))
-    return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, output_bytes=most))
+    limit = min(draft.limits.output_bytes, MIB * (1 + OUTPUT_PER_INPUT * len(draft.input) // MIB))
+    return dataclasses.replace(draft, limits=msgspec.structs.replace(draft.limits, output_bytes=limit))
 
 
 def _is_exact(offers: Sequence[OfferLine]) -> bool:

@@ -27,7 +27,7 @@ INSTALL = {
     "cargo": f"install Rust with rustup, then: {ADD_TARGET}",
 }
 ERROR_CHARACTERS_MAX = 400
-_COMPLAINT = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
+_ERROR_LINE = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
 
 
 def built(source: Path) -> bytes:
@@ -57,8 +57,8 @@ def rust_target(folder: Path) -> str:
     """Return the WASI target name of the Rust toolchain that applies in `folder`. Raises MissingCompiler."""
     try:
         root = Path(_run(("rustc", "--print", "sysroot"), folder).strip())
-    except CompileError as fault:
-        raise MissingCompiler(fault.message, field="program", fix=INSTALL["rustc"]) from None
+    except CompileError as error:
+        raise MissingCompiler(error.message, field="program", fix=INSTALL["rustc"]) from None
     for target in RUST_TARGETS:
         if any((root / "lib" / "rustlib" / target).glob("lib/libstd-*")):
             return target
@@ -117,9 +117,9 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
             command, cwd=folder, env=os.environ | environment, stdin=subprocess.DEVNULL, capture_output=True,
             text=True, errors="replace", check=False,
         )  # fmt: skip
-    except OSError as fault:
+    except OSError as error:
         raise UnreadableFile(
-            f"{fault.filename}: {fault.strerror}", field="program", fix="check the file's permissions"
+            f"{error.filename}: {error.strerror}", field="program", fix="check the file's permissions"
         ) from None
     if not done.returncode:
         return done.stdout
@@ -128,10 +128,10 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
     if "unsupported GOOS/GOARCH" in done.stderr:
         raise MissingCompiler("your Go cannot build for WASI", field="program", fix=INSTALL[tool])
     fix = "correct the source; if the program is a project of several files, pass its directory"
-    raise CompileError(f"{tool}: {_complaint(done.stderr)}", field="program", fix=fix)
+    raise CompileError(f"{tool}: {_first_error(done.stderr)}", field="program", fix=fix)
 
 
-def _complaint(printed: str) -> str:
+def _first_error(printed: str) -> str:
     """Return the first error with a source location, or else the beginning of the tool's output."""
-    first = _COMPLAINT.search(printed)
+    first = _ERROR_LINE.search(printed)
     return (first[0] if first else printed)[:ERROR_CHARACTERS_MAX]

@@ -116,7 +116,7 @@ def send_unsent(
         option, named = "dir" if os.path.isdir(each.source) else "file", named_as(each.path, Path(each.source))
         found = [] if each.is_empty else listed((), [named]) if option == "dir" else listed([named])
         if (files := [file for file in found if file.path not in sent]) or not (found or named in request.folders):
-            is_hearsay = bool(request.readers) and not _is_hinted(each.source, own_words)
+            is_hearsay = bool(request.readers) and not _is_mentioned(each.source, own_words)
             needs.append(Need(each.source, files, [(option, named)], is_hearsay=is_hearsay))
     if any(_command_texts(workspace)):
         needs += needs_of_found_scripts(request, sent, [need for need in needs if not need.is_hearsay])
@@ -166,7 +166,7 @@ def _add_python(request: RunRequest, workspace: Workspace, programs: Sequence[st
 
 def _may_send_modules(request: RunRequest, script: str, modules: Sequence[str], own_words: str) -> bool:
     """Return whether the modules may be sent. They may be private, so ask the user if only providers name them."""
-    doubtful = [name for name in modules if request.readers and not _is_hinted(name, own_words)]
+    doubtful = [name for name in modules if request.readers and not _is_mentioned(name, own_words)]
     question = f"The providers say that {script} imports {some(doubtful, len(doubtful))} from your environment. Send?"
     return not doubtful or bool(request.ask and request.ask(question))
 
@@ -188,7 +188,7 @@ def _command_texts(workspace: Workspace) -> Iterator[bytes]:
             yield re.sub(rb"[\s=<>|;&():]+", b"\n", file.content) if kind in SHELL.kinds else file.content
 
 
-def _is_hinted(source: str, own_words: str) -> bool:
+def _is_mentioned(source: str, own_words: str) -> bool:
     """Return whether the user's code or arguments mention the file, or the first directory of its path."""
     path = Path(source)
     names = (re.escape(name) for name in (path.name, path.stem, *path.parts[:-1][:1]) if name.strip("./"))
@@ -213,7 +213,7 @@ def with_downloads(request: RunRequest, script: str, attempts: Sequence[Unsent],
 
 
 def _has_consent(request: RunRequest, script: str, urls: Sequence[str], own_words: str) -> bool:
-    if request.fetch and not (request.readers and any(_is_hearsay(request, url, own_words) for url in urls)):
+    if request.fetch and not (request.readers and any(_is_unconfirmed(request, url, own_words) for url in urls)):
         request.note(f"{script} downloads {some(urls)}: this machine requests that, without credentials")
         return True
     readers = f" {request.readers}." if request.readers else ""
@@ -221,7 +221,7 @@ def _has_consent(request: RunRequest, script: str, urls: Sequence[str], own_word
     return bool(request.ask and request.ask(question))
 
 
-def _is_hearsay(request: RunRequest, url: str, own_words: str) -> bool:
+def _is_unconfirmed(request: RunRequest, url: str, own_words: str) -> bool:
     """Return whether the user's code lacks the URL's server, or the whole URL if private servers may be fetched."""
     named = url if request.fetch == "anywhere" else "/".join(url.partition("?")[0].split("/")[:3])
     return not re.search(rf"{re.escape(named)}(?![\w.:-])", own_words)
@@ -247,8 +247,8 @@ def _fetch_all(request: RunRequest, urls: Sequence[str]) -> dict[str, bytes]:
             )
         responses = fetch(url, room, allows_private=request.fetch == "anywhere")
         if any("?" in response.url for response in responses[1:]):
-            said = f"{some([url])} redirects to a URL with a query, which may contain an access token"
-            request.note(ImportantNote(f"{said}; providers and the readers of a bundle see that URL"))
+            message = f"{some([url])} redirects to a URL with a query, which may contain an access token"
+            request.note(ImportantNote(f"{message}; providers and the readers of a bundle see that URL"))
         last = len(fetched) + len(responses)
         for number, response in enumerate(responses, len(fetched) + 1):
             files[INDEX] += f"{number}\t{last}\t{response.url}\n".encode()
