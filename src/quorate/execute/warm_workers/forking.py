@@ -1,4 +1,4 @@
-"""A template's own side: it forks a worker for each socket that it gets. It never reads a requester's bytes."""
+"""Runs inside a template process, and forks a worker for each socket that it receives. It never reads job data."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ _MOVE_TO_ADDRESS = 3
 
 
 def fork_on_demand(ready: frames.Frame) -> None:
-    """Sends `ready`. Returns only in a fork, whose standard input is then a socket of its own. After a message without
-    a socket, the template ends with its last fork."""
+    """Send `ready`, and fork on each request. This returns only in a fork, whose standard input is then its own socket.
+    After a message without a socket, the template exits as soon as its last fork has ended."""
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so the kernel reaps the forks
     files = _prepare()
-    # The shim's handlers of fork would make a worker's random numbers depend on how many came before it.
+    # `_Fork` skips the determinism shim's fork handlers, which would make random numbers depend on earlier forks.
     fork = ctypes.PyDLL(None)["_Fork"] if IN_LANE in os.environ else os.fork
     template, control = os.getpid(), _announce(ready)
     while descriptors := socket.recv_fds(control, 1, 1)[1]:
@@ -41,7 +41,7 @@ def fork_on_demand(ready: frames.Frame) -> None:
 
 
 def become_worker(ready: frames.Frame) -> None:
-    """Like `fork_on_demand`, but this process is the only worker. So it keeps all that it has loaded as it is."""
+    """Like `fork_on_demand`, but turn this process itself into the only worker, with its loaded state untouched."""
     control = _announce(ready)
     if not (descriptors := socket.recv_fds(control, 1, 1)[1]):
         os._exit(0)
@@ -61,7 +61,7 @@ def _announce(ready: frames.Frame) -> socket.socket:
 
 
 def _attach(control: socket.socket, descriptor: int, parent: int) -> None:
-    """Puts the worker's socket in the place of `control`, and hands this process to the provider through it."""
+    """Replace `control` by the worker's socket, and send the provider this process's pidfd and parent id over it."""
     os.dup2(descriptor, 0)
     os.close(descriptor)
     own = linux_calls.pidfd_open(os.getpid())
@@ -71,31 +71,31 @@ def _attach(control: socket.socket, descriptor: int, parent: int) -> None:
 
 
 def has_streams() -> bool:
-    """Whether a pipe or a socket is open. Two forks would read each other's bytes from it."""
+    """Return whether a pipe or socket is open. Forks would share it, and read each other's data."""
     return any(stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode) for mode in _open_descriptors().values())
 
 
 def _prepare() -> list[int]:
-    """Returns the descriptors of open files."""
+    """Prepare the memory for forking, and return the descriptors of the open regular files."""
     _unshare_memory()
     gc.collect()
-    gc.freeze()  # or a fork's collector would copy every page with an object
+    gc.freeze()  # otherwise a fork's garbage collector would copy every page with an object
     with contextlib.suppress(AttributeError):  # only glibc has it
         ctypes.CDLL(None).malloc_trim(0)
     return [descriptor for descriptor, mode in _open_descriptors().items() if stat.S_ISREG(mode)]
 
 
 def _open_descriptors() -> dict[int, int]:
-    """The mode of each, without the standard streams."""
+    """Return the `st_mode` of each open descriptor, except for the standard streams."""
     modes = {}
     for descriptor in set(map(int, os.listdir("/proc/self/fd"))) - {0, 1, 2}:
-        with contextlib.suppress(OSError):  # the listing had one too
+        with contextlib.suppress(OSError):  # listdir's own descriptor is closed by now
             modes[descriptor] = os.fstat(descriptor).st_mode
     return modes
 
 
 def _reopen(descriptor: int) -> None:
-    """An inherited descriptor shares its position with all other forks."""
+    """Reopen an inherited file, because the descriptor shares its position with all other forks."""
     own = os.open(f"/proc/self/fd/{descriptor}", os.O_RDONLY)
     os.lseek(own, os.lseek(descriptor, 0, os.SEEK_CUR), os.SEEK_SET)
     os.dup2(own, descriptor)
@@ -103,7 +103,7 @@ def _reopen(descriptor: int) -> None:
 
 
 def _unshare_memory() -> None:
-    """Puts a private copy in the place of each writable shared mapping, such as the one with the shim's clock."""
+    """Replace each writable shared mapping, such as the determinism shim's clock, with a private copy."""
     libc = ctypes.CDLL(None)
     libc.mmap.restype = libc.mremap.restype = ctypes.c_long
     private = (mmap.PROT_READ | mmap.PROT_WRITE, mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS, -1, 0)

@@ -1,5 +1,5 @@
-"""Templates in the native lane, where every machine computes the same bits. Quorate's own modules run there too, so a
-worker has the same code, frames and inner jail as outside."""
+"""Runs templates in the native sandbox (the "lane"), where every machine computes the same bits. Quorate's own modules
+run there too, so a worker has the same code, messages and inner jail as outside."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ SOURCES = (
     "quorate/execute/**/*.py",
     "quorate_models/*.py",
 )
-"""Those that a worker imports need msgspec, blake3 and cbor2 among the wheels."""
+"""The modules to put into the sandbox. A worker's imports need the wheels of msgspec, blake3 and cbor2."""
 
 
 def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
-    """Returns the first frame of the command. Raises UnsupportedMachine or OSError."""
+    """Start a template in the sandbox, and return its first message. Raises UnsupportedMachine or OSError."""
     base = NativeStore().folder
     order = RunCommand(jailed, find_backend(base), WHOLE_CORE)
     child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))
@@ -58,8 +58,8 @@ def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
 async def lane_command(
     arguments: Sequence[str], lock: WheelLock, mounts: Sequence[JailMount], held: contextlib.ExitStack
 ) -> JailCommand:
-    """The lane's Python with `arguments`. It fetches missing wheels, and `held` keeps them from
-    eviction. Raises a UserError or a WorldError."""
+    """Return the command that runs the native sandbox's Python with `arguments`. Missing wheels are downloaded, and
+    protected from eviction until `held` is closed. Raises a UserError or a WorldError."""
     if lack := host_requirements.lack():
         raise UnsupportedMachine(lack, field="runtime")
     store = NativeStore()
@@ -81,7 +81,7 @@ async def lane_command(
 
 @functools.cache
 def source_archive() -> bytes:
-    """An archive, because the jail's user may have no access to the folder of the installation."""
+    """Return `SOURCES` as a zip archive, because the jail's user may have no access to the installation."""
     top, packed = Path(__file__).parents[3], io.BytesIO()
     with zipfile.ZipFile(packed, "w") as archive:
         for path in sorted(path for pattern in SOURCES for path in top.glob(pattern)):

@@ -1,4 +1,4 @@
-"""Keeps one template in a jail of `sandbox/`, and hands it its own socket. All end when the provider's end closes."""
+"""Runs one template in a jail of `sandbox/`, and passes it the provider's socket. Closing that socket stops both."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SAID_BYTES = 200
 
 
 def _run(order: RunCommand) -> str:
-    """Returns the last line of the template's log."""
+    """Run the template until it exits, and return the last line of its log."""
     os.umask(0o022)
     namespaces.enter(0)
     scratch.fill(order.command, SCRATCH_BYTES)

@@ -1,4 +1,4 @@
-"""The parts that the processes of all warm workers share: their first and last message, and their jail."""
+"""The code that all warm worker processes share: their first and last messages, and their jail."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from quorate.model.runs.trap import RunStatus
 from quorate.model.units import KIB
 
 WARM_S = 600
-"""How long an idle worker may be used again. Soon after that it ends by itself."""
+"""How long an idle worker may be reused. It exits by itself soon afterwards."""
 
 
 class WarmWorkerSetup(frames.Frame, frozen=True):
-    """How the worker jails itself. It may take `memory_bytes` beside its libraries."""
+    """The settings with which a worker jails itself. It may use `memory_bytes` in addition to its libraries."""
 
     parent: int
     memory_bytes: int
@@ -30,7 +30,7 @@ class WarmWorkerSetup(frames.Frame, frozen=True):
 
 
 class WarmWorkerEnded(frames.Frame, frozen=True):
-    """The end of one run. The first run of a model pays for loading it."""
+    """The result of one run. The first run of a model is also billed for loading it."""
 
     status: RunStatus
     output: bytes = b""
@@ -46,7 +46,7 @@ class WarmWorkerEnded(frames.Frame, frozen=True):
 
 
 class OutOfMemory(frames.Frame, frozen=True):
-    """A worker's last message. An exit status would not do, because that of a fork goes to its template."""
+    """A worker's last message if memory runs out. An exit status would only reach a fork's template."""
 
 
 def locked_in(setup: WarmWorkerSetup) -> tuple[str, ...]:
@@ -63,6 +63,6 @@ def live(serve: Callable[[ToParent], None], orders: Any) -> None:
         serve(ToParent(orders, 1.1 * WARM_S))
     except MemoryError:
         os.write(0, last)
-        while os.readv(0, unread):  # the parent may still be sending, and it meters before it kills
+        while os.readv(0, unread):  # stay alive: the parent may still be sending, and measures usage before it kills
             pass
         os._exit(1)

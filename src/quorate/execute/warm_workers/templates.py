@@ -1,4 +1,4 @@
-"""A template is a process that has loaded a function once. Workers are forks of it (`forking`)."""
+"""Manages templates: processes that load a function once, and from which workers are forked (see `forking`)."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from quorate.execute.warm_workers.forking import PID_BYTES
 from quorate.model.units import MIB
 
 LOAD_S = 120.0
-"""The longest that a process may take to start, or to load what it serves."""
+"""The timeout for a process to start, or to load its function or model."""
 ANSWER_BYTES_MAX = OUTPUT_BYTES_MAX + MIB
 POLL_S = 0.1
 KILLED_FIX = "check that enough memory is free, and run quorate doctor"
@@ -35,11 +35,11 @@ ONE_THREAD = {
 
 
 class ForkedProcess:
-    """Like a Popen, for a process that is known by its descriptor. Only its parent learns its exit status."""
+    """Like a Popen, for a process that is known only by its pidfd. The real exit status is not available."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
-        weakref.finalize(self, os.close, descriptor)  # not sooner, because any thread may still call `kill`
+        weakref.finalize(self, os.close, descriptor)  # closed late, because any thread may still call `kill`
         self.pid = int(re.findall(r"\nPid:\s+(\S+)", Path(f"/proc/self/fdinfo/{descriptor}").read_text())[0])
         if self.pid <= 0:
             raise ProcessLookupError("the fork has ended at once")
@@ -58,7 +58,7 @@ class ForkedProcess:
 
 
 class Fork(Channel):
-    """The channel to a new fork. `parent` is the id of the template as the fork sees it."""
+    """The channel to a new fork. `parent` is the template's pid as the fork sees it."""
 
     def __init__(self, end: socket.socket) -> None:
         end.settimeout(LOAD_S)
@@ -71,7 +71,7 @@ class Fork(Channel):
 
 
 class Template(ABC):
-    """What is put on `held` is closed at its end."""
+    """A process from which workers are forked. Resources added to `held` are released when it has ended."""
 
     def __init__(self) -> None:
         self.held = contextlib.ExitStack()
@@ -81,7 +81,7 @@ class Template(ABC):
 
     @abstractmethod
     def load(self) -> None:
-        """Calls `start`, and blocks until the process can fork."""
+        """Call `start`, and block until the process is ready to fork."""
 
     def start(self, command: Sequence[str], environment: Mapping[str, str], folder: str = "/") -> ChildProcess:
         with self._lock:
@@ -102,7 +102,7 @@ class Template(ABC):
         return self.is_alive() and not self._is_retired
 
     def fork(self) -> Fork | None:
-        """None if it is retired. Raises UnsupportedMachine or OSError."""
+        """Fork a worker, or return None if the template is retired. Raises UnsupportedMachine or OSError."""
         try:
             return self._fork()
         except (ConnectionError, ProcessLookupError):
@@ -123,14 +123,14 @@ class Template(ABC):
         return fork
 
     def retire(self) -> None:
-        """Its process ends with its last fork."""
+        """Stop forking. The template's process exits when its last fork has ended."""
         with self._lock, contextlib.suppress(OSError):
             if self._child is not None and not self._is_retired:
                 self._is_retired = True
                 self._child.socket.send(b"r")
 
     def kill(self) -> None:
-        """Its forks die with it. Any thread may call it, also during `load`."""
+        """Kill the template and thereby its forks. Any thread may call this, even during `load`."""
         with self._lock:
             self._is_killed = True
             if self._child is not None:
@@ -141,12 +141,12 @@ AnyTemplate = TypeVar("AnyTemplate", bound=Template)
 
 
 class Templates:
-    """The templates of one provider, by name. Any thread may call it. It loads in threads of its own, because a process
-    dies with the thread that has started it, and because a cancelled job must not end a load that others wait for."""
+    """The templates of one provider, by name. It is thread-safe. Templates load in dedicated threads, because a process
+    dies with the thread that started it, and a cancelled job must not abort a load that other jobs wait for."""
 
     def __init__(self) -> None:
         self.gpus: dict[str, str] = {}
-        """The GPU that the operator has given to each name. It outlasts a template, which a job may load again."""
+        """The GPU that the operator assigned to each name. It outlives a template, which a job may load again."""
         self._current: dict[str, Template] = {}
         self._loads: dict[Template, Future[None]] = {}
         self._threads = ThreadPoolExecutor(thread_name_prefix="template")
@@ -162,7 +162,7 @@ class Templates:
     def loaded(
         self, name: str, make: Callable[[], AnyTemplate], is_wanted: Callable[[], bool] = lambda: True
     ) -> AnyTemplate:
-        """Loads it unless it can serve. Raises what its `load` raises, or InterruptedError once it is not wanted."""
+        """Return the template, loading it if needed. Raises its load error, or InterruptedError if no longer wanted."""
         with self._lock:
             template = self._current.get(name)
             if template is None or (self._loads[template].done() and not template.can_serve()):
@@ -179,7 +179,7 @@ class Templates:
         return cast(AnyTemplate, template)
 
     def drop(self, name: str) -> None:
-        """Calls that have begun go on."""
+        """Remove and retire the template. Calls that have already started continue."""
         with self._lock:
             if template := self._current.pop(name, None):
                 self._loads[template].add_done_callback(lambda _: template.retire())
@@ -194,7 +194,7 @@ class Templates:
                 self._loads.popitem()[0].held.close()
 
     def sweep(self) -> None:
-        """Frees what dropped templates hold, once they have ended."""
+        """Release the resources of dropped templates whose processes have ended."""
         with self._lock:
             for template in self._loads.keys() - self._current.values():
                 if self._loads[template].done() and not template.is_alive():

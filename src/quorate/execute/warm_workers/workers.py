@@ -1,4 +1,4 @@
-"""Starts the processes of warm workers, and keeps them warm. Its calls block, so an event loop gives them a thread."""
+"""Starts warm workers and keeps idle ones for reuse. The calls block, so an event loop must run them in a thread."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from quorate.model.units import KIB
 
 
 class WorkerStopped(WorldError):
-    """A worker has reached a limit, or is gone. `cpu_ms` is what it has used for the last order."""
+    """Raised if a worker has hit a limit or is gone. `cpu_ms` is its processor time for the last request."""
 
     def __init__(self, status: RunStatus, cpu_ms: int = 0) -> None:
         super().__init__(f"the worker process ended with {status.replace('_', ' ')}", field="worker")
@@ -46,7 +46,7 @@ class WorkerStopped(WorldError):
 
 
 class WorkerKey(NamedTuple):
-    """A worker serves one requester with one program. Its memory limit cannot be changed."""
+    """Identifies interchangeable workers: each serves one requester with one program and a fixed memory limit."""
 
     requester: bytes
     digest: bytes
@@ -54,11 +54,11 @@ class WorkerKey(NamedTuple):
 
 
 class WarmWorker(ABC):
-    """One process. It ends with its template, or with the thread that has made this object.
-    Only `kill` may be called during another call."""
+    """One worker process. It dies with its template, or with the thread that created this object. Only `kill` may be
+    called concurrently with another method."""
 
     command: ClassVar[tuple[str, ...]]
-    """Empty for a worker that calls `fork_from`."""
+    """The command that starts the process. It is empty for a worker that uses `fork_from` instead."""
     runs: ClassVar[type[Task]]
     is_alone: ClassVar[bool] = False
     """Whether idle workers of other requesters with the same program must end before this one starts."""
@@ -94,7 +94,8 @@ class WarmWorker(ABC):
         return self._templates.loaded(name, make, lambda: not self._is_killed)
 
     def fork_from(self, template: Template) -> bool:
-        """False if the template has been retired meanwhile. Raises UnsupportedMachine or OSError."""
+        """Fork this worker from `template`, or return False if that is retired. Raises UnsupportedMachine or
+        OSError."""
         if (fork := template.fork()) is None:
             return False
         self._child = fork
@@ -102,7 +103,7 @@ class WarmWorker(ABC):
             raise InterruptedError("the job has ended during the fork")
         self.setup = msgspec.structs.replace(self.setup, parent=fork.parent)
         self._inherited_bytes = self._peak_bytes()
-        if self.process.pid != template.pid:  # which has its share already
+        if self.process.pid != template.pid:  # the template itself is already throttled
             self._settings.govern(self.process.pid)
         return True
 
@@ -114,7 +115,7 @@ class WarmWorker(ABC):
             self.process.kill()
 
     def end(self) -> None:
-        """Returns when the process is gone."""
+        """Kill the process, and wait until it is gone."""
         self.kill()
         if self._child is not None:
             self._child.close()
@@ -122,7 +123,7 @@ class WarmWorker(ABC):
 
     @abstractmethod
     def execution_of(self, task: Task) -> Execution:
-        """Blocks until the run has ended. Raises a UserError for what cannot be loaded, or UnsupportedMachine."""
+        """Run the task and wait for it. Raises a UserError if its program cannot be loaded, or UnsupportedMachine."""
 
     def as_execution(self, ended: WarmWorkerEnded, task: Task, began_s: float) -> Execution:
         return Execution(
@@ -142,18 +143,18 @@ class WarmWorker(ABC):
 
     @property
     def cpu_ms(self) -> int:
-        """The processor time of the present order."""
+        """The processor time used for the current request."""
         return int(1000 * (self._read_cpu_s() - self._asked_cpu_s))
 
     def metered(self, ended: WarmWorkerEnded) -> WarmWorkerEnded:
-        """With the kernel's numbers: the processor time since the last call, and the memory beyond the template's."""
+        """Return `ended` with the kernel's CPU time since the last call, and the memory beyond the template's."""
         before_s, self._metered_cpu_s = self._metered_cpu_s, self._read_cpu_s()
         cpu_ms = 1 + int(1000 * (self._metered_cpu_s - before_s))
         peak_bytes = max(0, self._peak_bytes() - self._inherited_bytes)
         return msgspec.structs.replace(ended, cpu_ms=cpu_ms, memory_peak_bytes=peak_bytes)
 
     def _read_cpu_s(self) -> float:
-        with contextlib.suppress(OSError):  # the last reading stays when the process is gone
+        with contextlib.suppress(OSError):  # keep the last value if the process is gone
             self._cpu_s = cpu_s_of(self.process.pid)
         return self._cpu_s
 
@@ -165,7 +166,7 @@ class WarmWorker(ABC):
         return KIB * sum(map(int, re.findall(rb"\nVmHWM:\s+(\d+)", status)))
 
     def lock_in(self) -> None:
-        """Raises UnsupportedMachine, and the errors of `ask`."""
+        """Make the worker enter its jail, and check its protections. Raises UnsupportedMachine or as `ask` does."""
         ready = self.ask(self.setup, frames.WorkerReady | frames.Unfit, LOAD_S)
         if isinstance(ready, frames.Unfit):
             raise UnsupportedMachine(ready.message, field="worker")
@@ -174,7 +175,7 @@ class WarmWorker(ABC):
         self._metered_cpu_s = self._read_cpu_s()
 
     def ask(self, order: frames.Frame, answers: Any, seconds: float) -> Any:
-        """Raises the UserError that the worker has found, or WorkerStopped."""
+        """Send a request and return the response. Raises the UserError that the worker reports, or WorkerStopped."""
         assert self._child is not None
         self._asked_cpu_s = self._read_cpu_s()
         try:
@@ -200,7 +201,7 @@ _Worker = TypeVar("_Worker", bound=WarmWorker)
 
 
 class WarmWorkers:
-    """Keeps up to `most` idle workers, each with its program loaded."""
+    """A cache of idle workers with their programs loaded. It keeps idle and busy workers within `workers_max`."""
 
     def __init__(self, settings: PoolSettings, most: int) -> None:
         self.idle: list[WarmWorker] = []
@@ -209,7 +210,8 @@ class WarmWorkers:
         self.templates = Templates()
 
     def take(self, kind: type[_Worker], key: WorkerKey, busy: int = 0) -> _Worker:
-        """A warm worker, or a new one. It makes room for itself beside the `busy` ones. Raises OSError."""
+        """Return a matching idle worker or a new one, stopping idle ones to fit beside `busy` others. Raises
+        OSError."""
         for worker in list(self.idle):
             if not worker.is_usable() or time.monotonic() - worker.used_s > WARM_S:
                 self._retire(worker)

@@ -1,1 +1,1 @@
-"""WebAssembly: limits, profiles, deterministic WASI, linking, compile cache and the engine."""
+"""Runs WebAssembly: the engine, its limits and profiles, deterministic WASI, linking, and the compile cache."""

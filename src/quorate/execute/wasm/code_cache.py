@@ -1,9 +1,9 @@
-"""Compiled code on disk, under a MAC.
+"""Caches compiled code on disk. Each file is authenticated ("sealed") with a MAC.
 
-An artefact is native code, and the engine loads it without checking what it does. So it is never taken from another
-party. An artefact on disk must have a valid keyed BLAKE3 over its kind (engine version, memory layout, machine), the
-module's digest and the code. If not, it is removed, and the module is compiled again. The key belongs to the operator
-(a file of mode 0600) and never reaches a worker.
+An artefact is native code that the engine loads without validation, so it is never accepted from another party. It must
+have a valid keyed BLAKE3 over its kind (engine version, memory layout, machine), the module's digest and the code.
+Otherwise it is removed, and the module is compiled again. The key belongs to the operator (a file of mode 0600) and
+never reaches a worker.
 """
 
 from __future__ import annotations
@@ -32,20 +32,20 @@ _DOMAIN = b"quorate artefact v1"
 
 
 def locate_user_store(name: str) -> Path:
-    """Return the directory in which a command keeps machine code of this kind, and the key that authenticates it."""
+    """Return the directory in which a command keeps the machine code store `name` and its MAC key."""
     return cache_folder() / name
 
 
 def seal_file(key: bytes, kind: str, digest: bytes, file: IO[bytes]) -> None:
-    """Appends the MAC to a file that is open for reading and writing. The start of the file can still be mapped."""
+    """Append the MAC to a file that is open for reading and writing. The code before it can still be mapped."""
     file.flush()
     file.write(_mac(key, kind, digest, file.fileno(), file.seek(0, os.SEEK_END)))
     file.flush()
 
 
 def open_sealed(key: bytes, kind: str, digest: bytes, path: Path) -> int | None:
-    """A descriptor for reading the file, or None if it is missing or its MAC does not match this kind and module. It
-    reads the whole file, so call it in a thread for a large one."""
+    """Return a read-only descriptor of the file, or None if it is missing or its MAC does not match this kind and
+    module. This reads the whole file, so call it in a thread if the file is large."""
     with contextlib.suppress(OSError), open(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
         descriptor = file.fileno()
         size = os.fstat(descriptor).st_size - MAC_BYTES
@@ -67,8 +67,7 @@ def _mac(key: bytes, kind: str, digest: bytes, descriptor: int, size: int) -> by
 
 
 class PreparedFiles:
-    """The verified files of one program: descriptors that can only read, by name. They are closed when nothing refers
-    to this object any more."""
+    """The verified files of one program, as read-only descriptors by name. Garbage collection closes them."""
 
     def __init__(self, descriptors: Mapping[str, int]) -> None:
         self.descriptors = dict(descriptors)
@@ -77,7 +76,7 @@ class PreparedFiles:
 
 
 class ArtefactStore:
-    """A folder of sealed artefacts with mode 0700. Its size is limited: those unused for longest go first."""
+    """A directory of sealed artefacts with mode 0700. If it is too large, the least recently used are evicted."""
 
     def __init__(self, folder: Path, key: bytes, bytes_max: int = STORE_BYTES_MAX) -> None:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -91,11 +90,11 @@ class ArtefactStore:
         self.folder, self._key, self._bytes_max = folder, key, bytes_max
 
     def has(self, digest: bytes, kind: str) -> bool:
-        """Whether there is a file, valid or not."""
+        """Return whether the artefact's file exists, without validating it."""
         return os.path.lexists(self._path(digest, kind))
 
     def open(self, digest: bytes, kind: str) -> int | None:
-        """A descriptor of the sealed artefact of module `digest`, or None if there is no valid one."""
+        """Return a descriptor of the sealed artefact of module `digest`, or None if there is no valid one."""
         if not self.has(digest, kind):
             return None
         descriptor = open_sealed(self._key, kind, digest, self._path(digest, kind))
@@ -107,7 +106,7 @@ class ArtefactStore:
         return descriptor
 
     def read(self, digest: bytes, kind: str) -> bytes | None:
-        """Like `open`, for a small artefact: its bytes."""
+        """Like `open`, but return the bytes. Use it for small artefacts."""
         descriptor = self.open(digest, kind)
         if descriptor is None:
             return None
@@ -115,8 +114,7 @@ class ArtefactStore:
             return file.read()[:-MAC_BYTES]
 
     def write(self, digest: bytes, kind: str, artefact: bytes) -> bool:
-        """Stores `artefact`. Returns False if it is too large or the disk is full. That is no error, because this is
-        only a cache."""
+        """Store `artefact`. If it is too large or the disk is full, just return False, since this is only a cache."""
         if not artefact or len(artefact) > min(ARTEFACT_BYTES_MAX, self._bytes_max):
             return False
         try:
@@ -129,8 +127,8 @@ class ArtefactStore:
 
     @contextlib.contextmanager
     def draft(self) -> Iterator[IO[bytes]]:
-        """A new file, which is removed unless it is kept. One that a crash leaves behind goes like an old artefact."""
-        import tempfile  # here and below: a command that only reads the store starts sooner without them
+        """Yield a temporary file to pass to `keep`. If a crash leaves it behind, it is evicted like an artefact."""
+        import tempfile  # imported lazily, like shutil, so that read-only commands start faster
 
         with tempfile.NamedTemporaryFile(dir=self.folder, suffix=".draft", delete=False) as file:
             try:
@@ -139,7 +137,7 @@ class ArtefactStore:
                 Path(file.name).unlink(missing_ok=True)
 
     def keep(self, digest: bytes, kind: str, draft: IO[bytes]) -> None:
-        """Seals a draft and makes it the artefact of module `digest`. Raises OSError."""
+        """Seal a draft and store it as the artefact of module `digest`. Raises OSError."""
         seal_file(self._key, kind, digest, draft)
         os.replace(draft.name, self._path(digest, kind))
         self._make_room()
@@ -156,10 +154,10 @@ class ArtefactStore:
 
         files = []
         for path in self.folder.iterdir():
-            with contextlib.suppress(FileNotFoundError):  # other providers may use the folder too
+            with contextlib.suppress(FileNotFoundError):  # other providers may share the directory
                 files.append((path.lstat(), path))
         files.sort(key=lambda pair: pair[0].st_mtime_ns, reverse=True)
-        # The store leaves half of the room to others, because a node with a full disk takes no work.
+        # The store uses at most half of the available space, because a node with a full disk accepts no work.
         room = shutil.disk_usage(self.folder).free + sum(found.st_size for found, _ in files)
         total = 0
         for place, (found, path) in enumerate(files):

@@ -1,14 +1,13 @@
-"""Refuses modules that would be too expensive to compile, before the compiler sees them.
+"""Refuses modules that would be too expensive to compile, before they reach the compiler.
 
 Compilation cannot be metered or interrupted, and its cost can grow faster than its input: an 88 kB function of nested
-blocks takes seconds. The guard limits what causes this cost: the size of the module and of its functions, the number of
-functions, the depth of nesting, and tables. After it, the compile clock of the worker pool ends compilations that still
-take too long.
+blocks takes seconds. This guard limits the causes: the size of the module and of its functions, the number of
+functions, the nesting depth, and tables. The worker pool's compile timeout stops whatever still takes too long.
 
-Nesting is found by walking the instructions. Runs of instructions without structure are skipped by one regular
-expression, so that a megabyte of code costs milliseconds. Opcodes: WebAssembly core specification 3.0, section 5.4,
-with atomic instructions and wide arithmetic. The first engine knows only those of version 2.0, tail calls, exceptions
-and relaxed SIMD.
+Nesting is measured by walking the instructions. One regular expression skips each run of instructions without block
+structure, so a megabyte of code costs milliseconds. The opcodes are those of the WebAssembly core specification 3.0,
+section 5.4, with atomic instructions and wide arithmetic. The first engine version supports only those of 2.0, tail
+calls, exceptions and relaxed SIMD.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ class GuardLimits(NamedTuple):
     body_bytes: int = MIB
     functions: int = 150_000
     depth: int = 8_192
-    """Go nests a block for each place where a function can go on, and its own library passes 1,024."""
+    """Go nests a block for each point at which a function can resume, and its standard library exceeds 1,024."""
     imports: int = 256
     exports: int = 2_000
     tables: int = 10
@@ -44,11 +43,11 @@ DEFAULT = GuardLimits()
 FIRST = GuardLimits(engine=FIRST_ENGINE)
 CONTRACTS = FIRST._replace(module_bytes=4 * MIB, body_bytes=256 * 1024, functions=20_000, depth=1_024, contract=True)
 WALKED_BYTES_MAX = 256 * 1024
-"""In a larger module, only functions that could nest too deeply are walked: all of Python would take six seconds. The
-engine refuses wrong instructions in the others."""
+"""In a larger module, only functions that could nest too deeply are walked, because all of Python would take six
+seconds. The engine rejects invalid instructions in the other functions."""
 
 _LEB = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
-# Each alternative starts with another byte, so the matcher never has to backtrack. The atomic group tells it so.
+# Each alternative starts with a different byte, so the atomic group below can safely disable backtracking.
 _COMMON = (
     rb"[\x00\x01\x05\x0a\x0f\x1a\x1b\x45-\xc4\xd1]",
     rb"[\x08\x0c\x0d\x10\x12\x20-\x26\x3f-\x42\xd0\xd2]" + _LEB,
@@ -58,7 +57,7 @@ _COMMON = (
 )
 _FIRST_ONLY = (rb"[\x28-\x3e]" + _LEB + _LEB,)
 _SECOND_ONLY = (
-    # Bit 6 of the alignment says that the index of a memory follows.
+    # If bit 6 of the alignment is set, a memory index follows.
     rb"[\x28-\x3e](?:(?=[\x40-\x7f\xc0-\xff])" + _LEB + rb")?+" + _LEB + _LEB,
     rb"[\x14\x15\xd5\xd6]" + _LEB,
     rb"[\xd3\xd4]",
@@ -76,7 +75,7 @@ _TRY, _CATCH, _RETHROW, _DELEGATE, _CATCH_ALL = _LEGACY = (0x06, 0x07, 0x09, 0x1
 
 
 def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
-    """The outline of `module`. Raises TooLarge, NotWasm or MalformedModule."""
+    """Check `module` against the limits, and return its outline. Raises TooLarge, NotWasm or MalformedModule."""
     _refuse_above("bytes", len(module), limits.module_bytes)
     if limits.contract and TAG in sections_of(module):
         raise MalformedModule(
@@ -106,8 +105,7 @@ def refuse_legacy_exceptions(module: bytes, found: Outline) -> None:
 
 
 def inspect_together(outlines: Sequence[Outline], limits: GuardLimits = DEFAULT) -> None:
-    """Applies the limits of one module to all modules of a program together, so that splitting a program does not avoid
-    them. Raises TooLarge."""
+    """Apply the limits to the sum of a program's modules, so that splitting cannot evade them. Raises TooLarge."""
     for what, sizes, limit in (
         ("bytes", [found.size_bytes for found in outlines], limits.module_bytes),
         ("functions", [len(found.bodies) for found in outlines], limits.functions),
@@ -132,13 +130,12 @@ def _refuse_above(what: str, value: int, limit: int) -> None:
 
 
 def _openers(body: bytes) -> int:
-    """How many bytes could open a block."""
+    """Return how many bytes could be an opcode that opens a block, which bounds the nesting depth."""
     return len(body) - len(body.translate(None, b"\x02\x03\x04\x1f"))
 
 
 def _depth(reader: Reader) -> int:
-    """How deep the blocks of one function nest. Checks its locals and instructions, up to the `end` at its last
-    byte."""
+    """Return the nesting depth of one function, checking its locals and instructions up to the final `end`."""
     module, end = reader.data, reader.end
     plain_pattern, block_pattern = (_PLAIN_EXTENDED, _BLOCK_EXTENDED) if reader.is_extended else (_PLAIN, _BLOCK)
     for _ in range(reader.count()):
@@ -169,7 +166,7 @@ def _depth(reader: Reader) -> int:
             _step_over(reader, opcode)
     if reader.at != end:
         raise MalformedModule("the WebAssembly module is malformed: bytes follow the end of a function", field="module")
-    if has_legacy_try:  # only now, because a damaged byte would have upset the nesting
+    if has_legacy_try:  # reported last, because a corrupt byte that looks like `try` fails the checks above
         raise MalformedModule(
             "the module uses legacy exception handling (try and catch), which is not supported",
             field="module",
@@ -185,7 +182,7 @@ def _step_over_block_type(reader: Reader) -> None:
 
 
 def _step_over_legacy(reader: Reader, opcode: int) -> int:
-    """Move past the operand of an instruction of legacy exceptions, and return how it changes the depth."""
+    """Skip the operand of a legacy exception instruction, and return how it changes the depth."""
     if opcode != _CATCH_ALL:
         _step_over_block_type(reader)
     return {_TRY: 1, _DELEGATE: -1}.get(opcode, 0)

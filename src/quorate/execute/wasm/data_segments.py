@@ -1,7 +1,7 @@
-"""Joins the data segments of a module before it is compiled. The memory starts with the same bytes either way.
+"""Joins the data segments of a module before it is compiled. The initial memory is the same either way.
 
 Without copy-on-write images the engine compiles code for each segment. A Go program has 30,000 of them, which take
-seven times as long as all of its functions. Source: WebAssembly core specification 2.0, section 5.5.14.
+seven times as long to compile as all of its functions. Source: WebAssembly core specification 2.0, section 5.5.14.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from quorate.model.units import KIB, MIB
 SEGMENTS_MIN = 16
 """Fewer segments cost too little to be worth a copy of the module."""
 SEGMENTS_MAX = 100_000
-"""The engine refuses more, and joining must not make such a module valid."""
+"""The engine refuses more segments, and joining must not make such a module valid."""
 GAP_BYTES_MAX = 64 * KIB
 PADDING_BYTES_MAX = 64 * MIB
-"""The most zeros between all segments together. Without it, a module of 500 kB could grow to gigabytes."""
+"""The limit on the total zero padding between segments. Without it, a module of 500 kB could grow to gigabytes."""
 _ACTIVE, _PASSIVE, _I32_CONST, _END = 0x00, 0x01, 0x41, 0x0B
 
 
@@ -28,8 +28,8 @@ class DataSegment(NamedTuple):
 
 
 def joined(module: bytes) -> bytes:
-    """The module with few segments, and without its custom sections. It stays as it is if its code can name segments by
-    number, if segments overlap, or if one has no constant address. Raises NotWasm or MalformedModule."""
+    """Return the module with its segments joined and its custom sections removed. It is returned unchanged if its code
+    can refer to segments, if segments overlap, or if an address is not constant. Raises NotWasm or MalformedModule."""
     where = sections_of(module)
     if DATA not in where or DATA_COUNT in where:
         return module
@@ -44,13 +44,13 @@ def joined(module: bytes) -> bytes:
 
 
 def _segments(reader: Reader) -> list[DataSegment]:
-    """All segments, or none if they are not to be joined."""
+    """Parse the active segments, or return an empty list if they should not be joined."""
     count, found = reader.count(), []
     if not SEGMENTS_MIN <= count <= SEGMENTS_MAX:
         return []
     for _ in range(count):
         mode = reader.byte()
-        if mode == _PASSIVE:  # no code can use it in a module that does not count its segments
+        if mode == _PASSIVE:  # unusable, because the module has no data count section
             reader.skip(reader.number())
             continue
         if mode != _ACTIVE or reader.byte() != _I32_CONST:
@@ -95,5 +95,5 @@ def _section(runs: list[DataSegment]) -> bytes:
 
 
 def encode_number(value: int) -> bytes:
-    """A number below 2^31 as LEB128 in five bytes. That form reads the same signed and unsigned."""
+    """Encode a number below 2^31 as five bytes of LEB128, which decode the same as signed and as unsigned."""
     return bytes([*(value >> shift & 0x7F | 0x80 for shift in (0, 7, 14, 21)), value >> 28])

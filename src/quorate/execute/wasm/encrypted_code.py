@@ -1,7 +1,7 @@
 """Keeps the machine code of a sealed program encrypted on disk, because it contains the program's logic and data.
 
-The key is derived from the module's bytes and not from its public digest. So it is stored nowhere, and a provider has
-it only while a job gives it the module.
+The key is derived from the module's bytes and not from its public digest. It is therefore never stored, and a provider
+can compute it only while a job supplies the module.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class EncryptedArtefacts(ArtefactStore):
     """
 
     def __init__(self, store: ArtefactStore, module: bytes) -> None:
-        # The base class would check the directory again, and fail if somebody has changed it since the start.
+        # Skip the base constructor, which would check the directory again and fail if it has changed since.
         self.folder = store.folder
         self._key = store._key
         self._bytes_max = store._bytes_max
@@ -38,7 +38,7 @@ class EncryptedArtefacts(ArtefactStore):
         if descriptor is None:
             return None
         with contextlib.suppress(OSError), os.fdopen(descriptor, "rb") as stored, self.draft() as plain:
-            # The MAC passes through the cipher too. Readers only skip its length.
+            # The MAC is garbled by the cipher too. That is harmless, because readers only skip it.
             self._apply_cipher(stored.read(_SALT_BYTES), stored, plain)
             plain.flush()
             plain.seek(0)
@@ -61,7 +61,7 @@ class EncryptedArtefacts(ArtefactStore):
 
     def _apply_cipher(self, salt: bytes, source: IO[bytes], target: IO[bytes]) -> None:
         """Encrypt or decrypt the rest of `source`. In counter mode, both are the same operation."""
-        from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # a local run starts without it
+        from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # lazy, for fast local runs
 
         key = digests.digest("machine code key", salt, self._module)
         cipher = Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor()

@@ -1,12 +1,12 @@
-"""Names an engine by what it does. `behaviour.json` has small programs, and how each ended on the released engine.
+"""Names an engine after its behaviour. `behaviour.json` has test vectors: small programs with their expected results.
 
-Members can vote together only if results and fuel are equal, and the version of wasmtime does not say whether they are.
-So any build that shows all of these vectors has the released name. Any other is named by a digest of what it showed.
-`scripts/engine_vectors.py` has the sources of the programs.
+Providers can vote together only if their results and fuel are equal, which wasmtime's version does not guarantee. Any
+build that reproduces all vectors therefore gets the released engine's name, and any other is named by a digest of its
+results. The programs' sources are in `scripts/engine_vectors.py`.
 
-The second engine gives those programs the same ends, so it keeps that name, and votes with released engines. What it
-adds is a capability, which a build has if it shows the vectors of `behaviour_2.json` too. Their sources are in
-`scripts/engine_2_vectors.py`.
+The second engine version gives the same results, so it keeps that name and votes with released engines. Its additional
+features are a capability, which a build has if it also reproduces the vectors in `behaviour_2.json`. Their sources are
+in `scripts/engine_2_vectors.py`.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from quorate.model.units import MIB
 FILE = Path(__file__).with_name("behaviour.json")
 SECOND_FILE = FILE.with_name("behaviour_2.json")
 RUN_MS = 120_000
-"""Generous, because a vector that runs out of time on a busy machine would cost the provider its name."""
+"""This is generous, because a timeout on a busy machine would give the provider's engine an unreleased name."""
 
 
 class EngineVector(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One run. `modules` names those of the program, its own last."""
+    """One test run. `modules` names the program's modules, with the main module last."""
 
     modules: tuple[str, ...]
     entry: str = ""
@@ -45,7 +45,7 @@ class EngineVector(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class EngineVectors(msgspec.Struct, frozen=True):
-    """`ends` is what the `engine` of this name shows."""
+    """A set of test vectors. `ends` holds the expected result of each on the engine that `engine` names."""
 
     engine: str
     ends: dict[str, str]
@@ -54,7 +54,7 @@ class EngineVectors(msgspec.Struct, frozen=True):
 
 
 class Behaviour(NamedTuple):
-    """`differences` has a sentence for each vector that ended otherwise than on the released engine."""
+    """An engine's name, and a sentence for each vector whose result differs from the released engine's."""
 
     name: str
     differences: tuple[str, ...]
@@ -67,12 +67,12 @@ def released_vectors() -> EngineVectors:
 
 @cache
 def read_second_vectors() -> EngineVectors:
-    """Return the vectors of the second engine. Their name is its capability."""
+    """Return the vectors of the second engine version. Their `engine` field is the name of its capability."""
     return msgspec.json.decode(SECOND_FILE.read_bytes(), type=EngineVectors)
 
 
 async def behaviour_of(engine: Engine, known: EngineVectors | None = None) -> Behaviour:
-    """Runs the `known` vectors, by default the released ones. `engine` is started."""
+    """Run the `known` vectors, by default the released ones, on `engine`, which must already be started."""
     known = known or released_vectors()
     ends = await ends_on(engine, known)
     differing = [name for name, end in known.ends.items() if ends[name] != end]
@@ -84,7 +84,7 @@ async def behaviour_of(engine: Engine, known: EngineVectors | None = None) -> Be
 
 async def ends_on(engine: Engine, known: EngineVectors) -> dict[str, str]:
     ends = {name: await _end(engine, _task(name, vector, known.modules)) for name, vector in known.vectors.items()}
-    # A guest would have to read over 16 MiB to show these two.
+    # These two constants are compared directly, because a guest would have to read over 16 MiB to reveal them.
     return ends | {"blocks of data sets": f"fuel {meter.BLOCK_FUEL}, {meter.BLOCKS_KEPT} kept"}
 
 
@@ -106,7 +106,7 @@ def _task(name: str, vector: EngineVector, modules: Mapping[str, bytes]) -> Task
 
 
 async def _end(engine: Engine, task: Task) -> str:
-    """All that members vote on."""
+    """Run the task, and return a summary of everything that providers vote on."""
     try:
         ran = await engine.run(task)
     except UserError:

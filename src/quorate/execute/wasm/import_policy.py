@@ -1,19 +1,16 @@
-"""Profiles: which imports a module may have, and how it is started. Every other import is refused by name.
+"""Defines the profiles: which imports a module may have, and how it is started. Any other import is refused.
 
-`pure` (the default): no imports but functions of dependencies (`link_check`), which a command may have too. Two shapes
-of entry (default name `run`):
+`pure` (the default) imports only functions of dependencies (see `link_check`), which a command may also do. An exported
+`_initialize` is called first. The entry function (default name `run`) has one of two forms:
+- buffer: `run(pointer: i32, length: i32) -> i64`, with the exports `memory` and `alloc(length: i32) -> i32`. The input
+  is written at the address that `alloc` returns. `run` returns the output's `pointer << 32 | length`, unsigned.
+- value: `run() -> (number...)`. It has no input. The output is the results in order, little-endian, 4 or 8 bytes each.
 
-* buffer: `run(pointer: i32, length: i32) -> i64` with exports `memory` and `alloc(length: i32) -> i32`. The input is
-  written where `alloc` says; the result of `run` is `pointer << 32 | length` of the output, unsigned.
-* value: `run() -> (number...)`. There is no input; the output is the results in order, little-endian, 4 or 8 bytes
-  each.
+`command` is deterministic WASI preview 1. It starts at `_start: () -> ()`, with arguments, standard streams and an exit
+code. A command may import every WASI function, because Go and Python import more than they use. The job's `given` lists
+what it may actually use: a clock, an environment, files, random numbers. Any other call ends the run.
 
-A reactor's `_initialize` is called first where it is exported.
-
-`command`: WASI preview 1, deterministic, entered at `_start: () -> ()`, with arguments, standard input, output and
-error, and an exit code. A command may import every call of WASI, because Go and Python import more than they use. What
-it may call is in the job's `given`: a clock, an environment, files, random numbers. Any other call ends the run.
-A component is a command too, with the interfaces of WASI 0.2 (`components.interfaces`).
+A component is also a command, with the interfaces of WASI 0.2 (`components.interfaces`).
 """
 
 from __future__ import annotations
@@ -44,7 +41,7 @@ def takes_buffer(outline: Outline, entry: str) -> bool:
 
 
 def given_for(outline: Outline) -> tuple[GivenWord, ...]:
-    """What the imports of a module can use."""
+    """Return the facilities, such as a clock or files, that the module's imports can use."""
     needs = {CALL_NEEDS.get(item.name) for item in outline.imports if item.module == MODULE}
     if outline.is_component:
         needs = {need_of(interface_of(item.module)) for item in outline.imports}
@@ -52,7 +49,7 @@ def given_for(outline: Outline) -> tuple[GivenWord, ...]:
 
 
 def admit(outline: Outline, task: Task) -> None:
-    """Raises a UserError if this module cannot run as this task."""
+    """Raise a UserError if this module cannot run as this task."""
     check_program(outline, task.profile, task.entry)
     entry = entry_of(task)
     if task.profile == PURE:
@@ -72,7 +69,7 @@ def admit(outline: Outline, task: Task) -> None:
 
 
 def check_program(outline: Outline, profile: str, entry: str = "") -> None:
-    """The part of `admit` that needs no input. The client calls it before it seals anything."""
+    """Run the checks of `admit` that need no input. The client calls this before it encrypts anything."""
     if profile not in PROFILES:
         raise InvalidField(
             f"{profile!r} is not a known profile (a way to run a WebAssembly program)",

@@ -1,18 +1,16 @@
-"""Allocates the linear memories of a guest. The engine could do it, but then nobody would notice a refused growth.
+"""Allocates the linear memories of a guest in place of the engine, so that a refused growth can be detected.
 
-The engine's own limiter answers a refused `memory.grow` with -1 and does not report it. One could then only guess
-whether the memory limit caused a later trap. This code handles the growth itself: `refused` says that the guest asked
-for more than its limit. `host_failed` says that this machine could not provide what the limit allows; the run is then a
-failure and not a vote.
+The engine's own limiter returns -1 from a refused `memory.grow` without reporting it, so the cause of a later trap
+would be a guess. Here, `refused` records that the guest requested more than its limit. `host_failed` records that this
+machine could not provide memory within the limit; the run then counts as a failure and not as a vote.
 
-Each module of a program can have memories. The limit holds for all of them together. Their declared minimums are
-reserved before any module runs, so that no start function can use them up. The engine asks for one more memory, the
-heap of thrown and collected values, which the same limit bounds. It does so before it makes the memories of the module,
-in their order. So the program's `own` memory is known by its distance from the newest, also in a start function.
+Each module of a program can have memories, and the limit applies to their sum. Their declared minimums are reserved
+before any module runs, so that no start function can use them up. The engine also requests one memory for exceptions
+and garbage-collected values, under the same limit. It creates that first, and then the module's memories in order. The
+program's main memory (`own`) is therefore found by counting back from the newest, even in a start function.
 
-Layout of each: one private mapping, [guard | reserved | guard], inaccessible at first; the guest's pages become
-readable and writable as it grows. The engine elides bounds checks on the strength of the sizes it asked for, so they
-are honoured exactly or not at all.
+Each memory is one private mapping, [guard | reserved | guard], that starts inaccessible. Pages become readable and
+writable as it grows. The engine omits bounds checks based on the sizes that it requested, so those must be honoured.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ _mprotect.argtypes = [ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int]
 
 
 def _mremap(address: int, size: int, flags: int, target: int = 0) -> int | None:
-    """Move pages, and return their new address, or None. Only Linux can do that."""
+    """Move pages and return their new address, or None on failure. Only Linux supports this."""
     call = getattr(_libc, "mremap", None)
     if call is None:
         return None
@@ -49,11 +47,11 @@ def _mremap(address: int, size: int, flags: int, target: int = 0) -> int | None:
 
 
 class MemoryRefused(Exception):
-    """The engine turns it into a failed instantiation or into -1 for the guest."""
+    """Raised to the engine, which turns it into a failed instantiation or returns -1 to the guest."""
 
 
 class Region:
-    """One memory: its address, its present size, and the size that it can grow to."""
+    """One linear memory: its address, its current size, and the size that it can grow to."""
 
     __slots__ = ("address", "base", "capacity", "image", "mapped_bytes", "size", "view")
 
@@ -63,14 +61,14 @@ class Region:
         self.capacity = mapped_bytes - 2 * guard
         self.size = 0
         self.image = -1, 0
-        """The file that last covered this memory, and how many bytes it covered."""
+        """The descriptor of the file that was last mapped over this memory, and the number of bytes mapped."""
         self.view = view_at(base, mapped_bytes)[guard:]
-        """Only its first `size` bytes may be touched."""
+        """A view of the memory. Only its first `size` bytes may be accessed."""
 
 
 class LinearMemories:
-    """The memories of the present run. `begin` starts a new run. The engine creates, grows and frees memories by
-    calling this class. `held_bytes` is the memory that the run has now, with its files."""
+    """The memories of the current run. `begin` starts a new run. The engine creates, grows and frees memories by
+    calling this class. `held_bytes` is the run's current memory use, including its files."""
 
     def __init__(self) -> None:
         self._regions: dict[int, Region] = {}
@@ -79,7 +77,7 @@ class LinearMemories:
         self.begin(0, 0)
 
     def begin(self, limit_bytes: int, minimum_bytes: int) -> None:
-        """Starts a run that may use `limit_bytes`. `minimum_bytes` of them are reserved from the start."""
+        """Start a run that may use `limit_bytes`, of which `minimum_bytes` are reserved at once."""
         self.limit_bytes = limit_bytes
         self.held_bytes = self.peak_bytes = minimum_bytes
         self.refused = False
@@ -89,7 +87,7 @@ class LinearMemories:
         self.memories_after_own = 0
 
     def create(self, minimum: int, reserved: int, guard: int) -> int:
-        """Maps a new memory of `minimum` bytes, set aside by `begin`, and returns its handle."""
+        """Map a new memory of `minimum` bytes, which `begin` has reserved, and return its handle."""
         if minimum > self.held_bytes:
             self.refused = True
             raise MemoryRefused("the declared minimum was not set aside")
@@ -111,11 +109,12 @@ class LinearMemories:
         return self._serial
 
     def set_pages_aside(self) -> None:
-        """Keep the pages of a new instance for the next memory that will be covered. Call it before the guest runs.
+        """Save a new instance's pages for the next memory that `cover` will replace. Call this before the guest runs.
 
-        The engine copies the module's data into each new memory, even if an image replaces them at once. For Python
-        that takes 4,000 page faults in new pages, and none in these. No guest ever reads or writes them. Linux before
-        5.7 refuses the move, which only costs that time."""
+        The engine copies the module's data into each new memory, even if an image replaces it at once. For Python that
+        causes 4,000 page faults in fresh pages, and none in reused ones. No guest ever accesses these pages. Linux
+        before 5.7 refuses the move, which only loses the speed-up.
+        """
         assert self.own is not None
         if self._spare_bytes:
             _munmap(self._spare_address, self._spare_bytes)
@@ -123,7 +122,7 @@ class LinearMemories:
         self._spare_bytes = self.own.size if self._spare_address else 0
 
     def grow(self, handle: int, size: int) -> None:
-        """Makes the memory `size` bytes long, or raises and leaves it as it is."""
+        """Grow the memory to `size` bytes, or raise MemoryRefused and leave it unchanged."""
         region = self._regions[handle]
         held_bytes = self.held_bytes + size - region.size
         if held_bytes > self.limit_bytes:
@@ -133,7 +132,7 @@ class LinearMemories:
         self.hold(held_bytes - self.held_bytes)
 
     def hold(self, size: int) -> bool:
-        """Counts `size` more bytes towards the limit, or fewer if it is negative. False if they do not fit."""
+        """Count `size` more bytes towards the limit (fewer if negative). Return False if they do not fit."""
         if self.held_bytes + size > self.limit_bytes:
             return False
         self.held_bytes += size
@@ -146,28 +145,28 @@ class LinearMemories:
 
     @property
     def mapped_bytes(self) -> int:
-        """The present size of all memories."""
+        """The current size of all memories together."""
         return sum(region.size for region in self._regions.values())
 
     def choose(self, address: int) -> None:
-        """Takes the memory at `address`, which the program exports, as its own."""
+        """Make the memory at `address`, which the program exports, its main memory."""
         self.own = next(region for region in self._regions.values() if region.address == address)
 
     def cover(self, descriptor: int) -> bool:
-        """Replaces all of the program's own memory by the start of a file. The guest's writes never reach the file."""
+        """Map the start of a file over the whole main memory. The guest's writes never reach the file."""
         assert self.own is not None
         self.own.image = descriptor, self.own.size
         return self.cover_part(descriptor, 0, self.own.size)
 
     def cover_part(self, descriptor: int, start: int, end: int) -> bool:
-        """Replace whole pages of the program's own memory by the same pages of a file."""
+        """Map whole pages of a file over the same range of the main memory."""
         assert self.own is not None
         assert 0 <= start < end <= self.own.size
         address, flags = self.own.address + start, _MAP_PRIVATE | _MAP_FIXED | _MAP_NORESERVE
         return bool(_mmap(address, end - start, _PROT_READ_WRITE, flags, descriptor, start) == address)
 
     def shrink(self, size: int) -> bool:
-        """Drops the end of the program's own memory. The engine must then ask for the size again."""
+        """Shrink the main memory to `size`. The engine must then be made to query the size again."""
         assert self.own is not None
         end, flags = self.own.address + size, _MAP_PRIVATE | _MAP_FIXED | _MAP_ANONYMOUS | _MAP_NORESERVE
         dropped = self.own.size - size
@@ -184,7 +183,7 @@ class LinearMemories:
         _munmap(region.base, region.mapped_bytes)
 
     def read(self, pointer: int, size: int) -> bytes | None:
-        """The bytes [pointer, pointer + size) of the program's own memory. None if some are outside of it."""
+        """Return `size` bytes at `pointer` in the main memory, or None if the range is out of bounds."""
         region = self.own
         if region is None or pointer < 0 or size < 0 or pointer + size > region.size:
             return None
@@ -205,7 +204,7 @@ class LinearMemories:
 
 
 def file_view(descriptor: int, size: int) -> memoryview | None:
-    """The start of a file, mapped for good. Python's `mmap` copies the descriptor, which a jail does not allow."""
+    """Map the start of a file permanently. Python's `mmap` duplicates the descriptor, which a jail forbids."""
     address = _mmap(None, size, mmap.PROT_READ, _MAP_PRIVATE, descriptor, 0)
     return None if address == _MAP_FAILED else view_at(address, size).toreadonly()
 
@@ -216,7 +215,7 @@ def view_at(address: int, size: int) -> memoryview:
 
 @lru_cache(maxsize=8)
 def _bytes_type(size: int) -> type[ctypes.Array[ctypes.c_ubyte]]:
-    """Making a type is slow, and each run needs one."""
+    """Return a ctypes array type. It is cached, because creating a type is slow and each run needs one."""
     return ctypes.c_ubyte * size
 
 
