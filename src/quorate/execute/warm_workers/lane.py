@@ -47,12 +47,12 @@ def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
     order = RunCommand(jailed, find_backend(base), WHOLE_CORE)
     child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))
     try:
-        answer = child.ask_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)
+        response = child.ask_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)
     except (ConnectionError, TimeoutError):
-        answer = frames.Unfit("its process did not respond")
-    if isinstance(answer, frames.Unfit):
-        raise UnsupportedMachine(f"the native runtime failed: {answer.message}", field="runtime", fix=KILLED_FIX)
-    return answer
+        response = frames.Unfit("its process did not respond")
+    if isinstance(response, frames.Unfit):
+        raise UnsupportedMachine(f"the native runtime failed: {response.message}", field="runtime", fix=KILLED_FIX)
+    return response
 
 
 async def lane_command(

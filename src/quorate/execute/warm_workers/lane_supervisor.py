@@ -30,8 +30,8 @@ def main() -> None:
     parent = ToParent(RunCommand)
     try:
         reason = _run(parent.read())
-    except (WorldError, OSError) as fault:
-        reason = str(fault)
+    except (WorldError, OSError) as error:
+        reason = str(error)
     parent.send(frames.Unfit(reason))
 
 

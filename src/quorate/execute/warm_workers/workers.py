@@ -74,7 +74,7 @@ class WarmWorker(ABC):
         self._templates = templates
         self._child: ChildProcess | Fork | None = None
         self._is_killed = False
-        self._cpu_s = self._asked_cpu_s = self._metered_cpu_s = 0.0
+        self._cpu_s = self._request_cpu_s = self._metered_cpu_s = 0.0
         self._inherited_bytes = 0
         if self.command:
             environment = dict(settings.environment) | ONE_THREAD
@@ -144,7 +144,7 @@ class WarmWorker(ABC):
     @property
     def cpu_ms(self) -> int:
         """The processor time used for the current request."""
-        return int(1000 * (self._read_cpu_s() - self._asked_cpu_s))
+        return int(1000 * (self._read_cpu_s() - self._request_cpu_s))
 
     def metered(self, ended: WarmWorkerEnded) -> WarmWorkerEnded:
         """Return `ended` with the kernel's CPU time since the last call, and the memory beyond the template's."""
@@ -177,19 +177,19 @@ class WarmWorker(ABC):
     def ask(self, order: frames.Frame, answers: Any, seconds: float) -> Any:
         """Send a request and return the response. Raises the UserError that the worker reports, or WorkerStopped."""
         assert self._child is not None
-        self._asked_cpu_s = self._read_cpu_s()
+        self._request_cpu_s = self._read_cpu_s()
         try:
-            answer = self._child.ask_blocking(order, answers | frames.RefusedTask | OutOfMemory, seconds)
+            response = self._child.ask_blocking(order, answers | frames.RefusedTask | OutOfMemory, seconds)
         except TimeoutError:
             raise self._stopped(self._settings.late) from None
         except OSError:
             raise self._stopped(RunStatus.WORKER_DEATH) from None
-        if isinstance(answer, OutOfMemory):
+        if isinstance(response, OutOfMemory):
             raise self._stopped(RunStatus.MEMORY_LIMIT)
         self.used_s = time.monotonic()
-        if isinstance(answer, frames.RefusedTask):
-            raise refusal(answer)
-        return answer
+        if isinstance(response, frames.RefusedTask):
+            raise refusal(response)
+        return response
 
     def _stopped(self, status: RunStatus) -> WorkerStopped:
         stop = WorkerStopped(status, self.cpu_ms)
@@ -203,10 +203,10 @@ _Worker = TypeVar("_Worker", bound=WarmWorker)
 class WarmWorkers:
     """A cache of idle workers with their programs loaded. It keeps idle and busy workers within `workers_max`."""
 
-    def __init__(self, settings: PoolSettings, most: int) -> None:
+    def __init__(self, settings: PoolSettings, workers_max: int) -> None:
         self.idle: list[WarmWorker] = []
         self._settings = settings
-        self._most = most
+        self._workers_max = workers_max
         self.templates = Templates()
 
     def take(self, kind: type[_Worker], key: WorkerKey, busy: int = 0) -> _Worker:
@@ -220,7 +220,7 @@ class WarmWorkers:
                 return worker
             elif kind.is_alone and worker.key.digest == key.digest and worker.key.requester != key.requester:
                 self._retire(worker)
-        while self.idle and len(self.idle) + busy >= self._most:
+        while self.idle and len(self.idle) + busy >= self._workers_max:
             self._retire(self.idle[0])
         return kind(key, self._settings, self.templates)
 

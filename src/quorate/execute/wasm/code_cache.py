@@ -61,8 +61,8 @@ def _mac(key: bytes, kind: str, digest: bytes, descriptor: int, size: int) -> by
     label = kind.encode()
     head = _DOMAIN + len(label).to_bytes(4, "little") + label + len(digest).to_bytes(4, "little") + digest
     mac = blake3.blake3(head, key=key)
-    for at in range(0, size, MIB):
-        mac.update(os.pread(descriptor, min(MIB, size - at), at))
+    for offset in range(0, size, MIB):
+        mac.update(os.pread(descriptor, min(MIB, size - offset), offset))
     return mac.digest()
 
 

@@ -92,8 +92,8 @@ def inspect(module: bytes, limits: GuardLimits = DEFAULT) -> Outline:
     _refuse_above("memories", found.memories, limits.memories)
     for start, end in found.bodies:
         _refuse_above("bytes in one function", end - start, limits.body_bytes)
-        if len(module) <= WALKED_BYTES_MAX or _openers(module[start:end]) > limits.depth:
-            _refuse_above("nested blocks", _depth(Reader(module, start, end, limits.engine)), limits.depth)
+        if len(module) <= WALKED_BYTES_MAX or _count_openers(module[start:end]) > limits.depth:
+            _refuse_above("nested blocks", _measure_depth(Reader(module, start, end, limits.engine)), limits.depth)
     return found
 
 
@@ -101,7 +101,7 @@ def refuse_legacy_exceptions(module: bytes, found: Outline) -> None:
     """Raise MalformedModule with a fix if a function uses legacy exceptions, for which wasmtime has no switch."""
     for start, end in found.bodies:
         if _LEGACY_TRY.search(module, start, end):
-            _depth(Reader(module, start, end, SECOND_ENGINE))
+            _measure_depth(Reader(module, start, end, SECOND_ENGINE))
 
 
 def inspect_together(outlines: Sequence[Outline], limits: GuardLimits = DEFAULT) -> None:
@@ -129,12 +129,12 @@ def _refuse_above(what: str, value: int, limit: int) -> None:
         raise TooLarge(f"the module has {value} {what}, which is too many", field="module", limit=f"{limit} {what}")
 
 
-def _openers(body: bytes) -> int:
+def _count_openers(body: bytes) -> int:
     """Return how many bytes could be an opcode that opens a block, which bounds the nesting depth."""
     return len(body) - len(body.translate(None, b"\x02\x03\x04\x1f"))
 
 
-def _depth(reader: Reader) -> int:
+def _measure_depth(reader: Reader) -> int:
     """Return the nesting depth of one function, checking its locals and instructions up to the final `end`."""
     module, end = reader.data, reader.end
     plain_pattern, block_pattern = (_PLAIN_EXTENDED, _BLOCK_EXTENDED) if reader.is_extended else (_PLAIN, _BLOCK)

@@ -33,17 +33,17 @@ def joined(module: bytes) -> bytes:
     where = sections_of(module)
     if DATA not in where or DATA_COUNT in where:
         return module
-    segments = sorted(_segments(Reader(module, *where[DATA])))
+    segments = sorted(_read_segments(Reader(module, *where[DATA])))
     if not segments or any(one.address + len(one.content) > other.address for one, other in pairwise(segments)):
         return module
     parts: list[bytes | memoryview] = [MAGIC]
     for section, (start, end) in where.items():
-        content = _section(_runs(segments)) if section == DATA else memoryview(module)[start:end]
+        content = _encode_section(_merge_segments(segments)) if section == DATA else memoryview(module)[start:end]
         parts += [bytes([section]), encode_number(len(content)), content]
     return b"".join(parts)
 
 
-def _segments(reader: Reader) -> list[DataSegment]:
+def _read_segments(reader: Reader) -> list[DataSegment]:
     """Parse the active segments, or return an empty list if they should not be joined."""
     count, found = reader.count(), []
     if not SEGMENTS_MIN <= count <= SEGMENTS_MAX:
@@ -64,7 +64,7 @@ def _segments(reader: Reader) -> list[DataSegment]:
     return found if reader.at == reader.end else []
 
 
-def _runs(segments: list[DataSegment]) -> list[DataSegment]:
+def _merge_segments(segments: list[DataSegment]) -> list[DataSegment]:
     runs: list[DataSegment] = []
     run = bytearray()
     end = 0
@@ -81,7 +81,7 @@ def _runs(segments: list[DataSegment]) -> list[DataSegment]:
     return runs
 
 
-def _section(runs: list[DataSegment]) -> bytes:
+def _encode_section(runs: list[DataSegment]) -> bytes:
     parts: list[bytes | bytearray] = [encode_number(len(runs))]
     for address, content in runs:
         parts += [

@@ -79,17 +79,19 @@ async def behaviour_of(engine: Engine, known: EngineVectors | None = None) -> Be
     if not differing:
         return Behaviour(known.engine, ())
     sentences = tuple(f"{name} gives {ends[name]}, not {known.ends[name]}" for name in differing)
-    return Behaviour(f"{UNRELEASED}{_short(ends)}", sentences)
+    return Behaviour(f"{UNRELEASED}{_short_digest(ends)}", sentences)
 
 
 async def ends_on(engine: Engine, known: EngineVectors) -> dict[str, str]:
-    ends = {name: await _end(engine, _task(name, vector, known.modules)) for name, vector in known.vectors.items()}
+    ends = {
+        name: await _run_vector(engine, _task(name, vector, known.modules)) for name, vector in known.vectors.items()
+    }
     # These two constants are compared directly, because a guest would have to read over 16 MiB to reveal them.
     return ends | {"blocks of data sets": f"fuel {meter.BLOCK_FUEL}, {meter.BLOCKS_KEPT} kept"}
 
 
 def _task(name: str, vector: EngineVector, modules: Mapping[str, bytes]) -> Task:
-    *dependencies, own = (Module(blob_digest(modules[word]), modules[word]) for word in vector.modules)
+    *dependencies, own = (Module(blob_digest(modules[key]), modules[key]) for key in vector.modules)
     return Task(
         id=b"vector " + name.encode(),
         module=own.code,
@@ -105,15 +107,15 @@ def _task(name: str, vector: EngineVector, modules: Mapping[str, bytes]) -> Task
     )
 
 
-async def _end(engine: Engine, task: Task) -> str:
+async def _run_vector(engine: Engine, task: Task) -> str:
     """Run the task, and return a summary of everything that providers vote on."""
     try:
         ran = await engine.run(task)
     except UserError:
         return "a refusal"
     shown = ran.exit_code, ran.output, ran.log, [(one.path, one.content) for one in ran.files], ran.guest_memory_bytes
-    return f"{ran.status}, fuel {ran.fuel_used}, {_short(shown)}"
+    return f"{ran.status}, fuel {ran.fuel_used}, {_short_digest(shown)}"
 
 
-def _short(value: object) -> str:
+def _short_digest(value: object) -> str:
     return blob_digest(msgspec.json.encode(value)).hex()[:16]
