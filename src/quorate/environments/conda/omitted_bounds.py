@@ -1,4 +1,4 @@
-"""Makes a solution meet the bounds that conda-forge's index omits, by reading them from the packages themselves."""
+"""Makes a solution satisfy the version bounds that conda-forge's index omits, by reading them from the packages."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ from quorate.model.units import MIB
 CHANGES_MAX = 40
 DOWNLOADS_AT_ONCE = 6
 _RCPP_1_0_7_S = 1_625_700_000
-"""What was compiled with this version of July 2021, or a later one, calls functions that earlier ones lack."""
+"""The release time of Rcpp 1.0.7 (July 2021). Packages compiled since then call functions that older Rcpp lacks."""
 LIBRARY_BYTES_MAX = 64 * MIB
 _LOADABLE = {"libgfortran >=3.0": "libgfortran 3.*", "icu": "icu 58.*"}
-"""Old files ask for any version of these libraries, but can load only the one of their time."""
+"""Old builds declare that any version of these libraries works, but can load only the version given here."""
 DAMAGE = (OSError, EOFError, ValueError, tarfile.TarError, zipfile.BadZipFile)
 
 
 class RBounds:
-    """The lower bounds that R checks when it loads a package.
+    """Enforces the minimum versions of dependencies that R checks when it loads a package.
 
-    It changes no package that is `pinned`, and ignores the `excluded` ones.
+    It does not change `pinned` packages, and ignores `excluded` ones.
     """
 
     def __init__(self, search: Search, pinned: Collection[str], excluded: Collection[str]) -> None:
@@ -45,7 +45,7 @@ class RBounds:
         self._bounds: dict[tuple[str, str, int], list[Requirement]] = {}
 
     def meet(self) -> None:
-        """Take a later dependency, or else an earlier dependent. If neither fits, R names the two in the run."""
+        """Upgrade each too-old dependency, or else downgrade its dependent. If both fail, R reports it in the run."""
         for _ in range(CHANGES_MAX):
             if not any(self._repair(build, needed) for build, needed in self._list_unmet()):
                 return
@@ -62,7 +62,7 @@ class RBounds:
         return search.grant_all([same_r, Wish(build.name, [f"{build.name} <{build.version}"], installs=False)])
 
     def _list_unmet(self) -> Iterator[tuple[Build, Requirement]]:
-        """Only a package with an outdated dependency is read, so a job with today's versions downloads nothing here."""
+        """Yield each build with a bound that it misses. Only builds with outdated dependencies are downloaded."""
         channel = self._search.channel
         solution = sorted(self._search.solution.items())
         builds = {name: one for name, one in solution if one.interpreter == R_BASE and name not in self._excluded}
@@ -95,7 +95,7 @@ class RBounds:
 
 
 def add_linked_libraries(search: Search, name: str) -> None:
-    """Give an old build the libraries that it was linked with, or else take the next version of an R package."""
+    """Limit an old build's libraries to the versions that it was linked with, or else upgrade it if it is for R."""
     build = search.solution.get(name)
     if not build or search.grant_all(_wish_for_libraries(search, build)) or build.interpreter != R_BASE:
         return
@@ -108,7 +108,7 @@ def add_linked_libraries(search: Search, name: str) -> None:
 
 def _wish_for_libraries(search: Search, build: Build) -> list[Wish]:
     specs = {name: _LOADABLE[spec] for name, spec in build.depends if spec in _LOADABLE}
-    if "icu" in specs and build.interpreter == R_BASE:  # builds of the same day differ in it
+    if "icu" in specs and build.interpreter == R_BASE:  # builds of the same day may link different versions
         library = run_blocking(_read_file(search, build, r"libs/[^/]+\.so", LIBRARY_BYTES_MAX))
         if linked := re.search(rb"libicuuc\.so\.(\d{2})", library):
             specs["icu"] = f"icu {linked[1].decode()}.*"
@@ -116,9 +116,9 @@ def _wish_for_libraries(search: Search, build: Build) -> list[Wish]:
 
 
 async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int) -> bytes:
-    """Return a file of an R package, or nothing. Preparing the job reports a package that is missing or damaged.
+    """Return a file from an R package, or b"" if the package is missing or damaged, which is reported later.
 
-    Any other failure of a download is raised, because a passing fault must not change the versions.
+    Any other download error is raised, because a temporary failure must not change the chosen versions.
     """
     try:
         path = await NativeStore().files.fetch(search.channel.describe(build))

@@ -1,4 +1,4 @@
-"""Makes the pins of a project hold, or replaces each with the nearest version that can be had if the user allows it."""
+"""Satisfies a project's pinned versions, or with `--nearest-versions` replaces each unavailable one by the nearest."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ ALTERNATIVES_MAX = 12
 
 
 class PinnedVersions:
-    """Adds the requirements that are not optional to a search. `nearest` is `--nearest-versions`.
+    """Adds the non-optional requirements to a search. `nearest` is `--nearest-versions`.
 
-    A `buildable` requirement is added only if it fits.
+    A `buildable` requirement is skipped if it conflicts, because the job can build that package from source.
     """
 
     def __init__(
@@ -34,10 +34,7 @@ class PinnedVersions:
         self._nearest = nearest
 
     def grant(self) -> None:
-        """Add all requirements to the search.
-
-        Raises UnmetPin, or MissingPackage if no version of a required package fits.
-        """
+        """Add all requirements to the search. Raises UnmetPin, or MissingPackage if no version of a package fits."""
         requirements = list(self._requirements.values())
         for one in requirements:
             if one.need == "required" and one.name not in self._buildable and not self.usable_builds(one.name):
@@ -46,7 +43,7 @@ class PinnedVersions:
                 raise error(what, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
         if self._search.grant_all([self._exact_wish(one) for one in requirements]):
             return
-        if self._nearest:  # no pin may keep a package out that the job cannot run without
+        if self._nearest:  # add required packages first, so that no pin can exclude one
             required = [Wish(one.name, [one.name]) for one in requirements if one.need == "required"]
             self._grant_or_raise([wish for wish in required if wish.name not in self._buildable])
             self._search.grant_what_fits([wish for wish in required if self.usable_builds(wish.name)])
@@ -78,7 +75,7 @@ class PinnedVersions:
         return Wish(one.name, [one.spec] if exists else [], one.need != "constraint")
 
     def _flexible_wish(self, one: Requirement) -> Wish:
-        """Return a wish for the pinned version that accepts another build if the named one is unavailable.
+        """Return a request for the pinned version that accepts another build if the named one is unavailable.
 
         With `--nearest-versions`, it also accepts other versions.
         """
@@ -86,7 +83,7 @@ class PinnedVersions:
         specs = [one.spec] if "*" in one.build else list(dict.fromkeys([one.spec, one.version_spec]))
         if one.need != "constraint" or self._nearest:
             specs = [spec for spec in specs if any(build.matches(spec) for build in builds)]
-        # The solver knows best which system library fits the other packages.
+        # The solver chooses the version of a system library that is not required, to fit the other packages.
         if self._nearest and one.version and not (is_system_package(one.name) and one.need != "required"):
             specs += [f"{one.name} =={version}" for version in nearest_versions(one, builds)[:ALTERNATIVES_MAX]]
         if self._nearest and builds and not is_system_package(one.name):
@@ -138,9 +135,12 @@ class PinnedVersions:
 
 
 def nearest_versions(pin: Requirement, builds: Sequence[Build]) -> list[str]:
-    """Return the versions of `builds`, the nearest to the pin first. A version is nearer the later it differs from the
-    pin, and the less it differs there. Of two that are equally near, the later one comes first, since it has all that
-    the pinned one has. For an interpreter, only the nearest version of each other minor version is listed."""
+    """Return the versions of `builds`, ordered by distance from the pin.
+
+    A version is nearer if it shares more leading components with the pin, and then if the next differs less. The newer
+    version wins a tie, because it has all features of the pinned one. For an interpreter, only the three nearest
+    versions and the nearest of each minor version are listed.
+    """
     first_version = re.search(r"\d[\w.]*", pin.version)
     wanted = _numbers_of(first_version[0] if first_version else "")
 

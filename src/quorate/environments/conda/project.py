@@ -28,13 +28,13 @@ R_FILES = ("renv.lock", _PACKRAT, "install.R", "install.r", "DESCRIPTION", "runt
 class CondaProject(NamedTuple):
     """The conda environment and the language-specific files that a project declares.
 
-    `files_read` are the files that this package takes care of. `python_source` is the environment file, if it governs
-    Python. Then `python` is its specification of the version, such as `3.8.*`, `==3.8.5`, `>=3.7` or nothing, and
-    `pip_sections` has the lines for pip of each environment file. Their paths are relative to that file's folder.
+    `files_read` lists all these files. `python_source` is the environment file, if it defines the Python environment.
+    In that case `python` is its version specification, such as `3.8.*`, `==3.8.5`, `>=3.7` or empty, and `pip_sections`
+    has the pip lines of each environment file. Paths in those lines are relative to that file.
 
     `language_files` has the files that only one language reads, such as renv.lock, by the name of that language. They
-    are parsed only for a job with such code, so that a fault in them does not stop other jobs. `folder` is the nearest
-    folder that was searched, and `step_paths` names the job's files that are steps.
+    are parsed only for a job with such code, so that an error in them does not stop other jobs. `folder` is the nearest
+    directory that was searched, and `step_paths` names the job's files that are steps.
     """
 
     files_read: tuple[Path, ...] = ()
@@ -89,7 +89,7 @@ def read_conda_project(folders: Sequence[Path], options: VersionOptions) -> Cond
 
 
 def _list_files(folder: Path) -> dict[str, Path]:
-    """Return the files of the folder and of its folders for Binder by name. Those of the folder itself win."""
+    """Return the environment files in a directory and its Binder subdirectories by name. The directory's own win."""
     files: dict[str, Path] = {}
     for subfolder in ("", *BINDER_FOLDERS):
         if not subfolder or os.path.isdir(folder / subfolder):
@@ -123,9 +123,9 @@ def _merge_files(files: Sequence[EnvironmentFile]) -> EnvironmentFile | None:
 
 
 def _governs_python(environment: EnvironmentFile) -> bool:
-    """Return whether the environment file decides on Python and its packages.
+    """Return whether the environment file determines Python and its packages.
 
-    A file with only R and programs does not. Any other package is assumed to be for Python.
+    A file with only R packages and programs does not. Any other package is assumed to be for Python.
     """
     names = [one.name for one in environment.requirements]
     if environment.pip_lines or PYTHON in names:
@@ -145,7 +145,8 @@ def is_for_r(chosen: Path) -> bool:
 
 def find_r_files(files: dict[str, Path]) -> tuple[Path, ...]:
     """Return those of a directory's `files`, which are given by name, that declare R or its packages."""
-    names = [Path(name).name for name in R_FILES if name != _PACKRAT or "renv.lock" not in files]  # renv replaced it
+    # renv supersedes packrat
+    names = [Path(name).name for name in R_FILES if name != _PACKRAT or "renv.lock" not in files]
     return tuple(files[name] for name in names if name in files and _is_r_file(files[name]))
 
 

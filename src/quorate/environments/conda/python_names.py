@@ -45,7 +45,7 @@ _ON_PYPI = {conda: pypi for pypi, conda in _ON_CONDA_FORGE.items()} | {
     "pytorch-cpu": "torch",
 }
 _SPLIT_LATER = ("geopandas", "matplotlib", "nbconvert", "seaborn")
-"""The old versions of these exist only under the plain name, which also has the optional parts of the new ones."""
+"""Packages that conda-forge later split into a core and optional parts. Old versions have only the plain name."""
 
 
 def pypi_name(conda_name: str) -> str:

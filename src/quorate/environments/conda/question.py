@@ -23,29 +23,27 @@ class NamedChannels(msgspec.Struct, frozen=True):
 
 
 class UnusableChannel(UnmetPin):
-    """A job cannot get what conda would take from a channel. With `--nearest-versions`, conda-forge replaces it."""
+    """A package cannot be taken from the channel that conda would use. `--nearest-versions` uses conda-forge
+    instead."""
 
     def __init__(self, cause: str, source: str, fix: str) -> None:
         super().__init__(cause, field=source, fix=Fix(f"{fix}, or add ", NEAREST, " to use only conda-forge"))
 
 
 class Question(msgspec.Struct, frozen=True):
-    """The input of the conda solver.
+    """The input of the conda solver, with one requirement for each package name.
 
-    There is one requirement for each name. `python_if_brought` is the version that Python must have if another package
-    needs it. `times_s` has, by interpreter, the time whose versions are taken where nothing is pinned.
-
-    `may_be_foreign` says that the requirements are an export of an environment that may have had Anaconda's builds.
-    With `is_explicit`, they name the exact files of a working environment. `recorded_r` has the minor version of R that
-    saved each notebook, by its path.
-
-    A `buildable` package may be left out, because the job can build it. The `excluded` ones are never taken, also not
-    as dependencies. Those among them that are `built` get their system libraries and the tools for building. With
-    `has_compilers`, the job itself gets compilers. With `has_tools`, only its builds of Python packages get them.
-    A package in `accepts_later` is taken even if conda-forge got it only long after the date.
-
-    `channels` is unset if the project names none that conda-forge does not stand for, so it keeps its stored answers.
-    So is `preferred` if there are no installed versions to keep.
+    - `python_if_brought`: the version that Python must have if another package depends on it.
+    - `times_s`: for each interpreter, the date whose versions are used for unpinned packages.
+    - `may_be_foreign`: the requirements were exported from an environment that may have had Anaconda's builds.
+    - `is_explicit`: the requirements name the exact files of a working environment.
+    - `recorded_r`: the minor version of R that saved each notebook, by path.
+    - `buildable`: packages that may be left out, because the job can build them from source.
+    - `excluded`: packages that are never taken from a channel, not even as dependencies.
+    - `built`: the excluded packages whose system libraries and build tools are needed.
+    - `has_compilers`: the job itself gets compilers. `has_tools`: only its builds of Python packages get them.
+    - `accepts_later`: packages that are taken even if conda-forge added them long after the date.
+    - `channels`, `preferred`: unset if there is only conda-forge, or no installed version, to keep old cache keys.
     """
 
     requirements: tuple[Requirement, ...]
@@ -67,7 +65,7 @@ class Question(msgspec.Struct, frozen=True):
 
 
 class ChangedPin(msgspec.Struct, frozen=True):
-    """A `pin` that has given way to another `version`. That is empty if the package is left out."""
+    """A `pin` that was replaced by another `version`. `version` is empty if the package was left out."""
 
     pin: Requirement
     version: str
@@ -76,13 +74,13 @@ class ChangedPin(msgspec.Struct, frozen=True):
 class Answer(msgspec.Struct, frozen=True):
     """The packages that the conda solver has chosen.
 
-    `for_python` names the packages that are for Python, and `unfitting` the optional ones that exist but were left out.
-    `released_s` says when conda-forge first had the chosen version of each package that was asked for. With
-    `has_other_builds`, some build that a pin names was not taken.
+    `for_python` names the Python packages, and `unfitting` the optional packages that exist but were left out.
+    `released_s` is the time when conda-forge first had the chosen version of each requested package. `has_other_builds`
+    means that a build that a pin names was replaced by another.
 
-    `unmet` are the buildable packages that were left out, and `too_late` those of them that conda-forge got only long
-    after the date. `tools` are the further packages that builds need, and `r_depends` has the R packages on which each
-    chosen one depends directly.
+    `unmet` are the buildable packages that were left out, and `too_late` those among them that conda-forge added long
+    after the date. `tools` are the additional packages that builds from source need. `r_depends` maps each chosen R
+    package to its direct R dependencies.
     """
 
     packages: tuple[CondaPackage, ...]

@@ -1,4 +1,4 @@
-"""Reads the DESCRIPTION of an R package, and the names of git repositories as the package remotes writes them."""
+"""Parses the DESCRIPTION file of an R package, and git references in the syntax of the R package `remotes`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _BASE = "base compiler datasets graphics grDevices grid methods parallel splines
 BASE_PACKAGES = frozenset(_BASE.split())
 """These are part of r-base. conda-forge has the recommended packages, such as MASS, as packages of their own."""
 OPTIONAL_MARK = "?"
-"""It follows the name of a package that a run has only probed for. The job does without it if it cannot be had."""
+"""The suffix for a package name that a run only tested for. The job runs without the package if it is unavailable."""
 GIT_HOSTS = {"github.com": "github", "gitlab.com": "gitlab", "bitbucket.org": "bitbucket"}
 _DEPENDENCY = re.compile(r"(?P<name>[\w.]+)(?:\((?P<version>[<>=]=?r?\d[\d.-]*)\))?", re.ASCII)
 _PART = r"\w[\w.-]*"
@@ -30,14 +30,14 @@ _REMOTE = re.compile(
 
 
 class SourceWish(msgspec.Struct, frozen=True):
-    """Where the source of an R package is. The fields are those of a `SourceArchive`, but may be left open.
+    """A request for the source of an R package. The fields are those of a `SourceArchive`, but may be empty.
 
-    A package of CRAN without a `version` may also be on Bioconductor. With `is_binding`, conda-forge's package of that
-    name does not count. An `obstacle` says why the source cannot be had. `release` is that of Bioconductor.
+    A CRAN package without a `version` is also searched on Bioconductor, whose release is `release`. `is_binding`
+    forbids using conda-forge's package of that name instead. `obstacle` explains why the source is unavailable.
 
-    `addresses` has the repositories or the file that a lock records, each with its name for messages. `recorded` is
-    such a name, unless they seem to be mirrors of CRAN. A wish that `is_installed` comes from the user's library, and
-    may give way.
+    `addresses` maps the repository or file URLs in the project's lock file to their names for messages. `recorded` is
+    such a name, or empty if they seem to be CRAN mirrors. `is_installed` means that the request comes from the user's R
+    library, and may be dropped if it cannot be met.
     """
 
     package: str
@@ -58,7 +58,7 @@ def read_fields(text: str) -> dict[str, str]:
 
 
 def list_dependencies(fields: Mapping[str, str], keys: Sequence[str], source: str) -> dict[str, str]:
-    """Return the bound on the version of each package in these fields, also of R. Raises InvalidField."""
+    """Return the version bound of each dependency, including R, in the fields `keys`. Raises InvalidField."""
     found: dict[str, str] = {}
     for entry in filter(None, (entry for key in keys for entry in _split_list(fields.get(key, "")))):
         if not (parts := _DEPENDENCY.fullmatch(entry)):
@@ -77,9 +77,9 @@ def list_remotes(fields: Mapping[str, str]) -> Iterator[SourceWish]:
 
 
 def parse_remote(text: str, kind: str = "github") -> SourceWish:
-    """Return the binding wish for a text such as OWNER/REPOSITORY/FOLDER@COMMIT.
+    """Parse a git reference such as OWNER/REPOSITORY/DIRECTORY@COMMIT into a request with `is_binding` set.
 
-    As in renv, a colon may set the folder apart. On GitLab only a colon does, because groups may be nested.
+    As in renv, a colon may precede the directory. On GitLab the colon is required, because groups may be nested.
     """
     found = _REMOTE.fullmatch(text)
     origin = (GIT_HOSTS.get(found["host"]) if found["host"] else found["kind"] or kind) if found else None

@@ -1,4 +1,4 @@
-"""Finds the source of an R package, pins it by its hash, and reads what it depends on."""
+"""Finds the source archive of an R package, locks it by its hash, and reads its dependencies."""
 
 from __future__ import annotations
 
@@ -39,9 +39,9 @@ _SUBMODULES = ".gitmodules"
 
 
 class FoundSource(msgspec.Struct, frozen=True):
-    """A pinned source. `depends` has the bound on the version of each package that it needs, and `remotes` says where
-    its author takes some of them from. `published` is the day of its release or of its commit. If it is not from the
-    recorded place, `detour` says why."""
+    """A source archive that is locked by its hash. `depends` has the version bound of each dependency, and `remotes`
+    the git repositories that its author names for them. `published` is the day of its release or commit. If it does not
+    come from the place that the project recorded, `detour` gives the reason."""
 
     archive: SourceArchive
     depends: dict[str, str]
@@ -52,10 +52,7 @@ class FoundSource(msgspec.Struct, frozen=True):
 
 
 class SourceFinder:
-    """Finds sources for one version of R, and as of a `day` if there is one.
-
-    What it has found once, it finds again without a network.
-    """
+    """Finds sources for one version of R, optionally as of a `day`. Results are cached for use without a network."""
 
     def __init__(self, files: PackageFiles, r_version: str, day: str = "") -> None:
         self._day = day
@@ -87,12 +84,12 @@ class SourceFinder:
             found = await (
                 self._choose_version(place, wish, bound) if place.origin == "cran" else self._pin(place, wish)
             )
-        if not (found.detour and wish.is_binding):  # the right source may be back tomorrow
+        if not (found.detour and wish.is_binding):  # do not cache a substitute for a required source
             store_json(stored, found)
         return found
 
     def _list_places(self, wish: SourceWish) -> Iterator[SourcePlace]:
-        """Yield where one version may be, in the one order of sources: commit, recorded address, CRAN, Bioconductor."""
+        """Yield the places that may have a version, in search order: commit, recorded URL, CRAN, Bioconductor."""
         place = SourcePlace("cran", wish.package, wish.version, "")
         bioconductor = place._replace(origin="bioconductor", reference=wish.release or self.release)
         addresses = [place._replace(origin="address", reference=one) for one in wish.addresses]
@@ -104,10 +101,10 @@ class SourceFinder:
             yield from addresses
         yield place
         yield bioconductor
-        yield from addresses  # a seeming mirror comes last, because readers can only ask CRAN itself
+        yield from addresses  # a likely mirror comes last, because other people can only use CRAN itself
 
     async def _pin_first(self, wish: SourceWish) -> FoundSource:
-        """Return the source from the first place that has it. Raises the fault of the recorded place if none has."""
+        """Return the source from the first place that has it. If none has, raise the error of the first place."""
         faults: list[MissingPackage] = []
         for place in dict.fromkeys(self._list_places(wish)):
             try:
@@ -120,7 +117,7 @@ class SourceFinder:
             if faults and (wish.recorded or place.origin != "address"):
                 return replace(found, detour=faults[0].message)
             if not (wish.addresses or wish.reference):
-                return replace(found, detour=wish.recorded)  # it has a name, but no address
+                return replace(found, detour=wish.recorded)  # the lock names a repository, but no URL
             return found
         raise faults[0]
 
@@ -144,7 +141,7 @@ class SourceFinder:
                     return SourcePlace("bioconductor", name, version, release)
         except MissingPackage as fault:
             unreachable = fault
-        # CRAN has archived many packages that old papers use, and lists them only in their directories.
+        # CRAN has archived many packages that old papers use. They appear only in its directory listings.
         if versions := await self._list_archive(name):
             return SourcePlace("cran", name, versions[0], "")
         raise unreachable or MissingPackage(
@@ -159,9 +156,9 @@ class SourceFinder:
         return sorted(set(versions), key=lambda one: (_split_version(one), one), reverse=True)
 
     async def _choose_version(self, newest: SourcePlace, wish: SourceWish, bound: str) -> FoundSource:
-        """Return the last version of the day that needs no later R. Without one, the build says what it needs.
+        """Return the newest version as of the day that supports this R, or if none does, one whose build will fail.
 
-        If the `bound` allows no version of the day, the first later one is taken.
+        If the `bound` allows no version from up to that day, the first later version is taken.
         """
         pinned: dict[str, FoundSource] = {}
 
@@ -173,7 +170,7 @@ class SourceFinder:
             return found
         listed = dict.fromkeys([newest.version, *await self._list_archive(wish.package)])
         versions = [version for version in listed if allows_version(bound, version)] or [newest.version]
-        # The dates in a listing are those of the mirror's copies, so the sources themselves are bisected.
+        # A mirror's listing shows when it copied the files, so bisect by the dates inside the archives.
         first, last = 0, len(versions) - 1 if self._day else 0
         while first < last:
             middle = (first + last) // 2
@@ -187,7 +184,8 @@ class SourceFinder:
         return _split_version(found.depends.get("R", "")) <= self._r_version
 
     async def _read_index(self, origin: SourceOrigin, top: str) -> dict[str, str]:
-        """Return the newest version of each package of a repository. The first entry of a package counts."""
+        """Return the newest version of each package in a repository. If a package has several entries, use the
+        first."""
         if top not in self._indexes:
             content = await self._read(origin, f"{top}src/contrib/PACKAGES.gz")
             text = b""
@@ -203,7 +201,7 @@ class SourceFinder:
             return target.read_bytes() if await self._download(origin, [path], target, INDEX_BYTES_MAX) else b""
 
     async def _download(self, origin: SourceOrigin, paths: list[str], target: Path, bytes_max: int) -> bool:
-        """Return whether the mirror has the file. Raises MissingPackage if it does not answer."""
+        """Download a file, and return whether the mirror has it. Raises MissingPackage if the mirror fails."""
         if origin in self._unreachable:
             raise self._unreachable[origin]
         try:
@@ -214,12 +212,12 @@ class SourceFinder:
             return not fault
         fix = f"check the network, or set {MIRROR_VARIABLES[origin]} to a mirror"
         failure = MissingPackage(f"{ORIGIN_TITLES[origin]} cannot be reached ({fault})", fix=fix)
-        if fault.startswith((NO_ANSWER, BUSY)):  # or each package would wait for it again
+        if fault.startswith((NO_ANSWER, BUSY)):  # so that later packages fail without waiting
             self._unreachable[origin] = failure
         raise failure
 
     async def _download_source(self, place: SourcePlace, title: str, target: Path) -> bool:
-        """Return whether the place has the source. The `reference` of a recorded address is that address."""
+        """Download a source, and return whether the place has it. For origin `address`, `reference` is the URL."""
         if place.origin != "address":
             return await self._download(place.origin, source_archives.list_paths(place), target, SOURCE_BYTES_MAX)
         address = place.reference
@@ -235,7 +233,7 @@ class SourceFinder:
 
     async def _pin(self, place: SourcePlace, wish: SourceWish) -> FoundSource:
         is_recorded = place.origin == "address"
-        reference = "" if is_recorded else place.reference  # an address may be private, so no lock has it
+        reference = "" if is_recorded else place.reference  # a URL may be private, so the job's lock omits it
         title = (
             wish.addresses[place.reference] if is_recorded else f"{ORIGIN_TITLES[place.origin]} {reference}".rstrip()
         )
@@ -248,7 +246,7 @@ class SourceFinder:
                 raise MissingPackage(said, fix="correct its version or its source")
             _require_whole(path, title)
             fields, commit = _read_description(path, subfolder, title)
-            if repository and commit not in ("", named):  # the archive of a branch has other bytes than its commit's
+            if repository and commit not in ("", named):  # a branch's archive differs from its commit's archive
                 return await self._pin(place._replace(reference=f"{repository}/{commit}"), wish)
             found = (fields.get("Package", ""), fields.get("Version", ""))
             if place.package.lower() not in ("", found[0].lower()) or place.version not in ("", found[1]):
@@ -264,7 +262,7 @@ class SourceFinder:
 
 
 async def download_recorded(address: str, paths: list[str], target: Path, bytes_max: int) -> str:
-    """Write the first of these files below an address of a lock to `target`. Return why that failed, or nothing."""
+    """Download the first existing one of `paths` below a lock file's URL to `target`. Return the error, or ""."""
     if not address.startswith(("http://", "https://")):
         return "it is not on the web"
     for path in paths:
@@ -272,7 +270,7 @@ async def download_recorded(address: str, paths: list[str], target: Path, bytes_
             fault = await conda.download_address(f"{address.rstrip('/')}/{path}".rstrip("/"), target, bytes_max)
         except (QuorateError, OSError, ValueError):
             return "the download failed"
-        if not re.search(r"\b40[34]\b", fault):  # object stores answer 403 for a file that they lack
+        if not re.search(r"\b40[34]\b", fault):  # object stores return 403 for a missing file
             return fault
     return NOT_FOUND
 
@@ -282,7 +280,7 @@ def _split_version(version: str) -> list[int]:
 
 
 def _require_whole(path: Path, title: str) -> None:
-    """A damaged source must not be pinned, because it would fail even after its mirror is repaired."""
+    """Reject a truncated archive. If its hash were locked, the job would fail even after the mirror is repaired."""
     try:
         with suppress(gzip.BadGzipFile), gzip.open(path) as file:  # another kind of file is reported later
             file.seek(UNPACKED_BYTES_MAX)
@@ -291,9 +289,9 @@ def _require_whole(path: Path, title: str) -> None:
 
 
 def _read_description(path: Path, folder: str, title: str) -> tuple[dict[str, str], str]:
-    """Return the fields of a source's DESCRIPTION, and the commit that `git archive` has noted in it, if any.
+    """Return the fields of an archive's DESCRIPTION, and the commit id that `git archive` stored in it, if any.
 
-    A file of submodules counts as a field. git puts it before DESCRIPTION.
+    If the archive has a .gitmodules file, which git puts before DESCRIPTION, that name is added as an empty field.
     """
     fields = {}
     with suppress(tarfile.TarError, OSError, EOFError, zlib.error), tarfile.open(path, "r|gz") as archive:

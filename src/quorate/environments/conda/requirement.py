@@ -15,8 +15,8 @@ PYTHON = "python"
 R_BASE = "r-base"
 UNAVAILABLE_FIX = "do without it, or run that part yourself and let the other steps read its results as data"
 Need = Literal["required", "declared", "optional", "constraint"]
-"""A job cannot run without a `required` package. A `declared` one is in the project's list, so only
-`--nearest-versions` may leave it out. An `optional` one is taken if it fits. A `constraint` installs nothing."""
+"""How much a job needs a package. It cannot run without a `required` one. A `declared` one is in the project's list,
+and only `--nearest-versions` may omit it. An `optional` one is added if it fits. A `constraint` installs nothing."""
 _SPEC = re.compile(r"(?:(?P<channel>\S+)::)?(?P<name>\w[\w.-]*)\s*(?P<rest>[^\[]*)(?:\[(?P<keys>.*)\])?", re.ASCII)
 _TERM = r"[<>=!~]{0,2}[\w.*+!]+"
 _VERSION_AND_BUILD = re.compile(rf"(?P<version>{_TERM}(?:[,|]{_TERM})*)(?:[= ](?P<build>[\w.*+]+))?", re.ASCII)
@@ -25,10 +25,10 @@ _VERSION_AND_BUILD = re.compile(rf"(?P<version>{_TERM}(?:[,|]{_TERM})*)(?:[= ](?
 class Requirement(msgspec.Struct, frozen=True):
     """A request for one conda package.
 
-    `version` is a version specification of conda, such as `==1.0.3` or `3.8.*`. `source` is the file or the line that
-    asks for the package, and `label` is the name that it has there, if that is not `name`. `checksum` is an MD5 or a
-    SHA-256 in hexadecimal. If conda-forge lacks the package, the user is told `if_missing`, unless it is empty. With
-    `is_from_pypi`, the name is that of a Python package, and counts only if it is one on conda-forge too.
+    `version` is a conda version specification, such as `==1.0.3` or `3.8.*`. `source` is the file or line that requests
+    the package, and `label` is its name there, if different. `checksum` is an MD5 or SHA-256 in hexadecimal.
+    `if_missing` is the message for the user if conda-forge lacks the package. `is_from_pypi` means that the name comes
+    from PyPI, so it matches only a Python package on conda-forge.
     """
 
     name: str
@@ -57,7 +57,7 @@ class Requirement(msgspec.Struct, frozen=True):
 
     @property
     def shown(self) -> str:
-        """The name and the version in messages."""
+        """The name and version, as shown in messages."""
         return f"{self.title} {self.format_version(self.version.removeprefix('==').removesuffix('.*'))}".rstrip()
 
     def format_version(self, version: str) -> str:
@@ -105,8 +105,7 @@ def r_requirement(package: str, need: Need, source: str, version: str = "") -> R
 
 
 def merge_requirements(requirements: Iterable[Requirement]) -> dict[str, Requirement]:
-    """Return one requirement for each name, which asks for all that the given ones do. Raises UnmetPin if two of them
-    pin different versions."""
+    """Merge the requirements into one for each name. Raises UnmetPin if two of them pin different versions."""
     merged: dict[str, Requirement] = {}
     for one in requirements:
         merged[one.name] = _merge_pair(merged[one.name], one) if one.name in merged else one

@@ -1,4 +1,4 @@
-"""Builds a solution step by step: a wish is granted if it fits with all that were granted before it."""
+"""Builds a solution step by step. A request (`Wish`) is accepted, or "granted", if it fits all earlier ones."""
 
 from __future__ import annotations
 
@@ -13,14 +13,13 @@ OLDEST_R = "3.5"
 """conda-forge's older builds of R need libraries that only Anaconda's channel has."""
 SUPPORTED = {PYTHON: f"python >={PYTHON_VERSIONS[0]},<={PYTHON_VERSIONS[-1]}.999", R_BASE: f"r-base >={OLDEST_R}"}
 _ONLY_CPYTHON = 'python_abi[build="^.*_cp[0-9]+m?u?$"]'
-"""This excludes PyPy and the builds without a GIL, which the wheels of a job do not fit."""
+"""Excludes PyPy and the builds without a GIL, which are incompatible with a job's wheels."""
 
 
 class Wish(NamedTuple):
-    """A request for one package, with alternative specifications.
+    """A request for one package. `specs` are the acceptable specifications, the best first.
 
-    `specs` are the specifications that would do, the best first. Without `installs`, the wish only constrains the
-    package in case another one needs it.
+    Without `installs`, the request only constrains the package in case another package depends on it.
     """
 
     name: str
@@ -29,9 +28,9 @@ class Wish(NamedTuple):
 
 
 class Search:
-    """A solution that grows as wishes are granted.
+    """A solution that grows as requests are accepted.
 
-    `solution` has the builds that meet all wishes granted so far, and `roots` the packages that they install.
+    `solution` has the builds that satisfy all requests so far, and `roots` the packages that were requested directly.
     """
 
     def __init__(self, channel: CondaForge, fixed: Sequence[Build] = (), *, has_python_2: bool = False) -> None:
@@ -44,9 +43,9 @@ class Search:
         self._constraints = [*self.supported.values(), _ONLY_CPYTHON]
 
     def grant_all(self, wishes: Sequence[Wish], unbounded: str = "") -> bool:
-        """Grant the best specification of every wish, or change nothing and return False.
+        """Accept the best specification of every request, or change nothing and return False.
 
-        The package `unbounded` loses the upper bound that a date has given it.
+        Any upper bound that a date has put on the package `unbounded` is removed.
         """
         if not all(wish.specs for wish in wishes):
             return False
@@ -64,9 +63,9 @@ class Search:
         return True
 
     def grant_each(self, wishes: Sequence[Wish]) -> Iterator[Wish]:
-        """Grant the wishes in order, and yield those for which no specification fits.
+        """Accept the requests in order, and yield those for which no specification fits.
 
-        The list is bisected, so finding a few conflicts takes only a few solves.
+        The list is bisected, so finding a few conflicts takes only a few runs of the solver.
         """
         if len(wishes) == 1:
             if not any(self.grant_all([wishes[0]._replace(specs=[spec])]) for spec in wishes[0].specs):
@@ -76,7 +75,7 @@ class Search:
             yield from self.grant_each(wishes[len(wishes) // 2 :])
 
     def grant_what_fits(self, wishes: Sequence[Wish]) -> list[str]:
-        """Grant each wish that fits, and return the names of the packages whose wishes do not."""
+        """Accept each request that fits, and return the package names of the others."""
         impossible = [wish.name for wish in wishes if not wish.specs]
         return impossible + [wish.name for wish in self.grant_each([wish for wish in wishes if wish.specs])]
 

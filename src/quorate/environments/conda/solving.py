@@ -1,4 +1,4 @@
-"""Solves a conda question, in this order of priority: pins, a notebook's R, the date, optional packages."""
+"""Chooses conda packages. In order of priority, it follows pins, a notebook's R, the date and optional packages."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _FOR_BINDINGS = (PYTHON, "python_abi", "numpy", "packaging", "setuptools")
 
 _COMPILERS = (C_COMPILER, "gxx_impl_linux-64", "gfortran_impl_linux-64", "make")
 _USUAL_TOOLS = ("gcc", "gxx", "gfortran", "binutils", "pkg-config", "diffutils", "findutils", "gawk", "tar", "zlib")
-"""The first four have the usual names of the programs. `configure` scripts take the others for granted."""
+"""The first four provide the usual program names, such as `gcc`. `configure` scripts assume that the others exist."""
 _PACKAGE_WITH_HEADERS = {
     "libexpat": "expat",
     "libfreetype": "freetype",
@@ -62,7 +62,7 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
         answer = _solve_with(open_channels(named, note), question)
         require_installable((*answer.packages, *answer.tools), named.source)
         return answer
-    except (UnusableChannel, WorldError):  # earlier releases ran such a command without asking bioconda
+    except (UnusableChannel, WorldError):  # earlier releases ran such a command without bioconda
         if not question.nearest:
             raise
     answer = _solve_with(CondaForge(note), question)
@@ -115,14 +115,14 @@ class _Solver:
                 dated.bound_packages(name, [one.name for one in self._packages_for(name)])
         if self._question.nearest and R_BASE not in self._dated:
             bound_by_pins(search, [one.name for one in firm if one.is_exact])
-        # MKL is large, and chooses its code by the processor's vendor.
+        # Prefer OpenBLAS, because MKL is large and selects its code by the processor's vendor.
         if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
             search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
         for name in sorted(search.solution):
             add_linked_libraries(search, name)
         if self._question.built:
             add_system_libraries(search, self._question.built)
-        if self._question.has_tools:  # what the compilers write is linked with these
+        if self._question.has_tools:  # compiled code links against these
             search.grant_what_fits([Wish(name, [name]) for name in _RUNTIME_LIBRARIES])
         if "fontconfig" in search.solution and not any(name.startswith("font-") for name in search.solution):
             # Old builds rely on the system's fonts. A job has none, so each letter of a figure would be an empty box.
@@ -179,9 +179,9 @@ class _Solver:
             yield from list_too_late(self._channel, unpinned, r_spec, question.times_s[R_BASE])
 
     def _match_pypi_names(self, requirements: Sequence[Requirement]) -> Iterator[Requirement]:
-        """Yield the requirements, with names from PyPI respelled as conda-forge has them.
+        """Yield the requirements, with PyPI names converted to conda-forge's spelling.
 
-        PyPI treats `-` and `_` as equal, and conda does not. A PyPI name that is no Python package on conda-forge is
+        PyPI treats `-` and `_` as equal, and conda does not. A PyPI name that is not a Python package on conda-forge is
         dropped unless it is required, because it may belong to a C library there.
         """
         names = {one.name for one in requirements}
@@ -197,7 +197,8 @@ class _Solver:
     def _lacks_system_packages(self) -> bool:
         """Return whether conda-forge lacks a build of a system package that the project declares.
 
-        If an export lists both conda-forge and Anaconda's channels, only this shows whose builds it had.
+        If an export lists both conda-forge and Anaconda's channels, this is the only sign that it had Anaconda's
+        builds.
         """
         pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
         return not all(map(self._channel.has_build, pins))
@@ -229,9 +230,9 @@ class _Solver:
         return allowed or [self._search.solution[interpreter]]
 
     def _choose_recorded_r(self, pins: PinnedVersions) -> bool:
-        """Pin R to the first notebook's version, or to the next one that has the packages that the code names.
+        """Pin R to the first notebook's version, or to the next newer one that has the packages that the code names.
 
-        Returns whether a version was pinned.
+        Return whether a version was pinned.
         """
         recorded = _split_minor(next(iter(self._question.recorded_r.values())))
         minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
@@ -339,7 +340,7 @@ def add_compilers(search: Search) -> None:
         said = "conda-forge has no compilers that fit the other packages"
         raise MissingPackage(said, field="dependencies", fix="remove the pins of libgcc and libstdcxx")
     r_base = search.solution.get(R_BASE)
-    # From version 14 on, gcc refuses what much old C code does, such as calling an undeclared function.
+    # From version 14 on, gcc rejects constructs that are common in old C code, such as calls of undeclared functions.
     if not r_base or tuple(map(int, r_base.minor.split("."))) < _R_WITH_C23:
         search.grant_all([Wish(C_COMPILER, [f"{C_COMPILER} <14"])])
     headers = [name for library, name in _PACKAGE_WITH_HEADERS.items() if library in search.solution]
@@ -353,7 +354,8 @@ def add_compilers(search: Search) -> None:
 
 
 def add_system_libraries(search: Search, built: Sequence[str]) -> None:
-    """Add the libraries of conda-forge's newest builds of these R packages. CRAN names them only in prose."""
+    """Add the system libraries that conda-forge's newest builds of these R packages use. CRAN lists them only in
+    prose."""
     _keep_interpreters(search)
     search.channel.load(built)
     newest = (builds[-1] for builds in map(search.channel.builds_of, built) if builds)
