@@ -97,16 +97,16 @@ class RBounds:
 def add_linked_libraries(search: Search, name: str) -> None:
     """Limit an old build's libraries to the versions that it was linked with, or else upgrade it if it is for R."""
     build = search.solution.get(name)
-    if not build or search.grant_all(_wish_for_libraries(search, build)) or build.interpreter != R_BASE:
+    if not build or search.grant_all(_library_requests(search, build)) or build.interpreter != R_BASE:
         return
     for later in search.channel.builds_of(name):
         if later.order > build.order and later.runs_on(search.solution[R_BASE]):
-            wish = Wish(name, [f"{name} =={later.version}"], installs=False)
-            if search.grant_all([wish, *_wish_for_libraries(search, later)], unbounded=name):
+            request = Wish(name, [f"{name} =={later.version}"], installs=False)
+            if search.grant_all([request, *_library_requests(search, later)], unbounded=name):
                 return
 
 
-def _wish_for_libraries(search: Search, build: Build) -> list[Wish]:
+def _library_requests(search: Search, build: Build) -> list[Wish]:
     specs = {name: _LOADABLE[spec] for name, spec in build.depends if spec in _LOADABLE}
     if "icu" in specs and build.interpreter == R_BASE:  # builds of the same day may link different versions
         library = run_blocking(_read_file(search, build, r"libs/[^/]+\.so", LIBRARY_BYTES_MAX))
@@ -122,8 +122,8 @@ async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int)
     """
     try:
         path = await NativeStore().files.fetch(search.channel.describe(build))
-    except NotFetched as fault:
-        if not fault.is_missing:
+    except NotFetched as error:
+        if not error.is_missing:
             raise
         return b""
     with suppress(QuorateError, *DAMAGE):

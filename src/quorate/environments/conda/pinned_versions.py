@@ -38,15 +38,15 @@ class PinnedVersions:
         requirements = list(self._requirements.values())
         for one in requirements:
             if one.need == "required" and one.name not in self._buildable and not self.usable_builds(one.name):
-                what = one.if_missing or f"{self._title} has no package {one.name}"
+                message = one.if_missing or f"{self._title} has no package {one.name}"
                 error = UnmetPin if one.version else MissingPackage
-                raise error(what, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
-        if self._search.grant_all([self._exact_wish(one) for one in requirements]):
+                raise error(message, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
+        if self._search.grant_all([self._exact_request(one) for one in requirements]):
             return
         if self._nearest:  # add required packages first, so that no pin can exclude one
             required = [Wish(one.name, [one.name]) for one in requirements if one.need == "required"]
-            self._grant_or_raise([wish for wish in required if wish.name not in self._buildable])
-            self._search.grant_what_fits([wish for wish in required if self.usable_builds(wish.name)])
+            self._grant_or_raise([want for want in required if want.name not in self._buildable])
+            self._search.grant_what_fits([want for want in required if self.usable_builds(want.name)])
         self._grant_stage([one for one in requirements if one.name in (PYTHON, R_BASE)])
         packages = [one for one in requirements if one.name not in (PYTHON, R_BASE)]
         self._grant_stage(sorted(packages, key=lambda one: (is_system_package(one.name), one.need != "required")))
@@ -59,22 +59,22 @@ class PinnedVersions:
         return [build for build in builds if name not in supported or build.matches(supported[name])]
 
     def _grant_stage(self, requirements: Sequence[Requirement]) -> None:
-        wishes = [self._flexible_wish(one) for one in requirements]
-        firm = [wish for wish in wishes if not self._nearest and wish.name not in self._buildable]
-        if lacking := [self._requirements[wish.name] for wish in firm if not wish.specs and wish.installs]:
+        wants = [self._flexible_request(one) for one in requirements]
+        firm = [want for want in wants if not self._nearest and want.name not in self._buildable]
+        if lacking := [self._requirements[want.name] for want in firm if not want.specs and want.installs]:
             raise self._explain(lacking[0], lacking[1:])
         self._grant_or_raise(firm)
-        self._search.grant_what_fits([wish for wish in wishes if wish not in firm])
+        self._search.grant_what_fits([want for want in wants if want not in firm])
 
-    def _grant_or_raise(self, wishes: Sequence[Wish]) -> None:
-        for wish in self._search.grant_each(wishes):
-            raise self._explain(self._requirements[wish.name], ())
+    def _grant_or_raise(self, wants: Sequence[Wish]) -> None:
+        for want in self._search.grant_each(wants):
+            raise self._explain(self._requirements[want.name], ())
 
-    def _exact_wish(self, one: Requirement) -> Wish:
+    def _exact_request(self, one: Requirement) -> Wish:
         exists = one.need == "constraint" or any(build.matches(one.spec) for build in self.usable_builds(one.name))
         return Wish(one.name, [one.spec] if exists else [], one.need != "constraint")
 
-    def _flexible_wish(self, one: Requirement) -> Wish:
+    def _flexible_request(self, one: Requirement) -> Wish:
         """Return a request for the pinned version that accepts another build if the named one is unavailable.
 
         With `--nearest-versions`, it also accepts other versions.
@@ -114,24 +114,24 @@ class PinnedVersions:
         minors = {build.minor for build in builds}
         fix = Fix("add ", NEAREST, " to accept the nearest available versions, or change the pins")
         if any(build.matches(one.spec if "*" in one.build else one.version_spec) for build in builds):
-            what = f"{self._title} has {one.shown}, but no build of it fits the other packages and a job's machine"
+            message = f"{self._title} has {one.shown}, but no build of it fits the other packages and a job's machine"
         elif one.name == PYTHON and not any(minor in one.version for minor in (*PYTHON_VERSIONS, *minors)):
-            what = f"a job cannot run {one.shown}, only {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
+            message = f"a job cannot run {one.shown}, only {PYTHON_VERSIONS[0]} to {PYTHON_VERSIONS[-1]}"
         elif one.name == R_BASE and one.is_exact and _numbers_of(one.version) < _numbers_of(OLDEST_R):
-            what = f"a job cannot run {one.shown}, only {OLDEST_R} and later"
+            message = f"a job cannot run {one.shown}, only {OLDEST_R} and later"
         elif builds:
             wanted = f"{one.shown} {one.build}" if "*" in one.build else one.shown
             nearest = ", ".join(map(one.format_version, nearest_versions(one, builds)[:3]))
-            what = f"{self._title} has no {wanted}{target}; it has {nearest}"
+            message = f"{self._title} has no {wanted}{target}; it has {nearest}"
         else:
-            what = f"{self._title} has no version of {one.title}{target}"
+            message = f"{self._title} has no version of {one.title}{target}"
             if one.need != "required" and not others:
                 fix = Fix("add ", NEAREST, " to run without it, or remove it from the file")
         if others:
-            what += f"; it also lacks {some([other.shown for other in others], 3)}"
+            message += f"; it also lacks {some([other.shown for other in others], 3)}"
         if self._nearest or not any(other.version or other.need == "declared" for other in self._requirements.values()):
-            return MissingPackage(what, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
-        return UnmetPin(what, field=one.source or "dependencies", fix=fix)
+            return MissingPackage(message, field=one.source or "dependencies", fix=UNAVAILABLE_FIX)
+        return UnmetPin(message, field=one.source or "dependencies", fix=fix)
 
 
 def nearest_versions(pin: Requirement, builds: Sequence[Build]) -> list[str]:

@@ -64,67 +64,67 @@ class SourceFinder:
         self._indexes: dict[str, dict[str, str]] = {}
         self._unreachable: dict[str, MissingPackage] = {}
 
-    async def find(self, wish: SourceWish, bound: str = "") -> FoundSource:
+    async def find(self, source: SourceWish, bound: str = "") -> FoundSource:
         """Return the source, if possible of a version within the `bound`. Raises MissingPackage with the cause."""
         mirrors = [os.environ.get(name, "") for name in MIRROR_VARIABLES.values()]
-        key = hashlib.sha256(msgspec.json.encode((wish, bound, self._r_version, self._day, mirrors))).hexdigest()
+        key = hashlib.sha256(msgspec.json.encode((source, bound, self._r_version, self._day, mirrors))).hexdigest()
         stored = cache_folder() / "locks" / f"source-{key}.json"
         with suppress(OSError, msgspec.MsgspecError, UserError):
             found = msgspec.json.decode(stored.read_bytes(), type=FoundSource)
             if self._files.path(found.archive.sha256).exists():  # otherwise its server may have replaced the file
                 return found
-        if wish.obstacle:
-            raise MissingPackage(wish.obstacle, fix="take it from CRAN, Bioconductor, GitHub, GitLab or Bitbucket")
-        if wish.version:
-            found = await self._pin_first(wish)
-        elif wish.reference:
-            found = await self._pin(SourcePlace(wish.origin, wish.package, "", wish.reference), wish)
+        if source.obstacle:
+            raise MissingPackage(source.obstacle, fix="take it from CRAN, Bioconductor, GitHub, GitLab or Bitbucket")
+        if source.version:
+            found = await self._pin_first(source)
+        elif source.reference:
+            found = await self._pin(SourcePlace(source.origin, source.package, "", source.reference), source)
         else:
-            place = await self._locate(wish.package)
+            place = await self._locate(source.package)
             found = await (
-                self._choose_version(place, wish, bound) if place.origin == "cran" else self._pin(place, wish)
+                self._choose_version(place, source, bound) if place.origin == "cran" else self._pin(place, source)
             )
-        if not (found.detour and wish.is_binding):  # do not cache a substitute for a required source
+        if not (found.detour and source.is_binding):  # do not cache a substitute for a required source
             store_json(stored, found)
         return found
 
-    def _list_places(self, wish: SourceWish) -> Iterator[SourcePlace]:
+    def _list_places(self, source: SourceWish) -> Iterator[SourcePlace]:
         """Yield the places that may have a version, in search order: commit, recorded URL, CRAN, Bioconductor."""
-        place = SourcePlace("cran", wish.package, wish.version, "")
-        bioconductor = place._replace(origin="bioconductor", reference=wish.release or self.release)
-        addresses = [place._replace(origin="address", reference=one) for one in wish.addresses]
-        if wish.reference:
-            yield place._replace(origin=wish.origin, reference=wish.reference)
-        if wish.origin == "bioconductor":
+        place = SourcePlace("cran", source.package, source.version, "")
+        bioconductor = place._replace(origin="bioconductor", reference=source.release or self.release)
+        addresses = [place._replace(origin="address", reference=one) for one in source.addresses]
+        if source.reference:
+            yield place._replace(origin=source.origin, reference=source.reference)
+        if source.origin == "bioconductor":
             yield bioconductor
-        if wish.recorded:
+        if source.recorded:
             yield from addresses
         yield place
         yield bioconductor
         yield from addresses  # a likely mirror comes last, because other people can only use CRAN itself
 
-    async def _pin_first(self, wish: SourceWish) -> FoundSource:
+    async def _pin_first(self, source: SourceWish) -> FoundSource:
         """Return the source from the first place that has it. If none has, raise the error of the first place."""
-        faults: list[MissingPackage] = []
-        for place in dict.fromkeys(self._list_places(wish)):
+        errors: list[MissingPackage] = []
+        for place in dict.fromkeys(self._list_places(source)):
             try:
-                found = await self._pin(place, wish)
-            except MissingPackage as fault:
-                faults.append(fault)
+                found = await self._pin(place, source)
+            except MissingPackage as error:
+                errors.append(error)
                 continue
             if place.origin == "address":
-                found = await self._prefer_cran(found, wish)
-            if faults and (wish.recorded or place.origin != "address"):
-                return replace(found, detour=faults[0].message)
-            if not (wish.addresses or wish.reference):
-                return replace(found, detour=wish.recorded)  # the lock names a repository, but no URL
+                found = await self._prefer_cran(found, source)
+            if errors and (source.recorded or place.origin != "address"):
+                return replace(found, detour=errors[0].message)
+            if not (source.addresses or source.reference):
+                return replace(found, detour=source.recorded)  # the lock names a repository, but no URL
             return found
-        raise faults[0]
+        raise errors[0]
 
-    async def _prefer_cran(self, found: FoundSource, wish: SourceWish) -> FoundSource:
+    async def _prefer_cran(self, found: FoundSource, source: SourceWish) -> FoundSource:
         """Return CRAN's source if it is the same file, because every machine can download that."""
         with suppress(MissingPackage):
-            public = await self._pin(SourcePlace("cran", wish.package, wish.version, ""), wish)
+            public = await self._pin(SourcePlace("cran", source.package, source.version, ""), source)
             if public.archive.sha256 == found.archive.sha256:
                 return public
         return found
@@ -139,8 +139,8 @@ class SourceFinder:
             for section in source_archives.BIOCONDUCTOR_SECTIONS:
                 if version := (await self._read_index("bioconductor", f"packages/{release}/{section}/")).get(name):
                     return SourcePlace("bioconductor", name, version, release)
-        except MissingPackage as fault:
-            unreachable = fault
+        except MissingPackage as error:
+            unreachable = error
         # CRAN has archived many packages that old papers use. They appear only in its directory listings.
         if versions := await self._list_archive(name):
             return SourcePlace("cran", name, versions[0], "")
@@ -155,7 +155,7 @@ class SourceFinder:
         versions = re.findall(rf"\b{re.escape(name)}_(\d[\d.-]{{0,40}})\.tar\.gz", listing)
         return sorted(set(versions), key=lambda one: (_split_version(one), one), reverse=True)
 
-    async def _choose_version(self, newest: SourcePlace, wish: SourceWish, bound: str) -> FoundSource:
+    async def _choose_version(self, newest: SourcePlace, source: SourceWish, bound: str) -> FoundSource:
         """Return the newest version as of the day that supports this R, or if none does, one whose build will fail.
 
         If the `bound` allows no version from up to that day, the first later version is taken.
@@ -163,12 +163,12 @@ class SourceFinder:
         pinned: dict[str, FoundSource] = {}
 
         async def pin(version: str) -> FoundSource:
-            pinned[version] = pinned.get(version) or await self._pin(newest._replace(version=version), wish)
+            pinned[version] = pinned.get(version) or await self._pin(newest._replace(version=version), source)
             return pinned[version]
 
         if not self._day and self.fits(found := await pin(newest.version)):
             return found
-        listed = dict.fromkeys([newest.version, *await self._list_archive(wish.package)])
+        listed = dict.fromkeys([newest.version, *await self._list_archive(source.package)])
         versions = [version for version in listed if allows_version(bound, version)] or [newest.version]
         # A mirror's listing shows when it copied the files, so bisect by the dates inside the archives.
         first, last = 0, len(versions) - 1 if self._day else 0
@@ -205,14 +205,14 @@ class SourceFinder:
         if origin in self._unreachable:
             raise self._unreachable[origin]
         try:
-            fault = await source_archives.download(origin, paths, target, bytes_max, self._files.fetch)
+            cause = await source_archives.download(origin, paths, target, bytes_max, self._files.fetch)
         except QuorateError as error:
-            fault = error.message
-        if fault in ("", NOT_FOUND):
-            return not fault
+            cause = error.message
+        if cause in ("", NOT_FOUND):
+            return not cause
         fix = f"check the network, or set {MIRROR_VARIABLES[origin]} to a mirror"
-        failure = MissingPackage(f"{ORIGIN_TITLES[origin]} cannot be reached ({fault})", fix=fix)
-        if fault.startswith((NO_ANSWER, BUSY)):  # so that later packages fail without waiting
+        failure = MissingPackage(f"{ORIGIN_TITLES[origin]} cannot be reached ({cause})", fix=fix)
+        if cause.startswith((NO_ANSWER, BUSY)):  # so that later packages fail without waiting
             self._unreachable[origin] = failure
         raise failure
 
@@ -224,34 +224,38 @@ class SourceFinder:
         if address in self._unreachable:
             raise self._unreachable[address]
         paths = [""] if address.endswith(".tar.gz") else source_archives.list_paths(place._replace(origin="cran"))
-        fault = await download_recorded(address, paths, target, SOURCE_BYTES_MAX)
-        if fault in ("", NOT_FOUND):
-            return not fault
-        said = f"{title} cannot be reached ({fault})"
-        self._unreachable[address] = MissingPackage(said, fix="check the network, or correct the address in the lock")
+        cause = await download_recorded(address, paths, target, SOURCE_BYTES_MAX)
+        if cause in ("", NOT_FOUND):
+            return not cause
+        message = f"{title} cannot be reached ({cause})"
+        self._unreachable[address] = MissingPackage(
+            message, fix="check the network, or correct the address in the lock"
+        )
         raise self._unreachable[address]
 
-    async def _pin(self, place: SourcePlace, wish: SourceWish) -> FoundSource:
+    async def _pin(self, place: SourcePlace, source: SourceWish) -> FoundSource:
         is_recorded = place.origin == "address"
         reference = "" if is_recorded else place.reference  # a URL may be private, so the job's lock omits it
         title = (
-            wish.addresses[place.reference] if is_recorded else f"{ORIGIN_TITLES[place.origin]} {reference}".rstrip()
+            source.addresses[place.reference] if is_recorded else f"{ORIGIN_TITLES[place.origin]} {reference}".rstrip()
         )
         repository, _, named = reference.rpartition("/")
-        subfolder = wish.folder if repository else ""
+        subfolder = source.folder if repository else ""
         with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
             path = Path(folder, "source")
             if not await self._download_source(place, title, path):
-                said = f"{title} does not have {place.package or 'a package'} {place.version}".rstrip()
-                raise MissingPackage(said, fix="correct its version or its source")
+                message = f"{title} does not have {place.package or 'a package'} {place.version}".rstrip()
+                raise MissingPackage(message, fix="correct its version or its source")
             _require_whole(path, title)
             fields, commit = _read_description(path, subfolder, title)
             if repository and commit not in ("", named):  # a branch's archive differs from its commit's archive
-                return await self._pin(place._replace(reference=f"{repository}/{commit}"), wish)
+                return await self._pin(place._replace(reference=f"{repository}/{commit}"), source)
             found = (fields.get("Package", ""), fields.get("Version", ""))
             if place.package.lower() not in ("", found[0].lower()) or place.version not in ("", found[1]):
-                said = f"the source of {place.package} {place.version} on {title} is that of {' '.join(found)[:80]!a}"
-                raise MissingPackage(said, fix="correct its version or its source")
+                message = (
+                    f"the source of {place.package} {place.version} on {title} is that of {' '.join(found)[:80]!a}"
+                )
+                raise MissingPackage(message, fix="correct its version or its source")
             with path.open("rb") as file:
                 sha256 = hashlib.file_digest(file, "sha256").digest()
             archive = make_source(place.origin, (*found, reference, subfolder), sha256, path.stat().st_size)
@@ -267,11 +271,11 @@ async def download_recorded(address: str, paths: list[str], target: Path, bytes_
         return "it is not on the web"
     for path in paths:
         try:
-            fault = await conda.download_address(f"{address.rstrip('/')}/{path}".rstrip("/"), target, bytes_max)
+            cause = await conda.download_address(f"{address.rstrip('/')}/{path}".rstrip("/"), target, bytes_max)
         except (QuorateError, OSError, ValueError):
             return "the download failed"
-        if not re.search(r"\b40[34]\b", fault):  # object stores return 403 for a missing file
-            return fault
+        if not re.search(r"\b40[34]\b", cause):  # object stores return 403 for a missing file
+            return cause
     return NOT_FOUND
 
 

@@ -130,9 +130,9 @@ def _merge_pair(first: Requirement, second: Requirement) -> Requirement:
             raise UnmetPin(
                 f"the file asks for {first.shown} and for {second.shown}", field=first.source, fix="remove one of them"
             )
-        what = f"{first.source} asks for {first.shown}, but {second.source} asks for {second.shown}"
+        message = f"{first.source} asks for {first.shown}, but {second.source} asks for {second.shown}"
         raise UnmetPin(
-            what, field="dependencies", fix=f"choose the file to use: --packages-from {quote_word(first.source)}"
+            message, field="dependencies", fix=f"choose the file to use: --packages-from {quote_word(first.source)}"
         )
     strongest = min(first, second, key=lambda one: get_args(Need).index(one.need))
     narrow, wide = sorted((first, second), key=lambda one: (not one.is_exact, -_precision_of(one)))

@@ -42,43 +42,43 @@ class Search:
         self.supported = SUPPORTED | ({PYTHON: f"python {PYTHON_2_VERSION}.*"} if has_python_2 else {})
         self._constraints = [*self.supported.values(), _ONLY_CPYTHON]
 
-    def grant_all(self, wishes: Sequence[Wish], unbounded: str = "") -> bool:
+    def grant_all(self, wants: Sequence[Wish], unbounded: str = "") -> bool:
         """Accept the best specification of every request, or change nothing and return False.
 
         Any upper bound that a date has put on the package `unbounded` is removed.
         """
-        if not all(wish.specs for wish in wishes):
+        if not all(want.specs for want in wants):
             return False
-        specs = [*self._specs, *(wish.specs[0] for wish in wishes if wish.installs)]
+        specs = [*self._specs, *(want.specs[0] for want in wants if want.installs)]
         constraints = [spec for spec in self._constraints if not spec.startswith(f"{unbounded} <=")]
-        constraints += (wish.specs[0] for wish in wishes if not wish.installs)
-        if not all(map(self._is_met, wishes)):
+        constraints += (want.specs[0] for want in wants if not want.installs)
+        if not all(map(self._is_met, wants)):
             builds = self.channel.solve(specs, constraints, self._fixed)
             if builds is None:
                 return False
             self.solution = {build.name: build for build in builds}
         self._specs = specs
         self._constraints = constraints
-        self.roots.update(wish.name for wish in wishes if wish.installs)
+        self.roots.update(want.name for want in wants if want.installs)
         return True
 
-    def grant_each(self, wishes: Sequence[Wish]) -> Iterator[Wish]:
+    def grant_each(self, wants: Sequence[Wish]) -> Iterator[Wish]:
         """Accept the requests in order, and yield those for which no specification fits.
 
         The list is bisected, so finding a few conflicts takes only a few runs of the solver.
         """
-        if len(wishes) == 1:
-            if not any(self.grant_all([wishes[0]._replace(specs=[spec])]) for spec in wishes[0].specs):
-                yield wishes[0]
-        elif not self.grant_all(wishes):
-            yield from self.grant_each(wishes[: len(wishes) // 2])
-            yield from self.grant_each(wishes[len(wishes) // 2 :])
+        if len(wants) == 1:
+            if not any(self.grant_all([wants[0]._replace(specs=[spec])]) for spec in wants[0].specs):
+                yield wants[0]
+        elif not self.grant_all(wants):
+            yield from self.grant_each(wants[: len(wants) // 2])
+            yield from self.grant_each(wants[len(wants) // 2 :])
 
-    def grant_what_fits(self, wishes: Sequence[Wish]) -> list[str]:
+    def grant_what_fits(self, wants: Sequence[Wish]) -> list[str]:
         """Accept each request that fits, and return the package names of the others."""
-        impossible = [wish.name for wish in wishes if not wish.specs]
-        return impossible + [wish.name for wish in self.grant_each([wish for wish in wishes if wish.specs])]
+        impossible = [want.name for want in wants if not want.specs]
+        return impossible + [want.name for want in self.grant_each([want for want in wants if want.specs])]
 
-    def _is_met(self, wish: Wish) -> bool:
-        build = self.solution.get(wish.name)
-        return build.matches(wish.specs[0]) if build else not wish.installs
+    def _is_met(self, want: Wish) -> bool:
+        build = self.solution.get(want.name)
+        return build.matches(want.specs[0]) if build else not want.installs

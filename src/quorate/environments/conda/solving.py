@@ -67,8 +67,8 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
             raise
     answer = _solve_with(CondaForge(note), question)
     others = some([name[:40] for name in named.order if name != CONDA_FORGE])
-    said = f"{named.source}: with --nearest-versions, conda-forge replaces the channel {others}"
-    return replace(answer, warnings=(said, *answer.warnings))
+    message = f"{named.source}: with --nearest-versions, conda-forge replaces the channel {others}"
+    return replace(answer, warnings=(message, *answer.warnings))
 
 
 def _solve_with(channel: CondaForge, question: Question) -> Answer:
@@ -213,8 +213,8 @@ class _Solver:
         found = [[build for build in self._channel.builds_of(one.name) if build.matches(one.spec)] for one in listed]
         for one, builds in zip(listed, found, strict=True):
             if builds and one.checksum and not self._channel.has_file(one.spec, one.checksum):
-                what = f"the hash of {one.shown} is not that of the file on {self._channel.title}"
-                raise UnmetPin(what, field=one.source, fix="write the list again with `conda list --explicit`")
+                message = f"the hash of {one.shown} is not that of the file on {self._channel.title}"
+                raise UnmetPin(message, field=one.source, fix="write the list again with `conda list --explicit`")
         if self._question.is_explicit and all(found):
             yield from (builds[-1] for builds in found)
 
@@ -236,10 +236,10 @@ class _Solver:
         """
         recorded = _split_minor(next(iter(self._question.recorded_r.values())))
         minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
-        wishes = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
+        wants = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
         optional = (one for one in self._packages_for(R_BASE) if one.need == "optional" and one.if_missing)
         named = [Wish(one.name, [one.spec]) for one in optional]
-        attempts = ([wish, *packages] for packages in ([named, []] if named else [[]]) for wish in wishes)
+        attempts = ([want, *packages] for packages in ([named, []] if named else [[]]) for want in wants)
         return any(map(self._search.grant_all, attempts))
 
     def _keep_preferred(self) -> None:
@@ -286,13 +286,13 @@ class _Solver:
 
     def _follow_dependencies(self, roots: Collection[str], skipped_by_libraries: Sequence[str]) -> dict[str, Build]:
         solution = self._search.solution
-        due = set(roots)
+        pending = set(roots)
         needed = dict[str, Build]()
-        while due:
-            build = solution[due.pop()]
+        while pending:
+            build = solution[pending.pop()]
             needed[build.name] = build
             unused = (*self._question.excluded, *(skipped_by_libraries if build.name in _WITH_PYTHON_BINDINGS else ()))
-            due.update(name for name, _ in build.depends if name in solution and name not in (*needed, *unused))
+            pending.update(name for name, _ in build.depends if name in solution and name not in (*needed, *unused))
         return needed
 
     def _release_time(self, build: Build) -> int:
@@ -309,8 +309,8 @@ class _Solver:
     def _changed_r(self, builds: dict[str, Build]) -> Iterator[str]:
         for path, minor in self._question.recorded_r.items():
             if minor != builds[R_BASE].minor:
-                what = f"the notebook was saved with R {minor}, but runs on R {builds[R_BASE].version}"
-                yield f"{path}: {what}, which fits the job's packages and other steps; pin r-base to choose another"
+                message = f"the notebook was saved with R {minor}, but runs on R {builds[R_BASE].version}"
+                yield f"{path}: {message}, which fits the job's packages and other steps; pin r-base to choose another"
 
     def _later_versions(self, builds: dict[str, Build]) -> Iterator[str]:
         asked = {one.name: one for one in self._requirements}
@@ -337,8 +337,8 @@ def add_compilers(search: Search) -> None:
     """Add compilers for C, C++ and Fortran. Raises MissingPackage if they do not fit the other packages."""
     _keep_interpreters(search)
     if not search.grant_all([Wish(name, [name]) for name in _COMPILERS]):
-        said = "conda-forge has no compilers that fit the other packages"
-        raise MissingPackage(said, field="dependencies", fix="remove the pins of libgcc and libstdcxx")
+        message = "conda-forge has no compilers that fit the other packages"
+        raise MissingPackage(message, field="dependencies", fix="remove the pins of libgcc and libstdcxx")
     r_base = search.solution.get(R_BASE)
     # From version 14 on, gcc rejects constructs that are common in old C code, such as calls of undeclared functions.
     if not r_base or tuple(map(int, r_base.minor.split("."))) < _R_WITH_C23:
