@@ -1,7 +1,7 @@
-"""Records facts about the project's environment, for commands such as `uv run` or `conda activate` in a job.
+"""Describes the project's environment to a job, for commands such as `uv run` or `conda activate` in its scripts.
 
-They tell the job which of these commands ask only for what it already has. The starter's `environment_tools` decides on
-each command when it runs.
+When such a command runs, `guest/starter/environment_tools.py` uses the description to decide whether the job already
+has what the command requests.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ _ENTERS = re.compile(r"\b(uv|poetry|pipenv|pdm|(micro)?mamba|conda|pip3?|activat
 def describe_environment(
     shell_text: str, needs: JobNeeds, versions: Mapping[str, str], note: Callable[[str], None]
 ) -> tuple[RunFile, ...]:
-    """Return the file with the facts, if the shell scripts and Makefiles of the job seem to need it."""
+    """Return the description file as a tuple, which is empty unless a shell script or Makefile seems to need it."""
     links = environments_named_in(shell_text)
     if not (needs.folder and (links or _ENTERS.search(shell_text))):
         return ()
@@ -60,7 +60,7 @@ def describe_environment(
 
 
 def _shortcuts_in(path: Path) -> Iterator[str]:
-    """Yield the names for which `pipenv run` or `pdm run` would start another command."""
+    """Yield the names of the script aliases that `pipenv run` or `pdm run` would expand to another command."""
     with suppress(ValueError, LookupError, TypeError):
         table = tomllib.loads(text_of(path))
         yield from map(str, (table if path.name == "Pipfile" else table["tool"]["pdm"])["scripts"])

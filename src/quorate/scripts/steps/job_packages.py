@@ -1,4 +1,4 @@
-"""What the steps of a native job need, and what was locked for them."""
+"""The input and the result of locking the packages of a native job."""
 
 from __future__ import annotations
 
@@ -19,29 +19,27 @@ if TYPE_CHECKING:
 
 
 class JobNeeds(NamedTuple):
-    """What the steps of a native job need, as the input for locking its packages.
+    """The requirements of a native job's steps, from which its packages are locked.
 
-    The search for the project's environment files starts in `folder`. Without it, nothing on this machine counts.
+    The job's code:
+    - `folder`: where the search for project files starts. If it is None, nothing on this machine is used.
+    - `steps`: the Python programs that the user named. `helpers`: other Python files, which a step may start.
+    - `modules`: modules that the job may import although no source names them. A run lacked the `missed_modules`.
+    - `code`: the files, by job path, of each language whose interpreter comes from conda-forge.
+    - `programs`: the programs that shell scripts and Makefiles seem to start, or None if the job has no such file.
+    - `command_folders`: the local directory of each non-Python program, by job path. `step_paths` marks the steps.
+    - `r_packages`: R packages that an earlier run tried to load. `own_package`: the package that a step builds.
 
-    `steps` are the Python programs that the user has named, and `helpers` are other Python files of the job, which a
-    step may start. The job may import `modules` although no source names them. `code` has the files, by their paths in
-    the job, of each language that takes its interpreter from conda-forge. Shell scripts and Makefiles of the job seem
-    to start the `programs`; that is None if the job has no such file. `command_folders` has the folder on this machine
-    of each program that is not written in Python, by its path in the job, and `step_paths` names those of them that
-    are steps. An earlier run has tried to load the `r_packages`. A step builds `own_package`.
+    For a web app:
+    - `packages`: its framework's packages. `unneeded`: packages to omit although the project lists them.
+    - `pythons`: limits on the Python version.
+    - `follows_pins`: see `choose_python`. It is false for a job, so that the job's results do not change.
 
-    A web app also gets the `packages` that its framework is known by, does without the `unneeded` ones although its
-    project lists them, and runs only on a version that the `pythons` allow. Its Python `follows_pins`, as
-    `choose_python` describes; that of a job does not, so that the job keeps its results.
-
-    `pins` are the versions of Python packages that were locked before. Unless the job `remembers`, the stored answers
-    of the solvers do not count.
-
-    `opened` says of packages in the activated environment whether an earlier run has asked for them. If the run
-    `is_observed`, it is repeated here until that is known. The `missed_modules` are those of `modules` that a run has
-    really lacked. `locked` has the packages that a lock took from an environment; the job then also gets those that no
-    index has, and the `added` ones. The `recalled` ones among `opened` were opened by an earlier command, and not yet
-    by this one.
+    From earlier locks and runs:
+    - `pins`: the versions of Python packages that were locked before. `remembers`: whether to use cached solutions.
+    - `opened`: whether a run tried to use ("opened") each package of the activated environment. If `is_observed`, the
+      run is repeated locally until that is known. `recalled`: those that only an earlier command opened.
+    - `locked`: packages that a lock took from an environment. The job also gets those in no index, and `added`.
     """
 
     folder: Path | None
@@ -70,7 +68,7 @@ class JobNeeds(NamedTuple):
     has_latex: bool = False
 
     def recall(self, names: Iterable[str]) -> JobNeeds:
-        """Return the needs with packages that an earlier command has opened."""
+        """Return the needs with these packages marked as opened by an earlier command."""
         recalled = frozenset(names).difference(self.opened)
         return self._replace(opened={**dict.fromkeys(sorted(recalled), True), **self.opened}, recalled=recalled)
 
@@ -78,13 +76,12 @@ class JobNeeds(NamedTuple):
 class LockedPackages(NamedTuple):
     """The interpreters and packages that were locked for a native job.
 
-    `files` are the user's own packages, and are sealed with the job. `dependencies` are local wheels, and are not.
-    `versions` has every package, and the interpreters under their names on conda-forge if the job brings them.
-
-    `summary` has the first lines of the command's output, as in ("python", "3.8 with pandas 1.0.3 and 41 more, from
-    Pipfile.lock"). The `warnings` are about changed versions and about secrecy, so they are never left out. `private`
-    names the packages from a private index, whether they are sealed or not. `local_wheels` has the file names of all
-    local wheels, also of those that are too large for `dependencies`.
+    `files` are the user's own packages, which are sealed with the job. `dependencies` are local wheels, which are not.
+    `versions` covers every package, and any interpreter that the job installs, under its conda-forge name. `summary`
+    holds the first lines of the command's output, such as ("python", "3.8 with pandas 1.0.3 and 41 more, from
+    Pipfile.lock"). `warnings` concern changed versions and secrecy, so they are always shown. `private` names the
+    packages from a private index, sealed or not. `local_wheels` names all local wheel files, including those that are
+    too large for `dependencies`.
     """
 
     lock: EnvironmentLock
@@ -102,16 +99,16 @@ class LockedPackages(NamedTuple):
     local: Mapping[str, str] = {}
     """The versions of the packages whose files come from this machine, because no public index has them."""
     own: frozenset[str] = frozenset()
-    """Those of the local packages that may be private. The others were built from public sources."""
+    """The packages in `local` that may be private. The others were built from public sources."""
     from_source: frozenset[str] = frozenset()
-    """Those of `own` that were installed from a public source archive, which another machine can build too."""
+    """The packages in `own` that were installed from a public source archive, which other machines can build too."""
     environment: str = ""
     """The digest of the activated environment from which the versions come."""
     is_exact: bool = False
     """Whether the job has all public packages of that environment."""
     lookups: Mapping[str, tuple[str, ...]] = {}
-    """How a run asks for each package of that environment that the job lacks, and for each of `own`."""
+    """The names by which a run looks up each environment package that the job lacks, and each package in `own`."""
     spare: tuple[str, ...] = ()
-    """The R packages that the job gets if its run probes for them."""
+    """The R packages that are added to the job if a run checks whether they are installed."""
     has_latex: bool = False
-    """Whether a project's lock asks for TeX Live, which is then added to these packages."""
+    """Whether a project's lock requires TeX Live, which is then added to these packages."""

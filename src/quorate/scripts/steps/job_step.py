@@ -31,16 +31,16 @@ MAKE = "make"
 _MAKE_OPTION = re.compile(r"(?:-([fC])|--(file|makefile|directory)=?)(.*)")
 _COMMAND = re.compile(r"[\w./][\w./+-]*")
 _SUPPLIED = frozenset({"R", *LATEX_PROGRAMS})
-"""A co-author need not have these, because the job brings them."""
+"""Programs that the job provides, so they need not be installed locally."""
 _BUILT_SUFFIXES = ("", ".out", ".exe", ".x", ".bin")
 
 
 class JobStep(NamedTuple):
     """One program of a job.
 
-    `path` is its file in the job, and `source` that file on this machine. `files` has the sources that are sent without
-    a question. `texts` has the words and the code of a command, which are searched like files of these names, but not
-    sent. The other fields are for Python; `read` is None if the step cannot run natively.
+    `path` is its file's job path, and `source` the local path. `files` holds the sources that are sent without a
+    prompt. `texts` holds a command's arguments and inline code, which are searched like files with these names, but not
+    sent. `script`, `start`, `parts` and `read` are for Python; `read` is None if the step cannot run natively.
     """
 
     kind: str
@@ -61,7 +61,7 @@ class JobStep(NamedTuple):
 
 
 def kind_of_file(path: Path, *, is_named: bool = False) -> str | None:
-    """Return the kind of a script that is not written in Python. `is_named` says that the user has made it a step."""
+    """Return the kind of a non-Python script, or None. `is_named` means that the user has named the file as a step."""
     types = [one for one in COMMAND_TYPES.values() if is_named or not one.must_be_named]
     name = path.name
     suffix = path.suffix.lower()
@@ -76,7 +76,7 @@ def kind_of_file(path: Path, *, is_named: bool = False) -> str | None:
 
 
 def command_kind(program: Named, arguments: Sequence[str] = ()) -> str | None:
-    """Return the kind of a step that is not written in Python. Without a Makefile, `make` is the name of a function."""
+    """Return the kind of a non-Python step, or None. Without a Makefile, `make` is treated as a function's name."""
     if os.fspath(program) == MAKE and not os.path.isfile(MAKE):
         return "make" if makefile_of(arguments) else None
     path = Path(_find_snakefile(program) or program)
@@ -93,7 +93,7 @@ def _find_snakefile(program: Named) -> str | None:
 
 
 def is_command_notebook(kind: str) -> bool:
-    """Return whether a step of this kind is a notebook in another language than Python."""
+    """Return whether a step of this kind is a notebook in a language other than Python."""
     return kind in COMMAND_TYPES and COMMAND_TYPES[kind].has_kernel is not None
 
 
@@ -106,7 +106,7 @@ def is_step(program: Named, arguments: Sequence[str] = ()) -> bool:
 
 
 def is_plain_command(program: Named, arguments: Sequence[str] = ()) -> bool:
-    """Return whether these words start a program that is no script. The job may have one that this machine lacks."""
+    """Return whether the command starts a program that is not a script. It need not be installed locally."""
     name = os.fspath(program)
     if not _COMMAND.fullmatch(name) or name in (MAKE, SNAKEMAKE_COMMAND):
         return False
@@ -126,12 +126,12 @@ def is_plain_command(program: Named, arguments: Sequence[str] = ()) -> bool:
 
 
 def _find_program(name: str) -> str | None:
-    """Return the file that a shell would start. It need not be executable, because results are saved without modes."""
+    """Return the file that a shell would start. It need not be executable, as saved results lose their file modes."""
     return name if "/" in name and os.path.isfile(name) else shutil.which(name)
 
 
 def require_program(program: str, arguments: Sequence[str], *, is_first: bool) -> None:
-    """Raise UnreadableFile if a typed command seems misspelt. An earlier step may build the path of a later one."""
+    """Raise UnreadableFile if a command seems misspelt. A later step may name a file that an earlier step builds."""
     is_supplied = INTERPRETER.fullmatch(program) or program in _SUPPLIED or ("/" in program and not is_first)
     if is_plain_command(program, arguments) and not is_supplied and not _find_program(program):
         fix = "check its name, or activate its environment; write ./NAME for a program that an earlier step builds"
@@ -139,7 +139,7 @@ def require_program(program: str, arguments: Sequence[str], *, is_first: bool) -
 
 
 def join_texts(steps: Sequence[JobStep]) -> dict[str, bytes]:
-    """Return the `texts` of all steps. Those with the same name are joined."""
+    """Return the `texts` of all steps, concatenating texts that have the same name."""
     names = dict.fromkeys(name for step in steps for name in step.texts)
     return {name: b"\n".join(step.texts[name] for step in steps if name in step.texts) for name in names}
 

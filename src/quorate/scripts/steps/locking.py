@@ -61,7 +61,7 @@ FUNCTION_PYTHON_MIN = "3.11"
 
 
 class _Attempt(NamedTuple):
-    """The packages for one version of Python."""
+    """The result of resolving the packages for one version of Python."""
 
     choice: PythonChoice
     wanted: WantedPackages
@@ -72,7 +72,7 @@ class _Attempt(NamedTuple):
 
 def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
     """Choose the interpreters and lock the packages of a job. Raises a UserError, or a WorldError if an index fails."""
-    note = cache(note)  # the solvers may be asked several times
+    note = cache(note)  # show each note once, although the solvers may run several times
     if needs.options.packages and needs.code and not needs_python(needs) and needs.programs is None:
         fix = "load an R package with library(), and pin it in renv.lock or environment.yml"
         raise InvalidField("this option names a Python package, and the job runs no Python", field="package", fix=fix)
@@ -82,7 +82,7 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
     if environment is None:
         return _lock_by_project(needs, note, None)
     if environment.has_this_process and needs.programs is None and not (needs.code or imports_from(environment, needs)):
-        # It may serve only Quorate, whose dependencies the job should not get unless its run asks for one.
+        # The environment may exist only to run Quorate, so the job gets its packages only if a run tries to use them.
         return watch_packages(_lock_by_project(needs, note, None), environment, needs)
     try:
         locked = _lock_exactly(needs, note, environment)
@@ -93,7 +93,7 @@ def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackage
 
 
 def _lock_exactly(needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment) -> LockedPackages:
-    """Lock the installed builds. Raises Obstacle for any failure, because the project's files may still serve."""
+    """Lock exactly the installed builds. Raises Obstacle on any failure, so the caller can try the project files."""
     notes: list[str] = []
 
     def hold(line: str) -> None:
@@ -127,11 +127,12 @@ def _lock_exactly(needs: JobNeeds, note: Callable[[str], None], environment: Act
 def _lock_nearly(
     needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment, obstacle: Obstacle
 ) -> LockedPackages:
+    """Lock from the project's files, with a warning that the installed builds could not be used."""
     try:
         locked = watch_packages(_lock_by_project(needs, note, environment), environment, needs)
     except UserError as fault:
         unopened = {name: False for name, is_opened in needs.opened.items() if not is_opened}
-        if unopened != needs.opened:  # the run may do without a package that it has probed for; a note names it
+        if unopened != needs.opened:  # retry without the packages that a run only tried to use
             return _lock_nearly(needs._replace(opened=unopened), note, environment, obstacle)
         if fault.message != obstacle.cause:
             note(ImportantNote(obstacle.describe(environment)))
@@ -142,7 +143,7 @@ def _lock_nearly(
 def _lock_by_project(
     needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment | None
 ) -> LockedPackages:
-    """Lock what the project and its code ask for. The versions of the `environment` hold wherever they fit."""
+    """Lock what the project and its code require, preferring the versions of `environment` wherever they fit."""
     if uses_wheels(needs) or any(needs.opened.values()):
         return _lock_python(_PythonJob, needs, note, environment)
     preferred = list_conda_versions(environment) if environment else {}
@@ -159,7 +160,7 @@ def _lock_python(
     except UserError:
         if not job.has_remembered:
             raise
-    return kind(needs, note, environment, remembers=False).lock()  # the index may have changed
+    return kind(needs, note, environment, remembers=False).lock()  # retry without cached index responses
 
 
 def uses_wheels(needs: JobNeeds) -> bool:
@@ -170,7 +171,7 @@ def uses_wheels(needs: JobNeeds) -> bool:
 
 
 def report_problems(needs: JobNeeds, note: Callable[[str], None]) -> None:
-    """Report what the Python steps cannot do in any environment. Raises a UserError."""
+    """Report the problems that the Python steps have regardless of their packages. Raises a UserError."""
     for read in needs.steps:
         read.report(read.sources.problems_of(is_native=True), note)
 
@@ -189,19 +190,19 @@ def _lock_without_wheels(needs: JobNeeds, note: Callable[[str], None], asked: Co
     has_python_2 = needs.options.python == PYTHON_2_VERSION
     projects = StepProjects(needs, has_python=has_python_2)
     if has_python_2:
-        from quorate.scripts.languages.python2.needs import Python2Needs  # other jobs should not wait for this
+        from quorate.scripts.languages.python2.needs import Python2Needs  # lazy: only Python 2 needs it
 
         asked = CondaNeeds(interpreters=[Python2Needs(projects.python, needs.modules, nearest=needs.options.nearest)])
     conda = _lock_conda(projects.conda_project(), asked, needs, note)
     warnings = (*conda.warnings, *projects.warn_of_unread())
-    summary = tuple(dict(conda.summary).items())  # an environment file gives a second line for Python
+    summary = tuple(dict(conda.summary).items())  # drop the duplicate Python line from an environment file
     return LockedPackages(
         conda.with_wheels(()), versions=conda.versions, summary=summary, warnings=warnings, spare=conda.spare
     )
 
 
 class _PythonJob:
-    """Locks the packages of a job that uses Python. If `remembers` is false, cached index answers are ignored."""
+    """Locks the packages of a job that uses Python. If `remembers` is false, cached index responses are ignored."""
 
     def __init__(
         self, needs: JobNeeds, note: Callable[[str], None], environment: ActivatedEnvironment | None, *, remembers: bool
@@ -275,8 +276,8 @@ class _PythonJob:
     def _find_packages(self) -> _Attempt:
         """Choose the version of Python from the available hints, and resolve the packages for it.
 
-        A function stays on the Python of the root file system if its packages can, because the providers of release
-        0.3.0 have only that.
+        A function uses the Python of the jail's root file system if its packages allow that, because providers of
+        release 0.3.0 have no other Python.
         """
         active = self._active
         as_of = self._needs.options.as_of
@@ -298,10 +299,7 @@ class _PythonJob:
         return self._attempt([*self._find_started_python(), *hints, *self._find_activated_python()])
 
     def _find_started_python(self) -> list[PythonRequest]:
-        """Return the versions of Python that a shell script or a Makefile starts.
-
-        It may start `python3.8`, or the Python in the folder of an environment.
-        """
+        """Return the Python versions that shell scripts or Makefiles start, as `python3.8` or `ENV/bin/python`."""
         programs = self._needs.programs or frozenset[str]()
         versions = [name.removeprefix("python") for name in programs if name.removeprefix("python") in PYTHON_VERSIONS]
         if len(versions) == 1:
@@ -310,9 +308,9 @@ class _PythonJob:
         return [PythonRequest(each.python, each.name) for each in entered]
 
     def _find_activated_python(self) -> list[PythonRequest]:
-        """Return the version of Python of the activated environment, if that applies to the job.
+        """Return the activated environment's Python version, if that environment applies to the job.
 
-        It counts even if the job imports nothing from that environment, because versions compute differently.
+        The version counts even if the job imports nothing from there, because results can differ between versions.
         """
         needs = self._needs
         is_apart = self._is_function or self._projects.is_closed or needs.options.packages_from or not needs.folder
@@ -363,7 +361,7 @@ class _PythonJob:
     def _ask_for_python(
         self, choice: PythonChoice, pins: Mapping[str, str], has_tools: bool, in_charge: bool
     ) -> CondaNeeds:
-        # The Python of the root has no headers.
+        # The root file system's Python has no C headers, so compiling requires a Python from conda-forge.
         compiles = has_tools or not COMPILER_PROGRAMS.isdisjoint(self._needs.programs or ())
         return CondaNeeds(
             python=root_python() if choice.is_root and (pins or has_tools) and not in_charge else choice.version,
@@ -374,10 +372,7 @@ class _PythonJob:
         )
 
     def _let_conda_choose(self, choice: PythonChoice) -> PythonChoice:
-        """Return the choice with a version of Python for which conda can solve the environment file.
-
-        Its packages may exist for only some versions.
-        """
+        """Return the choice with a Python version for which conda can solve the environment file."""
         assert self._files.python_source is not None
         lowest = choice.allowed[0]
         highest = int(choice.allowed[-1].partition(".")[2])
@@ -394,11 +389,11 @@ class _PythonJob:
         return choice._replace(version=solve(f">={lowest},<3.{highest + 1}"), place=self._files.python_source.name)
 
     def _syntax_needs(self) -> Iterator[PythonRequest]:
-        if self._is_function:  # the package `quorate` in a job has the syntax of the Pythons that can call it
+        if self._is_function:  # the in-job `quorate` package uses the syntax of the client's Python versions
             yield PythonRequest(f">={FUNCTION_PYTHON_MIN}", "a function with @quorate.job")
         for read in self._needs.steps:
             syntax = read.sources.own.needs
-            if sys.version_info >= (3, 14):  # this interpreter reads that syntax without a word
+            if sys.version_info >= (3, 14):  # this interpreter accepts 3.14 syntax, so check for it separately
                 with suppress(SyntaxError):
                     syntax = max(syntax, (3, 14) if OlderText(read.code).needs >= (3, 14) else ())
             if not syntax:
@@ -426,7 +421,7 @@ class _PythonJob:
     def _suggest_date(self, attempt: _Attempt) -> Iterator[str]:
         """Yield advice to use the date of the last commit, if unpinned packages are newer than that commit.
 
-        This is cheap: it asks git once, and the index has already said when each wheel was published.
+        This is cheap: git runs once, and the upload time of each wheel is already known from the index.
         """
         declared = attempt.wanted.declared
         folder = self._projects.folder
@@ -448,7 +443,7 @@ class _PythonJob:
             others = len(versions) - len(conda.distributions)
             return line + (f"; {others} more from pip's index" if others else "")
         places = [declared.places[name] for name in (*named, *declared.required) if name in declared.places]
-        if choice.is_root and not any(map(declared.pin, versions)):  # as in release 0.3.0, a block is not named
+        if choice.is_root and not any(map(declared.pin, versions)):  # as in release 0.3.0, do not list the script
             places = [place for place in places if place not in {read.script.path for read in self._needs.steps}]
         places += [self._active.name] if self._active and not places and not choice.is_root else []
         places += [choice.place] if choice.place not in ("", AS_OF) and (places or not choice.is_root) else []
@@ -457,14 +452,14 @@ class _PythonJob:
 
 
 class _ExactJob(_PythonJob):
-    """Locks the builds of the activated environment. Only what it lacks is resolved. Raises Obstacle."""
+    """Locks the exact builds of the activated environment, and resolves only missing packages. Raises Obstacle."""
 
     def _find_packages(self) -> _Attempt:
         environment = self._environment
         assert environment is not None
         requests = (*self._declarations.python_requests, *self._find_started_python(), *self._syntax_needs())
         require_requested_python(environment, requests)
-        # A virtual environment has no interpreter of its own, so any patch release serves unless the project pins one.
+        # A venv only links to an interpreter, so any patch release is acceptable unless the project pins one.
         is_full = environment.is_conda or any(request.patch_release for request in requests)
         choice = PythonChoice(environment.full_python if is_full else environment.imports.python, environment.name)
         declared = self._declarations.for_python(choice.assumed_version)
@@ -491,12 +486,12 @@ class _ExactJob(_PythonJob):
         return iter(())
 
     def _warn_of_choices(self, choice: PythonChoice) -> Iterator[str]:
-        """A project file that is not read, such as pixi.lock, has had its effect on the environment."""
+        """Yield nothing, because the environment already reflects unread project files such as pixi.lock."""
         return iter(())
 
 
 class _LockedJob(_ExactJob):
-    """Adds to the packages of a lock those that it cannot name by a public file, and those that a run has lacked."""
+    """Extends an existing lock with the packages that have no public file, and those that a run lacked."""
 
     def lock(self) -> LockedPackages:
         kept = self._needs.locked
@@ -522,7 +517,7 @@ class _LockedJob(_ExactJob):
         assert kept.python is not None
         declared = self._declarations.for_python(kept.python.version)
         present = {name: version for name, version in kept.versions.items() if name not in kept.local}
-        if self._environment and needs.is_observed:  # a dependency that the lock lacks was not opened
+        if self._environment and needs.is_observed:  # the locked run did not use packages outside the lock
             self._unopened |= self._environment.distributions.keys() - kept.versions.keys() - needs.opened.keys()
         wanted = self._start_wanted(declared, present)
         if environment := self._environment:
@@ -533,7 +528,7 @@ class _LockedJob(_ExactJob):
             wanted.add(name)
         for name in sorted(kept.local.keys() - wanted.carried.keys() - wanted.extras.keys()):
             having = next((each for each in self._environments if name in each.records), None)
-            # An index may have a stranger's package under the name of a private one.
+            # An index may have someone else's package under the name of a private one.
             if name not in kept.own or name in declared.names or name in LESS_USED.values() or having:
                 if kept.local[name] and name not in declared.addresses and not declared.pin(name):
                     declared.set_pin(name, kept.local[name])

@@ -1,4 +1,4 @@
-"""Tells code from data by a file's name, and follows the names by which one script refers to other files."""
+"""Distinguishes code from data by file name, and finds the files to which a script refers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def is_code(path: Path) -> bool:
 
 
 def files_named_in(source: Path, content: bytes, kind: str | None = None) -> NamedFiles:
-    """Return the files that a script seems to read. Without `kind`, the name of the source says what it is."""
+    """Return the files that a script seems to read. If `kind` is None, it is inferred from the source file."""
     kind = kind or kind_of_file(source)
     return LANGUAGE_OF_KIND[kind or "python"].find_files(source, text_of(content), kind)
 

@@ -1,4 +1,4 @@
-"""Lets a job build the project's own package. The build is always a step or a command in one, so readers see it."""
+"""Lets a job build the project's own package, always in a step or a step's command so that readers see the build."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _LISTS_ITSELF = re.compile(rf"(?m)^((-e|--editable) +)?{_HERE}")
 
 
 def with_build_step(request: RunRequest) -> RunRequest:
-    """Put setup.py before the steps, if they are all in Python and one surely imports a module that it compiles."""
+    """Prepend a setup.py build step if all steps are Python and one surely imports a module that setup.py compiles."""
     package = None if request.is_uploaded or not os.path.isfile(SETUP) else find_own_package(Path.cwd())
     if not (package and package.is_compiled):
         return request
@@ -55,7 +55,7 @@ def find_built_package(steps: Sequence[JobStep], arguments: Sequence[str], shell
 
 
 def report_unbuilt(steps: Sequence[ReadScript], helpers: Sequence[ReadScript], note: Callable[[str], None]) -> None:
-    """For a job that builds nothing, raise MissingPackage if it needs a compiled module, and note one that it may."""
+    """In a job without a build, raise MissingPackage if a step needs a compiled module, or warn if it only may."""
     for read in (*steps, *helpers):
         for name, reach in _list_compiled_imports([read]):
             package = read.sources.package

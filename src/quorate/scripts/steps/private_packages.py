@@ -1,9 +1,9 @@
-"""Finds the packages that come from a private index, so that they are sealed or leave only with the user's consent.
+"""Finds the packages from a private index, so that they are sent either sealed or with the user's consent.
 
-Many machines reach the public index only through a mirror, and nothing tells a mirror from a company's own index. So
-the rule uses only what the settings show. The machine's default index counts as public unless it has a password. Every
-other index, and every page of links on a server, is private. A private package on a default index without a password
-cannot be recognised."""
+Many machines reach the public index only through a mirror, which cannot be distinguished from a company's own index.
+The rule therefore uses only the settings. The default index counts as public unless it has a password, and every other
+index or remote page of links is private. A private package on a passwordless default index goes undetected.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def take_private_wheels(
 ) -> tuple[str, ...]:
     """Return the names of the private packages, and replace their entries in `wheels` with downloaded files.
 
-    No provider is expected to have their index. Raises a UserError, or a WorldError if an index fails.
+    Providers are not expected to reach a private index. Raises a UserError, or a WorldError if an index fails.
     """
     candidates = {
         name: (found, declared.index_of(name))
@@ -60,7 +60,7 @@ def take_private_wheels(
 
 
 def require_consent(request: RunRequest, locked: LockedPackages) -> None:
-    """Ask before a private package leaves this machine unsealed. Raises PolicyRefused."""
+    """Ask for consent before a private package is sent unsealed. Raises PolicyRefused without it."""
     unsealed = {normalised(wheel.package) for wheel in locked.lock.wheels}
     exposed = [name for name in locked.private if request.public or name in unsealed]
     if not exposed or not request.readers:

@@ -28,10 +28,10 @@ from quorate.scripts.working_folder import usual_folders
 
 
 class SettledFiles(NamedTuple):
-    """The files and folders that a job gets, after the user's consent.
+    """The files and directories that a job gets, after the user's consent.
 
-    `request` names all files that are sent. `sieve` has the folders that the steps expect, and the files that their
-    patterns do not get. `writes` has patterns for what they write outside the working folder.
+    `request` names all files that are sent. `sieve` holds the directories that the steps expect, and the files that
+    were excluded from their patterns. `writes` holds patterns for files written outside the working directory.
     """
 
     request: RunRequest
@@ -44,7 +44,7 @@ def settle_files(
 ) -> SettledFiles:
     """Find the files that the steps need, and add them to the request with the user's consent.
 
-    `own` has the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError.
+    `own` holds the files that are sent with the steps, and `in_data` the paths in data sets. Raises a UserError.
     """
     needs: list[Need] = []
     scripts: list[ScriptNeeds] = []
@@ -81,7 +81,7 @@ def _has_only(need: Need, names: Collection[str]) -> bool:
 def clean_started_scripts(
     steps: Sequence[JobStep], files: Mapping[str, RunFile], arguments: Sequence[str]
 ) -> dict[str, RunFile]:
-    """Return the shell scripts and Makefiles that a shell script or make names, with the line ends that a step gets."""
+    """Return the shell scripts and Makefiles that shell or make steps refer to, with their line endings normalised."""
     texts = [text_of(content) for step in steps if step.kind in SHELL.kinds for content in step.files.values()]
     others = [path for path in files if texts and kind_of_file(Path(name_of(path))) in SHELL.kinds]
     cleaned: dict[str, RunFile] = {}
@@ -89,32 +89,29 @@ def clean_started_scripts(
     while named := [path for path in others if path not in cleaned and is_mentioned(path, text)]:
         for path in named:
             content = files[path].content
-            is_archive = b"\0" in as_utf8(content)  # an installer may have binary data behind its commands
+            is_archive = b"\0" in as_utf8(content)  # a self-extracting installer has binary data after its commands
             cleaned[path] = files[path] if is_archive else RunFile(path, plain_bytes(content))
         text = "\n".join(text_of(cleaned[path].content) for path in named)
     return cleaned
 
 
 def needs_of_found_scripts(request: RunRequest, sent: Collection[str], found: Sequence[Need]) -> list[Need]:
-    """Return the files that are named in the scripts which the last run lacked.
-
-    Otherwise each could cost another run.
-    """
+    """Return the files named in the scripts that the last run lacked, so that each does not cost another run."""
     return list(_TextSearch(request, sent, found).needs(()))
 
 
 def _read_code_of(source: Path) -> bytes:
-    """Read the code of a file: for a notebook its cells, because the quotes in its JSON are escaped."""
+    """Read the code of a file. For a notebook, return its cells, because its JSON escapes the quotes."""
     is_notebook = source.suffix.lower() == NOTEBOOK_SUFFIX
     with source.open("rb") as file:
         content = file.read(INPUT_BYTES_MAX if is_notebook else SOURCE_BYTES_MAX)
-    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the run reports a damaged one
+    with suppress(ValueError, LookupError, TypeError, AttributeError, RecursionError):  # the run reports a damaged file
         return read_code(content) if is_notebook else content
     return b""
 
 
 class _TextSearch:
-    """Follows the names of files from script to script. `has` are the paths that the job has without a question."""
+    """Follows file names from script to script. `has` lists the job paths that need no further consent."""
 
     def __init__(self, request: RunRequest, has: Collection[str], known: Sequence[Need]) -> None:
         self.folders = set[str]()
@@ -152,7 +149,7 @@ class _TextSearch:
                     due.append(path)
 
     def needs_of_record(self) -> Iterator[Need]:
-        """Yield the further files that an observed run has read. Each would otherwise cost another run."""
+        """Yield the additional files that an observed run read. Each would otherwise cost another run."""
         if self._request.recorded:
             given = listed(self._request.files, self._request.folders)
             self._has.update(file.path for file in given)
@@ -161,9 +158,9 @@ class _TextSearch:
             yield from self._needs_of(filter(self._may_guess, filter(os.path.isfile, sources)), is_stated=False)
 
     def _may_guess(self, source: Path) -> bool:
-        """Return whether the file may be requested merely because a text has its name.
+        """Return whether the file may be sent merely because a script mentions its name.
 
-        Data is not published unasked for that reason alone. The run shows whether it is read.
+        A mention is not enough to publish data without a prompt. The run shows whether the file is really read.
         """
         return not (self._request.public and self._request.needed == "send") or is_code(source)
 

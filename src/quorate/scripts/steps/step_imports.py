@@ -1,4 +1,4 @@
-"""Adds what the steps of a job import or start to the packages that it wants."""
+"""Adds the packages that a job's steps import or start to the job's `WantedPackages`."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ _OF_SOME_VERSIONS = {
     range(15, 99): "profiling",
     range(0): "idlelib msilib msvcrt nt turtledemo winreg winsound",
 }
-"""The modules of the standard library that only these minor versions have in a job."""
+"""The standard library modules that only some versions have in a job, keyed by the range of minor versions."""
 VERSIONS_OF = {module: minors for minors, modules in _OF_SOME_VERSIONS.items() for module in modules.split()}
 _NAME_PACKAGE = "list its package in requirements.txt, or install it and activate that environment"
 _OF_PYTHON_2 = ("ConfigParser", "Queue", "StringIO", "Tkinter", "cPickle", "cStringIO", "commands", "urllib2")
@@ -66,7 +66,7 @@ ImportFault = tuple[ReadScript, str, ScriptFault]
 
 
 class _UnknownModule(MissingPackage):
-    """No package is known for a module, and the project has no module of that name either."""
+    """Raised for a module that neither a known package nor the project provides."""
 
 
 def needs_python(needs: JobNeeds) -> bool:
@@ -80,9 +80,9 @@ def starts_python(programs: Iterable[str]) -> bool:
 def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
     """Add the packages that the job's code imports or starts to `wanted`, and return the steps' unresolved imports.
 
-    What a helper imports is optional: only the run can tell whether a step starts it.
+    The imports of a helper file are optional, because only the run shows whether a step starts it.
     """
-    if needs.own_package:  # first, so that they come from an index even if the user has them installed
+    if needs.own_package:  # add build requirements first, so that they come from an index even if installed locally
         _add_build_requirements(wanted, needs.own_package)
     faults = [fault for read in needs.steps for fault in _add_imports(wanted, read, Reach.SURELY)]
     for read in needs.helpers:
@@ -100,14 +100,14 @@ def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
         wanted.add_mentioned(read.code)
     _add_runners(wanted, needs)
     if wanted.extras.keys() & WITH_PANDAS.split():
-        # pandas then keeps its strings in it, with other rules for case and patterns.
+        # If pyarrow is installed, pandas stores strings in it, which changes the rules for case and patterns.
         wanted.add_if_used_here("pyarrow")
     wanted.add_optional_dependencies()
     return faults
 
 
 def add_runner_needs(wanted: WantedPackages, needs: JobNeeds) -> None:
-    """Add only what builds the project's package, or runs its notebooks and workflows."""
+    """Add only the packages that build the project's package, or run its notebooks and workflows."""
     if needs.own_package:
         _add_build_requirements(wanted, needs.own_package)
     _add_runners(wanted, needs)
@@ -115,7 +115,7 @@ def add_runner_needs(wanted: WantedPackages, needs: JobNeeds) -> None:
 
 def _add_runners(wanted: WantedPackages, needs: JobNeeds) -> None:
     for read in (*needs.steps, *needs.helpers):
-        if re.search(r"\b(papermill|nbclient|ExecutePreprocessor)\b", read.code):  # they do not require a kernel
+        if re.search(r"\b(papermill|nbclient|ExecutePreprocessor)\b", read.code):  # these do not install a kernel
             wanted.add_for_runner("ipykernel", is_optional=True)
         for name in read.script.notebook.runner_packages if read.script.notebook else ():
             wanted.add_for_runner(name, is_optional=read not in needs.steps or name != "ipython")
@@ -125,13 +125,13 @@ def _add_runners(wanted: WantedPackages, needs: JobNeeds) -> None:
 
 
 def _add_build_requirements(wanted: WantedPackages, package: OwnPackage) -> None:
-    """Add them as optional, because a Makefile may have a build that the job never reaches.
+    """Add the build requirements as optional, because the job may never reach a build in a Makefile.
 
-    The build runs in the job's environment. So the project's other files decide on a package that they limit, and an
-    extension is built for the numpy that will load it.
+    The build runs in the job's environment. Version limits in the project's other files therefore take precedence, and
+    an extension is built for the numpy that will load it.
     """
     declared = wanted.declared
-    # Packages for an older Python may import pkg_resources, and the setuptools that came with it fails on a later one.
+    # Packages for older Pythons may import pkg_resources, but old setuptools releases fail on Python 3.12 and later.
     is_old = int(declared.python.split(".")[1]) < 12
     for line in ["setuptools<81" if is_old else "setuptools>=68", *package.build_requirements]:
         try:
@@ -165,8 +165,8 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Itera
 def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:
     """Return the modules that the imported libraries may load on demand.
 
-    A project that has locked its packages, or lists BeautifulSoup without a parser, gets fewer: its results were
-    computed without them.
+    A project that has locked its packages, or lists BeautifulSoup without a parser, gets only some of these modules,
+    because its results were computed without the others.
     """
     declared = wanted.declared
     names = [name for name in imported_on_demand(modules, read.code) if name not in read.importer.own]
@@ -199,9 +199,9 @@ def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) 
 
 
 def suggest_packages(faults: list[ImportFault]) -> None:
-    """Let the fix of each unknown module name all that are surely imported, so that one more command is enough.
+    """Extend each unknown module's advice with `--package` options for all sure imports, so one retry is enough.
 
-    The names are not tried, because a stranger may have published a package under any of them.
+    The names are never tried automatically, because anyone may have published a package under them.
     """
     unknown = [(module, fault) for _, module, fault in faults if isinstance(fault.error, _UnknownModule)]
     sure = [module for module, fault in unknown if fault.reach is Reach.SURELY]
