@@ -186,9 +186,9 @@ def split_command(command: str) -> tuple[str, tuple[str, ...]]:
     """Return the program and the arguments in the value of `--then`. Raises InvalidField."""
     try:
         words = [command] if os.path.lexists(command) else shlex.split(command)
-    except ValueError as fault:
+    except ValueError as error:
         raise InvalidField(
-            f"{command[:80]!r} cannot be parsed: {fault}", field="then", fix="close the quotes"
+            f"{command[:80]!r} cannot be parsed: {error}", field="then", fix="close the quotes"
         ) from None
     if words[1:] and INTERPRETER.fullmatch(words[0]) and not os.path.lexists(words[0]):
         if "." in words[0]:

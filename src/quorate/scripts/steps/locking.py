@@ -114,10 +114,10 @@ def _lock_exactly(needs: JobNeeds, note: Callable[[str], None], environment: Act
                 warnings=conda.warnings,
                 spare=conda.spare,
             )
-    except (UserError, WorldError) as fault:
+    except (UserError, WorldError) as error:
         fix = "to try again, delete the lines that begin with `packages.` from quorate.lock"
-        is_passing = isinstance(fault, WorldError)
-        raise Obstacle(fault.message, fix if is_passing else "", "some of its builds could not be had") from None
+        is_transient = isinstance(error, WorldError)
+        raise Obstacle(error.message, fix if is_transient else "", "some of its builds could not be had") from None
     for line in notes:
         note(line)
     locked = watch_packages(locked, environment, needs)
@@ -130,11 +130,11 @@ def _lock_nearly(
     """Lock from the project's files, with a warning that the installed builds could not be used."""
     try:
         locked = watch_packages(_lock_by_project(needs, note, environment), environment, needs)
-    except UserError as fault:
+    except UserError as error:
         unopened = {name: False for name, is_opened in needs.opened.items() if not is_opened}
         if unopened != needs.opened:  # retry without the packages that a run only tried to use
             return _lock_nearly(needs._replace(opened=unopened), note, environment, obstacle)
-        if fault.message != obstacle.cause:
+        if error.message != obstacle.cause:
             note(ImportantNote(obstacle.describe(environment)))
         raise
     return locked._replace(warnings=(*warn_of_obstacle(environment, locked, obstacle), *locked.warnings))
@@ -229,16 +229,16 @@ class _PythonJob:
 
     def lock(self) -> LockedPackages:
         attempt = self._find_packages()
-        choice, wanted, locking, wheels, faults = attempt
+        choice, wanted, locking, wheels, problems = attempt
         declared = wanted.declared
         conda = locking.conda
         versions = {name: package.version for name, package in wanted.carried.items()}
         versions |= {name: found.wheel.version for name, found in wheels.items()} | dict(conda.distributions)
-        faults = [one for one in faults if normalised(one[1]) not in versions]
+        problems = [one for one in problems if normalised(one[1]) not in versions]
         if not self._needs.options.for_service:  # only `run` has --package
-            suggest_packages(faults)
+            suggest_packages(problems)
         for read in self._needs.steps:
-            read.report([fault for step, _, fault in faults if step is read], self._note)
+            read.report([problem for step, _, problem in problems if step is read], self._note)
         require_same_as_installed(wanted, wheels, self._catalog)
         warnings = [*choice.warnings, *declared.warnings, *wanted.warnings, *locking.warnings, *conda.warnings]
         warnings += [*warn_of_yanked(wheels, declared, self._catalog), *self._warn_of_choices(choice)]
@@ -319,20 +319,22 @@ class _PythonJob:
 
     def _attempt(self, hints: Sequence[PythonRequest]) -> _Attempt:
         options = self._needs.options
-        in_charge = self._files.python_source is not None
+        has_env_file = self._files.python_source is not None
         syntax = list(self._syntax_needs())
-        follows_pins = self._needs.follows_pins and not in_charge
+        follows_pins = self._needs.follows_pins and not has_env_file
         choice = choose_python(
             self._declarations, syntax, hints, self._catalog, follows_pins=follows_pins, limits=self._needs.pythons
         )
-        if in_charge and not choice.is_required:
+        if has_env_file and not choice.is_required:
             choice = self._let_conda_choose(choice)
         declared = self._declarations.for_python(choice.assumed_version)
         trusted = self._environments
-        if in_charge or options.as_of or options.packages_from or not choice.is_root:
-            trusted = [self._active] if self._active and not in_charge else []
-        wanted = WantedPackages(declared, self._environments, trusted, may_have_any=in_charge, unopened=self._unopened)
-        faults = add_needs(wanted, self._needs)
+        if has_env_file or options.as_of or options.packages_from or not choice.is_root:
+            trusted = [self._active] if self._active and not has_env_file else []
+        wanted = WantedPackages(
+            declared, self._environments, trusted, may_have_any=has_env_file, unopened=self._unopened
+        )
+        problems = add_needs(wanted, self._needs)
         if environment := self._environment:
             wanted.preferred |= list_installed_versions(environment.imports)
             add_opened(wanted, environment, self._needs)
@@ -341,7 +343,7 @@ class _PythonJob:
                 declared.set_pin(name, version)
 
         def lock_conda(pins: Mapping[str, str], constraints: Mapping[str, str], has_tools: bool) -> CondaLock:
-            asked = self._ask_for_python(choice, pins, has_tools, in_charge)._replace(
+            asked = self._ask_for_python(choice, pins, has_tools, has_env_file)._replace(
                 python_packages=sorted({*wanted.named, *wanted.for_runner} - {*declared.bounds, *wanted.carried}),
                 python_constraints=constraints,
                 preferred=list_conda_versions(environment) if environment else {},
@@ -351,21 +353,21 @@ class _PythonJob:
         as_of = options.as_of and max(
             options.as_of.strftime("%Y-%m-%dT%H:%M:%SZ"), f"{USABLE_SINCE[choice.minor]}T00:00:00Z"
         )
-        pip_runs_last = in_charge and bool(self._files.conda.pip_sections)
+        pip_runs_last = has_env_file and bool(self._files.conda.pip_sections)
         sources = PackageSources(
-            self._uv, self._catalog, lock_conda, self._note, in_charge, as_of or "", options.nearest, pip_runs_last
+            self._uv, self._catalog, lock_conda, self._note, has_env_file, as_of or "", options.nearest, pip_runs_last
         )
         locking = Locking(wanted, sources._replace(compares_installed=environment is None))
-        return _Attempt(choice, wanted, locking, locking.wheels(), faults)
+        return _Attempt(choice, wanted, locking, locking.wheels(), problems)
 
     def _ask_for_python(
-        self, choice: PythonChoice, pins: Mapping[str, str], has_tools: bool, in_charge: bool
+        self, choice: PythonChoice, pins: Mapping[str, str], has_tools: bool, has_env_file: bool
     ) -> CondaNeeds:
         # The root file system's Python has no C headers, so compiling requires a Python from conda-forge.
         compiles = has_tools or not COMPILER_PROGRAMS.isdisjoint(self._needs.programs or ())
         return CondaNeeds(
-            python=root_python() if choice.is_root and (pins or has_tools) and not in_charge else choice.version,
-            is_python_required=in_charge or not choice.is_root or bool(pins) or compiles,
+            python=root_python() if choice.is_root and (pins or has_tools) and not has_env_file else choice.version,
+            is_python_required=has_env_file or not choice.is_root or bool(pins) or compiles,
             python_pins=dict(pins),
             python_from=choice.place,
             has_tools=has_tools,
@@ -494,31 +496,31 @@ class _LockedJob(_ExactJob):
     """Extends an existing lock with the packages that have no public file, and those that a run lacked."""
 
     def lock(self) -> LockedPackages:
-        kept = self._needs.locked
-        assert kept is not None
+        previous = self._needs.locked
+        assert previous is not None
         found = super().lock()
-        wheels = {one.package: one for one in (*kept.lock.wheels, *found.lock.wheels)}
+        wheels = {one.package: one for one in (*previous.lock.wheels, *found.lock.wheels)}
         found = found._replace(
-            lock=replace(kept.lock, wheels=tuple(wheels[name] for name in sorted(wheels))),
-            versions={name: kept.versions[name] for name in kept.versions.keys() - kept.local.keys()}
+            lock=replace(previous.lock, wheels=tuple(wheels[name] for name in sorted(wheels))),
+            versions={name: previous.versions[name] for name in previous.versions.keys() - previous.local.keys()}
             | {**found.versions},
-            environment=kept.environment,
-            is_exact=kept.is_exact,
+            environment=previous.environment,
+            is_exact=previous.is_exact,
         )
         if environment := self._environment:
-            offers_all = environment.compute_digest() == kept.environment
+            offers_all = environment.compute_digest() == previous.environment
             found = watch_packages(found, environment, self._needs, offers_all=offers_all)
-        return found._replace(warnings=(*kept.warnings, *found.warnings, *warn_of_absent(found, self._needs)))
+        return found._replace(warnings=(*previous.warnings, *found.warnings, *warn_of_absent(found, self._needs)))
 
     def _find_packages(self) -> _Attempt:
         needs = self._needs
-        kept = needs.locked
-        assert kept is not None
-        assert kept.python is not None
-        declared = self._declarations.for_python(kept.python.version)
-        present = {name: version for name, version in kept.versions.items() if name not in kept.local}
+        previous = needs.locked
+        assert previous is not None
+        assert previous.python is not None
+        declared = self._declarations.for_python(previous.python.version)
+        present = {name: version for name, version in previous.versions.items() if name not in previous.local}
         if self._environment and needs.is_observed:  # the locked run did not use packages outside the lock
-            self._unopened |= self._environment.distributions.keys() - kept.versions.keys() - needs.opened.keys()
+            self._unopened |= self._environment.distributions.keys() - previous.versions.keys() - needs.opened.keys()
         wanted = self._start_wanted(declared, present)
         if environment := self._environment:
             add_opened(wanted, environment, needs)
@@ -526,16 +528,16 @@ class _LockedJob(_ExactJob):
                 add_guessed(wanted, environment, environment.distributions.keys() - present.keys(), needs)
         for name in needs.added:
             wanted.add(name)
-        for name in sorted(kept.local.keys() - wanted.carried.keys() - wanted.extras.keys()):
+        for name in sorted(previous.local.keys() - wanted.carried.keys() - wanted.extras.keys()):
             having = next((each for each in self._environments if name in each.records), None)
             # An index may have someone else's package under the name of a private one.
-            if name not in kept.own or name in declared.names or name in LESS_USED.values() or having:
-                if kept.local[name] and name not in declared.addresses and not declared.pin(name):
-                    declared.set_pin(name, kept.local[name])
+            if name not in previous.own or name in declared.names or name in LESS_USED.values() or having:
+                if previous.local[name] and name not in declared.addresses and not declared.pin(name):
+                    declared.set_pin(name, previous.local[name])
                 with suppress(MissingPackage):
                     wanted.add(name, having)
         of_python = {name: present[name] for name in present if name[0].isalnum()}  # uv rejects _openmp_mutex
-        conda = CondaLock(python=kept.python.version, distributions=of_python)
+        conda = CondaLock(python=previous.python.version, distributions=of_python)
 
         def lock_conda(pins: Mapping[str, str], _: Mapping[str, str], has_tools: bool) -> CondaLock:
             if pins or has_tools:
@@ -543,7 +545,7 @@ class _LockedJob(_ExactJob):
             return conda
 
         locking = Locking(wanted, PackageSources(self._uv, self._catalog, lock_conda, self._note))
-        return _Attempt(kept.python, wanted, locking, locking.wheels(), [])
+        return _Attempt(previous.python, wanted, locking, locking.wheels(), [])
 
 
 def _lock_installed_conda(

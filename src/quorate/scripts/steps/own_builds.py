@@ -62,11 +62,11 @@ def report_unbuilt(steps: Sequence[ReadScript], helpers: Sequence[ReadScript], n
             assert package is not None
             place = "" if package.folder == Path.cwd() else f"change to {os.path.relpath(package.folder)}, and "
             fix = f"{place}run a shell script that has `pip install -e .` before the script's own command"
-            said = f"{name} is the project's own compiled module, and no step builds it"
-            fault = MissingPackage(said, field=read.script.path, fix=fix)
+            message = f"{name} is the project's own compiled module, and no step builds it"
+            error = MissingPackage(message, field=read.script.path, fix=fix)
             if reach is Reach.SURELY and read in steps:
-                raise fault
-            note(ImportantNote(str(fault)))
+                raise error
+            note(ImportantNote(str(error)))
 
 
 def _list_compiled_imports(reads: Iterable[ReadScript]) -> list[tuple[str, Reach]]:

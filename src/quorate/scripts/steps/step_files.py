@@ -123,19 +123,19 @@ class _TextSearch:
     def needs(self, steps: Sequence[JobStep]) -> Iterator[Need]:
         commands = [step for step in steps if not step.script]
         texts = {Path(name): text for name, text in join_texts(steps).items()}
-        due = deque([*(step.source for step in commands if step.source and not step.texts), *texts])
+        pending = deque([*(step.source for step in commands if step.source and not step.texts), *texts])
         is_function = any(step.kind == "function" for step in steps)
-        due += (file.source for file in self._found_by_python if is_code(file.source) and not is_function)
-        if not due:
+        pending += (file.source for file in self._found_by_python if is_code(file.source) and not is_function)
+        if not pending:
             return
         self._has.update(file.path for file in listed(self._request.files, self._request.folders))
         words = [word for step in commands for word in step.arguments]
         words += self._request.arguments if steps and not steps[0].script else ()
         yield from self._needs_of(filter(os.path.isfile, (Path(word.rpartition("=")[2]) for word in words)), True)
-        searched = set(due)
+        searched = set(pending)
         notebooks = {step.source: step for step in commands if is_command_notebook(step.kind)}
-        while due:
-            source = due.popleft()
+        while pending:
+            source = pending.popleft()
             if notebook := notebooks.get(source):
                 named = files_named_in(source, read_code(notebook.files[notebook.path]), notebook.kind)
             else:
@@ -146,7 +146,7 @@ class _TextSearch:
             for path in (*named.stated, *named.matched):
                 if path not in searched and is_code(path) and os.access(path, os.R_OK):
                     searched.add(path)
-                    due.append(path)
+                    pending.append(path)
 
     def needs_of_record(self) -> Iterator[Need]:
         """Yield the additional files that an observed run read. Each would otherwise cost another run."""

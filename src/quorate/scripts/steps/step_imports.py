@@ -84,7 +84,7 @@ def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
     """
     if needs.own_package:  # add build requirements first, so that they come from an index even if installed locally
         _add_build_requirements(wanted, needs.own_package)
-    faults = [fault for read in needs.steps for fault in _add_imports(wanted, read, Reach.SURELY)]
+    problems = [problem for read in needs.steps for problem in _add_imports(wanted, read, Reach.SURELY)]
     for read in needs.helpers:
         list(_add_imports(wanted, read, Reach.PERHAPS))
     own = {name for read in needs.steps for name in read.importer.own}
@@ -103,7 +103,7 @@ def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
         # If pyarrow is installed, pandas stores strings in it, which changes the rules for case and patterns.
         wanted.add_if_used_here("pyarrow")
     wanted.add_optional_dependencies()
-    return faults
+    return problems
 
 
 def add_runner_needs(wanted: WantedPackages, needs: JobNeeds) -> None:
@@ -146,10 +146,10 @@ def _add_build_requirements(wanted: WantedPackages, package: OwnPackage) -> None
             wanted.add_for_runner(name, is_optional=True)
 
 
-def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Iterator[ImportFault]:
+def _add_imports(wanted: WantedPackages, read: ReadScript, reach_max: Reach) -> Iterator[ImportFault]:
     imports: dict[str, ImportedModule] = {}
     for one in sorted(read.foreign, key=lambda one: -one.reach):
-        imports.setdefault(one.name, one._replace(reach=min(one.reach, most)))
+        imports.setdefault(one.name, one._replace(reach=min(one.reach, reach_max)))
     for name in _on_demand(wanted, read, list(imports)):
         imports.setdefault(name, ImportedModule(name, read.script.path, Reach.PERHAPS))
     for name, place, reach in imports.values():
@@ -158,8 +158,8 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, most: Reach) -> Itera
                 continue
             if name in VERSIONS_OF or not wanted.guess(name):
                 yield read, name, ScriptFault(reach, _missing(name, place, read, wanted))
-        except MissingPackage as fault:
-            yield read, name, ScriptFault(reach, type(fault)(fault.message, field=place, fix=fault.advice))
+        except MissingPackage as error:
+            yield read, name, ScriptFault(reach, type(error)(error.message, field=place, fix=error.advice))
 
 
 def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:
@@ -198,15 +198,15 @@ def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) 
     return kind(f"no package is known for the module {module}", field=place, fix=fix or _NAME_PACKAGE)
 
 
-def suggest_packages(faults: list[ImportFault]) -> None:
+def suggest_packages(problems: list[ImportFault]) -> None:
     """Extend each unknown module's advice with `--package` options for all sure imports, so one retry is enough.
 
     The names are never tried automatically, because anyone may have published a package under them.
     """
-    unknown = [(module, fault) for _, module, fault in faults if isinstance(fault.error, _UnknownModule)]
-    sure = [module for module, fault in unknown if fault.reach is Reach.SURELY]
-    for module, fault in unknown:
+    unknown = [(module, problem) for _, module, problem in problems if isinstance(problem.error, _UnknownModule)]
+    sure = [module for module, problem in unknown if problem.reach is Reach.SURELY]
+    for module, problem in unknown:
         options = " ".join(
             f"--package {normalised(name)}" for name in dict.fromkeys(sure if module in sure else [module])
         )
-        fault.error.fix += f", or put {options} before the program's name if the index has it under that name"
+        problem.error.fix += f", or put {options} before the program's name if the index has it under that name"
