@@ -1,5 +1,4 @@
-"""Scripts. The program is a runtime that the providers have installed, and the script is one of the job's files.
-`execute/runtimes/` runs them."""
+"""Scripts for an installed runtime, which is the job's program; the script is a job file. See `execute/runtimes/`."""
 
 from __future__ import annotations
 
@@ -27,12 +26,12 @@ class RuntimeKind(ProgramKind):
     profiles = (COMMAND,)
 
     def self_tests(self) -> tuple[KnownProgram, ...]:
-        """None at the start of a provider. A runtime is tested when it is installed."""
+        """Return no tests, because a runtime is tested when it is installed."""
         return ()
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
-        """The task has no module, so the pool looks among the installed runtimes."""
-        self.require_options(core)  # the requester's node may have left this out
+        """Build a task without module bytes, which makes the pool use an installed runtime."""
+        self.require_options(core)  # do not rely on the requester's node to have checked
         return msgspec.structs.replace(super().task(key, core, guest), module=b"", entry=SCRIPT_ENTRY)
 
     def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:

@@ -12,7 +12,7 @@ from quorate.model.units import HOUR_MS, MINUTE_MS
 
 
 class Cap(NamedTuple):
-    """At `most` so much at once, and `hourly` comes back. `what` completes "the share of ..."."""
+    """A bucket's capacity (`most`) and refill per hour. `what` names the resource in "your share of ..." errors."""
 
     what: str
     most: int
@@ -20,11 +20,11 @@ class Cap(NamedTuple):
 
 
 class Allowance:
-    """What one organisation has left. Work that has begun is finished, and its excess is a debt.
-    Whoever holds the `turn` may queue for the compiler, so that organisations alternate there."""
+    """One organisation's quota. Work that has begun is allowed to finish, and any excess becomes a debt. Only the
+    holder of the lock `turn` may queue for the compiler, so that organisations alternate there."""
 
     def __init__(self, cap: Cap, now_ms: Callable[[], int]) -> None:
-        import asyncio  # workers load this file, and have no use for a loop
+        import asyncio  # imported late, because workers load this module but need no event loop
 
         self.turn = asyncio.Lock()
         self._cap, self._now_ms = cap, now_ms
@@ -60,5 +60,5 @@ def turn_of(allowance: Allowance | None) -> contextlib.AbstractAsyncContextManag
 
 
 def charged(allowance: Allowance | None) -> contextlib.AbstractContextManager[None]:
-    """Spends the milliseconds of the block, however it ends. Raises QuotaReached before it, if none are left."""
+    """Charge the duration of a `with` block in milliseconds. Raise QuotaReached on entry if no quota is left."""
     return allowance.timing() if allowance else contextlib.nullcontext()

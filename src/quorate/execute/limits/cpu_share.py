@@ -1,6 +1,6 @@
-"""Holds processes to a share of the processor, without root and without a control group (docs/adr/market.md).
+"""Limits processes to a share of the processor, without root and without a control group (docs/adr/market.md).
 
-Each process has a bucket of processor time. It is stopped with a signal while it is in debt.
+Each process has a token bucket of processor time, and is paused with SIGSTOP while the bucket is overdrawn.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ BURST_S = 0.2
 
 
 class CpuAccount:
-    """The processor time of a process, or of a group. `used_s` is what it has used before."""
+    """The processor time budget of a process or group. `used_s` is the time already used, which is not charged."""
 
     def __init__(self, per_mille: int, used_s: float = 0.0) -> None:
         self._bucket = TokenBucket(per_mille / WHOLE_CORE, BURST_S, time.monotonic())
         self._used_s = used_s
 
     def rest_s(self, used_s: float) -> float:
-        """How long it has to rest, now that it has used `used_s` in all."""
+        """Charge the usage up to the total `used_s`, and return the number of seconds to pause."""
         now_s = time.monotonic()
         self._bucket.spend(used_s - self._used_s, now_s)
         self._used_s = used_s
@@ -34,12 +34,12 @@ class CpuAccount:
 
 
 def cpu_s_of(pid: int) -> float:
-    """Reads the clock that clock_getcpuclockid(3) names. Raises OSError once the process is gone."""
+    """Return a process's processor time (see clock_getcpuclockid(3)). Raise OSError once the process is gone."""
     return time.clock_gettime(~pid << 3 | 2)
 
 
 class _Governed:
-    """One process. Signals go through its descriptor, so they never reach a later process with the same id."""
+    """A throttled process. Signals use its pidfd, so they never reach a later process with the same id."""
 
     def __init__(self, pid: int, per_mille: int) -> None:
         self._pid, self._per_mille = pid, per_mille
@@ -57,8 +57,8 @@ class _Governed:
 
 
 class Governor:
-    """Gives each worker `per_mille` thousandths of a core, from `begin` on. It has a thread of its own, so the share
-    also holds while the node's loop is busy. The thread ends with the last worker."""
+    """Throttles each worker to `per_mille` thousandths of a core, once `begin` is called. It polls in its own thread,
+    so that the limit also applies while the node's event loop is busy. The thread ends with the last worker."""
 
     def __init__(self, per_mille: int) -> None:
         self.per_mille = per_mille
@@ -67,7 +67,7 @@ class Governor:
         self._has_begun = self._is_polling = False
 
     def hold(self, pid: int) -> None:
-        """Takes a child that nobody has waited for yet."""
+        """Add a child process to throttle. It must not have been reaped yet."""
         with self._lock:
             self._governed.append(_Governed(pid, self.per_mille))
             self._wake()

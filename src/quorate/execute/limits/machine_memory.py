@@ -10,7 +10,7 @@ from pathlib import Path
 from quorate.model.units import MIB
 
 SYSTEM_SHARE = 8
-"""One part in so many of the memory is left to the system and to the nodes themselves."""
+"""The divisor for the fraction of memory that is reserved for the system and the nodes themselves."""
 
 
 STEP_BYTES = 512 * MIB
@@ -23,8 +23,7 @@ CGROUPS = Path("/sys/fs/cgroup")
 
 
 V1_UNLIMITED = 1 << 60
-"""Version 1 of control groups has a huge number instead of `max`, which depends on the page size. Larger limits than
-this mean no limit."""
+"""Larger limits mean "no limit". Version 1 of control groups writes a huge, page-size-dependent number for `max`."""
 
 
 def memory_for_a_guest(slots: int, providers: int, loaded_bytes: int = 0) -> int:
@@ -40,23 +39,23 @@ def round_memory(amount: int) -> int:
 
 
 def power_of_two_in(amount: int) -> int:
-    """The largest power of two that is not above `amount`; 0 for 0."""
+    """Return the largest power of two that is not above `amount`, or 0 for 0."""
     return 1 << amount.bit_length() >> 1
 
 
 def memory_available(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
-    """The bytes that processes can use without swapping; 0 if the system does not say."""
+    """Return the bytes that processes can use without swapping, or 0 if unknown."""
     free = [_of_machine(proc, "MemAvailable:"), *(limit - used for limit, used in _of_groups(proc, cgroups))]
     return max(0, min(free))
 
 
 def memory_total(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
-    """The bytes that processes could use if nothing else ran; 0 if the system does not say."""
+    """Return the bytes that processes could use if nothing else ran, or 0 if unknown."""
     return min([_of_machine(proc, "MemTotal:"), *(limit for limit, _ in _of_groups(proc, cgroups))])
 
 
 def _of_machine(proc: Path, label: str) -> int:
-    if sys.platform == "darwin":  # it does not say how much is free
+    if sys.platform == "darwin":  # macOS does not report free memory, so use the total
         return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     with contextlib.suppress(OSError):
         for line in (proc / "meminfo").read_text().splitlines():
@@ -66,7 +65,7 @@ def _of_machine(proc: Path, label: str) -> int:
 
 
 def _of_groups(proc: Path, cgroups: Path) -> list[tuple[int, int]]:
-    """The limit and the use of each control group that contains this process."""
+    """Return the memory limit and usage of each control group that contains this process."""
     with contextlib.suppress(OSError):
         for line in (proc / "self" / "cgroup").read_text().splitlines():
             _, kinds, path = line.split(":", 2)
@@ -79,8 +78,8 @@ def _of_groups(proc: Path, cgroups: Path) -> list[tuple[int, int]]:
 
 
 def _limits_and_uses(top: Path, path: str, names: tuple[str, str, str]) -> list[tuple[int, int]]:
-    """The limit and the use, for the group at `path` and all groups above it. Cached files count as free, as in
-    MemAvailable. Inside a container, the groups above it are not visible."""
+    """Return the limit and usage of the group at `path` and its ancestors. Cached files count as free, as in
+    MemAvailable. Inside a container, the container's own ancestors are not visible."""
     limit, used, cached = names
     inner = top / path.strip("/")
     found = []

@@ -1,4 +1,4 @@
-"""Counts the memory of guests that stay between their calls, as native apps do. A provider's `MemoryGate` owns it."""
+"""Accounts for the memory of *residents*: guests that keep running between calls, such as native apps."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ POLL_S = 0.02
 
 @dataclass(eq=False)
 class Resident:
-    """A guest that was last seen to hold `held_bytes`. `stop` ends its processes, and its next call starts them."""
+    """A guest that last used `held_bytes` of memory. `stop` ends its processes, and its next call restarts them."""
 
     stop: Callable[[], None]
     held_bytes: int = 0
 
 
 class ResidentMemory:
-    """The residents share `memory_bytes` with jobs, whose part `count_job_bytes` returns. `on_idle` is called when
-    a resident keeps memory after its call."""
+    """The residents of a provider's `MemoryGate`. They share `memory_bytes` with jobs, whose usage `count_job_bytes`
+    returns. `on_idle` is called when a resident keeps memory after its call."""
 
     def __init__(
         self, memory_bytes: int, count_job_bytes: Callable[[], int], on_idle: Callable[[], None] = lambda: None
@@ -49,15 +49,14 @@ class ResidentMemory:
             resident.stop()
 
     def forget(self, resident: Resident) -> None:
-        """Take note that the processes of a resident have ended."""
+        """Record that the processes of a resident have ended."""
         resident.held_bytes = 0
         self._idle.pop(resident, None)
 
     @contextlib.asynccontextmanager
     async def admit_call(self, resident: Resident, limit_bytes: int) -> AsyncIterator[None]:
-        """Count a resident with `limit_bytes` during a call. Raises WorldError if other calls keep it out for long.
-
-        One call may always run, because a job can last for hours."""
+        """Reserve `limit_bytes` for a resident during a call. Raise WorldError if other calls hold the memory too long.
+        One call is always admitted even if jobs fill the memory, because a job can last for hours."""
         try:
             async with asyncio.timeout(WAIT_S), self._queue:
                 while self._busy and self._count_working_bytes() + limit_bytes > self._memory_bytes:

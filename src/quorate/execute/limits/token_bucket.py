@@ -4,8 +4,8 @@ from __future__ import annotations
 
 
 class TokenBucket:
-    """Fills with `rate` tokens a second, and holds those of `burst_s` seconds. It is empty at `now_s`. The user may
-    overdraw it, and then has to rest."""
+    """Gains `rate` tokens per second, up to `burst_s` seconds' worth, and starts empty at `now_s`. The caller may
+    overdraw it, and must then pause."""
 
     def __init__(self, rate: float, burst_s: float, now_s: float) -> None:
         self._rate, self._burst_s = rate, burst_s
@@ -15,5 +15,5 @@ class TokenBucket:
         self._empty_s = max(self._empty_s, now_s - self._burst_s) + amount / self._rate
 
     def rest_s(self, now_s: float) -> float:
-        """How long it takes until the debt is paid."""
+        """Return the seconds until the bucket is no longer overdrawn."""
         return max(0.0, self._empty_s - now_s)

@@ -1,4 +1,5 @@
-"""The first process of the virtual machine. It sets the system up, runs one task in the usual jail, and answers."""
+"""The init process of the virtual machine. It sets up the system, runs one task in the usual jail, and sends the
+result."""
 
 from __future__ import annotations
 
@@ -88,7 +89,7 @@ def main() -> None:
 def _set_system_up() -> None:
     os.environ.update(VARIABLES)
     os.umask(0o022)
-    # A jail cannot leave the kernel's first root, so a mount of it takes its place.
+    # A jail cannot pivot away from the kernel's initial root, so replace that root with a bind mount of itself.
     _mount("/", "/mnt", "", _BIND)
     os.chdir("/mnt")
     _mount(".", "/", "", _MOVE)
@@ -106,7 +107,7 @@ def _mount(source: str, target: str, system: str, flags: int = 0) -> None:
 
 
 def _mount_disk() -> None:
-    """The disk is only a cache, so one that cannot be mounted is formatted."""
+    """Mount the disk, and format it if that fails. It holds only a cache."""
     try:
         _mount(DISK, str(HOME), "ext4", _NO_ACCESS_TIMES)
     except OSError:
@@ -117,7 +118,7 @@ def _mount_disk() -> None:
 
 
 async def _serve(host: Host) -> Execution:
-    """All that can be loaded is loaded before `Ready`, so that the snapshot has it."""
+    """Run one task. Imports and warm-up come before `Ready`, so that the snapshot includes them."""
     import shutil
 
     from quorate.errors import UnsupportedMachine
@@ -165,7 +166,7 @@ async def _serve(host: Host) -> Execution:
 
 
 def _with_own_files(task: Task, host: Host, work: Path) -> Task:
-    """Return the task with copies of its large inputs, and a folder for its large results."""
+    """Return the task with local copies of its large inputs, and a directory for its large results."""
     copies = []
     for place, file in enumerate(task.local_files):
         host.fetch(messages.NeedInput(place), file.size_bytes, copy := work / f"input-{place}")

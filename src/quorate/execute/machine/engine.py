@@ -27,9 +27,9 @@ from quorate.model.runs.workspace import path_fault
 from quorate.model.units import MIB
 
 SLOWDOWN = 200
-"""Emulation is seldom this slow, but it must not turn a right result into one that ran out of time."""
+"""The factor for time limits under emulation. It is generous, so that a correct run never times out."""
 GUEST_BYTES = 1024 * MIB
-"""What the guest needs beside the task, mostly for its root."""
+"""The memory that the virtual machine needs besides the task's, mostly for its in-memory root file system."""
 MEMORY_BYTES_MIN = 4096 * MIB
 
 
@@ -38,7 +38,7 @@ def find_machine_folder() -> Path:
 
 
 class MachineScripts:
-    """An engine that starts the machine for each task. `note` is told of slow steps."""
+    """An engine that starts the virtual machine for each task. `note` receives progress messages."""
 
     def __init__(self, note: Callable[[str], None]) -> None:
         self._note: Callable[[str], None] = lambda line: note(ProgressNote(line))
@@ -47,11 +47,11 @@ class MachineScripts:
         self._running: set[bytes] = set()
 
     async def start(self) -> None:
-        """Raises UnsupportedMachine if qemu is missing."""
+        """Raise UnsupportedMachine if qemu is missing."""
         qemu.find_qemu(self._folder)
 
     async def run(self, task: Task) -> Execution:
-        """Raises a QuorateError if the machine fails. The lock's packages must be in the store."""
+        """Run a task whose packages are already in the store. Raise a QuorateError if the machine fails."""
         packages = (*list_root_files(), *lock_of(task.module).packages)
         with self._files.cache.typed_faults():
             self._folder.mkdir(parents=True, exist_ok=True)
@@ -72,7 +72,7 @@ class MachineScripts:
         return None
 
     async def cancel(self, task_id: bytes) -> bool:
-        """A caller cancels its call of `run` instead."""
+        """Return False: this engine supports only cancelling the call of `run`."""
         return False
 
     async def close(self) -> None:
@@ -135,7 +135,7 @@ async def _send_file(machine: qemu.Machine, path: Path, size_bytes: int) -> None
 
 
 def _choose_memory(task: Task) -> int:
-    """Each size needs a snapshot of its own, so it is a power of two. Pages that the guest never uses cost nothing."""
+    """Return the machine's memory size: a power of two, as each size needs its own snapshot. Unused pages are free."""
     size_bytes = MEMORY_BYTES_MIN
     while size_bytes < min(task.limits.memory_bytes + GUEST_BYTES, memory_total() // 2):
         size_bytes *= 2

@@ -1,6 +1,6 @@
 """Builds the two files from which the virtual machine boots: Debian's kernel, and an archive that becomes its root.
 
-The root has no distribution. It is the Python of the native runtime, the part of Quorate that runs a jail, and mke2fs.
+The root is no Linux distribution. It has only the native runtime's Python, Quorate's jail code, and mke2fs.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ MODULES = (
     *("virtio", "virtio_ring", "virtio_pci_legacy_dev", "virtio_pci_modern_dev", "virtio_pci", "virtio_blk"),
     *("virtio_console", "overlay"),
 )
-"""Each comes after those that it needs."""
+"""The kernel modules in load order, with dependencies first."""
 DISK_TOOLS = tuple(
     CondaPackage("linux-64", f"{stem}.tar.bz2", bytes.fromhex(sha256), size_bytes)
     for stem, sha256, size_bytes in (
@@ -61,7 +61,7 @@ DISK_TOOLS = tuple(
     )
 )
 LIBRARIES = ("backports.zstd", "blake3", "cbor2", "msgspec", "packaging", "uv")
-"""What the agent imports. It gets the versions that are installed here."""
+"""The packages that the agent imports. The image gets the versions that are installed on the host."""
 _OF_DISK_TOOLS = re.compile(r"bin/mke2fs|lib/lib(blkid|com_err|e2p|ext2fs)\.so\..*")
 _SOURCE = Path(__file__).parents[2]
 _OWN_PARTS = ("__init__.py", "errors.py", "ports.py", "crypto", "execute", "files", "guest", "language", "model")
@@ -71,7 +71,7 @@ _INIT = "#!/usr/bin/python3 -I\nfrom quorate.execute.machine import agent\nagent
 
 @cache
 def name_image() -> str:
-    """Return a name that changes with all that the image has."""
+    """Return a name for the image that changes whenever its content does."""
     digest = hashlib.sha256(root_digest() + KERNEL_PACKAGE.sha256 + repr(_pin_libraries()).encode())
     for path in _list_own_files():
         digest.update(path.read_bytes())
@@ -79,7 +79,7 @@ def name_image() -> str:
 
 
 async def build_image(files: PackageFiles, target: Path, note: Callable[[str], None]) -> None:
-    """Write KERNEL and ROOT into the empty folder `target`. Raises a QuorateError or OSError."""
+    """Write KERNEL and ROOT into the empty directory `target`. Raise a QuorateError or OSError."""
     await _fetch_kernel(files, target / KERNEL)
     await for_each([*root_packages(), *DISK_TOOLS], files.fetch, at_once=6)
     note("building the files of the virtual machine, once")
@@ -158,11 +158,11 @@ def _install_libraries(site: Path) -> None:
     if done.returncode:
         said = f"the libraries of the virtual machine were not fetched: {' '.join(done.stderr.split())[:200]}"
         raise WorldError(said, fix="check the network and your settings of uv")
-    shutil.rmtree(site / "bin", ignore_errors=True)  # the program uv is large, and the agent resolves nothing
+    shutil.rmtree(site / "bin", ignore_errors=True)  # the uv binary is large, and the agent never runs it
 
 
 def _unpack_kernel(package: Path, kernel: Path, modules: Path) -> None:
-    """A package of Debian is an ar archive, whose last member has the files (deb(5))."""
+    """Extract the kernel and its modules from a Debian package, an ar archive whose last member has the files."""
     content = package.read_bytes()
     start = content.index(b"data.tar.xz") + conda_unpack.AR_HEADER_BYTES
     with tarfile.open(fileobj=io.BytesIO(content[start:]), mode="r|xz") as archive:
@@ -175,7 +175,7 @@ def _unpack_kernel(package: Path, kernel: Path, modules: Path) -> None:
 
 
 def _write_cpio(top: Path, archive: BinaryIO) -> None:
-    """Write the tree in the format `newc`, which Linux unpacks at its start (buffer-format.rst in its documents)."""
+    """Write the tree as a `newc` cpio archive, which Linux unpacks at boot (see the kernel's buffer-format.rst)."""
 
     def add(name: str, mode: int, content: bytes = b"", device: tuple[int, int] = (0, 0)) -> None:
         fields = (

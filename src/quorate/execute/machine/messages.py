@@ -1,6 +1,6 @@
 """The messages between the host and the agent in the virtual machine.
 
-The host's are pickled. The guest runs a stranger's code, so its messages are bounded and strictly decoded.
+The host's messages are pickled. The machine runs untrusted code, so its messages are bounded and strictly decoded.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ PIECE_BYTES = MIB
 
 
 class Order(NamedTuple):
-    """A task, and all files of packages that it may need. Limits of time are multiplied by `slowdown`."""
+    """A task, and all package files that it may need. Time limits are multiplied by `slowdown`."""
 
     task: Task
     packages: tuple[PinnedPackage, ...]
@@ -25,11 +25,11 @@ class Order(NamedTuple):
 
 
 class Started(Frame, frozen=True):
-    """The kernel works."""
+    """The kernel has booted."""
 
 
 class Ready(Frame, frozen=True):
-    """The agent waits for an order, and has not touched the disk. This is the moment for a snapshot."""
+    """The agent is waiting for an order and has not touched the disk, so the host can take a snapshot."""
 
 
 class Note(Frame, frozen=True):
@@ -37,13 +37,13 @@ class Note(Frame, frozen=True):
 
 
 class NeedPackage(Frame, frozen=True):
-    """The host answers with the bytes of the order's package at this place."""
+    """A request for the bytes of the order's package at index `place`."""
 
     place: int
 
 
 class NeedInput(Frame, frozen=True):
-    """The host answers with the bytes of the task's local file at this place."""
+    """A request for the bytes of the task's local file at index `place`."""
 
     place: int
 

@@ -1,6 +1,6 @@
-"""Starts the virtual machine with the user's qemu. It has no network device and no shared folder.
+"""Starts the virtual machine with the user's qemu. The machine has no network device and no shared directory.
 
-The first start boots, and saves a snapshot of the agent before it gets its order. Later starts restore that.
+The first start boots, and saves a snapshot before the agent gets its order. Later starts restore that snapshot.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ VERSION_MIN = (7, 2)
 """The first version that emulates AVX2."""
 EMULATION = "tcg"
 ACCELERATED_START_S = 20
-"""Inside another virtual machine, an accelerator may exist and never run a guest."""
+"""The boot timeout with an accelerator. In a nested virtual machine, one may exist but never run the guest."""
 DISK_BYTES = 128 * 1024 * MIB
-"""The file is sparse."""
+"""The size of the disk image, which is a sparse file."""
 CORES_MAX = 8
 _KERNEL_OPTIONS = "console=ttyS0 quiet panic=-1 mitigations=off cryptomgr.notests no_timer_check"
 _INSTALL = "install qemu 7.2 or newer, as with `brew install qemu` or `apt install qemu-system-x86`"
@@ -49,7 +49,7 @@ class Qemu(NamedTuple):
 
 
 def find_qemu(folder: Path) -> Qemu:
-    """`folder` has the machine's files. Raises UnsupportedMachine."""
+    """Find qemu and choose an accelerator, or raise UnsupportedMachine. `folder` holds the machine's files."""
     command = tuple(shlex.split(os.environ.get(VARIABLE) or PROGRAM))
     if not shutil.which(command[0]):
         raise UnsupportedMachine(f"the virtual machine needs {command[0]}", field="runtime", fix=_INSTALL)
@@ -95,7 +95,7 @@ class Machine:
         return message
 
     async def save(self, snapshot: Path) -> None:
-        """Write a snapshot, unless the accelerator cannot. The machine goes on."""
+        """Write a snapshot if the accelerator supports that, then resume the machine."""
         draft = snapshot.with_suffix(".part")
         reader, writer = await asyncio.open_connection(sock=self._monitor)
 
@@ -133,7 +133,7 @@ class Machine:
 async def start_machine(
     folder: Path, boot: Path, memory_bytes: int, note: Callable[[str], None]
 ) -> AsyncIterator[tuple[Machine, Qemu]]:
-    """Yield a machine whose agent waits for its order. `boot` has the image, and `folder` gets the disk."""
+    """Yield a machine whose agent waits for its order. `boot` holds the image, and the disk is kept in `folder`."""
     with (folder / "disk").open("ab") as disk:
         disk.truncate(DISK_BYTES)
     qemu = find_qemu(folder)
@@ -152,7 +152,7 @@ async def start_machine(
 async def _start(
     qemu: Qemu, folder: Path, boot: Path, memory_bytes: int, note: Callable[[str], None]
 ) -> Machine | None:
-    """Return None if the accelerator does not work."""
+    """Restore the machine's snapshot, or boot it and save one. Return None if the accelerator does not work."""
     words = _list_options(qemu, folder, boot, memory_bytes)
     snapshot = boot / f"snapshot-{hashlib.sha256(repr((qemu, words)).encode()).hexdigest()[:16]}"
     if snapshot.exists():

@@ -1,5 +1,4 @@
-"""Reads an ONNX file with the package `onnx`, and refuses what no job may have: weights in other files, and operators
-from outside the standard."""
+"""Parses an ONNX file, and refuses what no job may use: weights in other files, and non-standard operators."""
 
 from __future__ import annotations
 
@@ -19,20 +18,20 @@ from quorate.model.runs.tensors import NUMBER_BYTES, TENSORS_MAX
 
 DOMAINS = ("", "ai.onnx", "ai.onnx.ml")
 VENDOR = ("com.microsoft", "com.ms.")
-"""How the domains of onnxruntime's own operators begin. It prefers those to a function of the same name."""
+"""Domain prefixes of onnxruntime's own operators, which take precedence over a model's function of the same name."""
 EXPORT_AGAIN = "export the model again, with standard operators only"
 
 RANDOM = ("Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike")
 _KEEP_ZERO = ("Identity", "Cast", "CastLike")
 _UNKNOWN = ""
-"""Stands for any number. It is also the name of an input that is left out."""
+"""The name that represents an arbitrary value. ONNX also uses it for an omitted input."""
 
 Parts: TypeAlias = Mapping[str, Sequence[Any]]
-"""The messages of a model by their type, with those in subgraphs and functions."""
+"""A model's protobuf messages by type name, including those in subgraphs and functions."""
 
 
 def _schema() -> dict[str, Any]:
-    """The message types of ONNX. Their file is run alone, because the whole package takes a second to load."""
+    """Load ONNX's protobuf types from their own file, because importing the whole package takes a second."""
     package = find_spec("onnx")
     if package is None or package.origin is None:
         raise MissingExtra("onnx", "models")
@@ -47,7 +46,7 @@ _DTYPES = {
 
 
 def parsed_model(data: bytes) -> Any:
-    """The `ModelProto`. It reads no other file. Raises NotAModel."""
+    """Parse a `ModelProto` without reading any other file. Raise NotAModel if the data is invalid."""
     model = _SCHEMA["ModelProto"]()
     try:
         model.ParseFromString(data)
@@ -59,7 +58,7 @@ def parsed_model(data: bytes) -> Any:
 
 
 def outline_of_model(model: Any) -> ModelOutline:
-    """Raises ExternalWeights, UnsupportedOperator or NotAModel."""
+    """Check a model and return its outline. Raise ExternalWeights, UnsupportedOperator or NotAModel."""
     own = {(one.domain, one.name) for one in model.functions if not _text(one.domain).startswith(VENDOR)}
     parts = defaultdict(list)
     for kind, part in _parts(model):
@@ -83,7 +82,8 @@ def outline_of_model(model: Any) -> ModelOutline:
 
 
 def _parts(message: Any) -> Iterator[tuple[str, Any]]:
-    """Every message inside, with its type. Tensors and nodes can stand in subgraphs, attributes and functions."""
+    """Yield every nested message with its type, since subgraphs, attributes and functions also hold nodes and
+    tensors."""
     kind = message.DESCRIPTOR.name
     yield kind, message
     for field, inner in () if kind in ("TensorProto", "ValueInfoProto") else message.ListFields():
@@ -93,7 +93,7 @@ def _parts(message: Any) -> Iterator[tuple[str, Any]]:
 
 
 def _text(value: str | bytes) -> str:
-    """Protobuf gives bytes for a text that is not UTF-8."""
+    """Return a string field. Raise NotAModel for invalid UTF-8, which protobuf returns as bytes."""
     if isinstance(value, bytes):
         raise NotAModel("a name in the model is not UTF-8", field="model", fix="export it again")
     return value
@@ -130,20 +130,21 @@ def _port(value: Any) -> ModelPort:
 
 
 def draws_random_numbers(model: Any, parts: Parts) -> bool:
-    """Tell whether an ONNX model can draw random numbers. In doubt it can, so that no honest provider is accused.
+    """Return whether a model may draw random numbers. If in doubt return True, so that no honest provider is accused.
 
-    A seed changes nothing, because the generator of a loaded model goes on from run to run.
+    A seed makes no difference, because a loaded model's generator keeps its state from run to run.
     """
     nodes = parts["NodeProto"]
     if any(node.op_type in RANDOM for node in nodes):
         return True
-    # Dropout draws unless its `training_mode`, the third input, is missing or false, or its ratio is 0.
+    # Dropout is random unless its `training_mode`, the third input, is missing or false, or its ratio is 0.
     switches = [node.input[1:3] for node in nodes if node.op_type == "Dropout" and any(node.input[2:3])]
     return bool(switches) and any(map(_perhaps_not_zero(model, parts).issuperset, switches))
 
 
 def _perhaps_not_zero(model: Any, parts: Parts) -> set[str]:
-    """Scopes are ignored: a name is zero only if it is so wherever it is defined."""
+    """Return the names whose value may be nonzero. Scopes are ignored: a name is zero only if all its definitions
+    are."""
     copies = defaultdict(list)
     for name, source in (*_given_values(model, parts), *_computed_values(model, parts)):
         copies[source].append(name)
@@ -155,7 +156,8 @@ def _perhaps_not_zero(model: Any, parts: Parts) -> set[str]:
 
 
 def _given_values(model: Any, parts: Parts) -> Iterator[tuple[str, str]]:
-    """Inputs, and the weights that are not zero. A job cannot replace a weight that is listed as an input too."""
+    """Yield (name, _UNKNOWN) for inputs and nonzero weights. An input that is also a weight counts as a weight, because
+    a job cannot override it."""
     weights = {tensor.name for tensor in model.graph.initializer}
     for graph in parts["GraphProto"]:
         names = [value.name for value in graph.input if graph is not model.graph or value.name not in weights]
@@ -165,7 +167,7 @@ def _given_values(model: Any, parts: Parts) -> Iterator[tuple[str, str]]:
 
 
 def _computed_values(model: Any, parts: Parts) -> Iterator[tuple[str, str]]:
-    """The outputs of nodes and the parameters of functions, each with the value that it copies."""
+    """Yield (name, source) for node outputs and function parameters. `source` is the value copied, or _UNKNOWN."""
     parameters = defaultdict(list)
     for function in model.functions:
         parameters[function.domain, function.name].append(function.input)

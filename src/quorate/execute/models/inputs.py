@@ -1,4 +1,4 @@
-"""Turns what a user gives into the tensors of a model. The model may be a stranger's, so this runs in its worker."""
+"""Converts a user's input into a model's tensors. The model may be untrusted, so this runs in the model's worker."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from quorate.model.text_encodings import as_utf8
 
 NPY, NPZ = b"\x93NUMPY", b"PK\3\4"
 ONLY = ""
-"""The name of an array that has none. It is for the only input of the model."""
+"""The key of an unnamed array, which is passed to the model's only input."""
 _MEDIA = (
     (rb"\xff\xd8\xff|\x89PNG|GIF8[79]a|RIFF....WEBP|....ftyp(heic|avif)", "picture", "classify-image"),
     (rb"RIFF....WAVE|ID3[\2-\4]|\xff[\xf3\xfb]|OggS\0|fLaC|\0...ftyp|\x1aE\xdf\xa3", "sound", "transcribe"),
 )
-"""How a file begins, what it is, and the task of the catalogue that takes it."""
+"""For each kind of media: the pattern of a file's first bytes, its name, and the catalogue task that accepts it."""
 _VOICE_INPUTS = {"input", "input_lengths", "scales"}
 
 
 def input_read(order: ReadInput, outline: ModelOutline) -> InputRead:
-    """Raises WrongTensor, TooLarge, or NotAModel for a bad tokenizer."""
+    """Convert and check the input. Raise WrongTensor, TooLarge, or NotAModel for a bad tokenizer."""
     given, is_cut = order.given, False
     if order.form == "tensors":
         arrays = unpacked_arrays(given)
@@ -83,7 +83,7 @@ def saved_arrays(data: bytes) -> dict[str, Any]:
             }
     except TooLarge:
         raise
-    except Exception:  # numpy and zipfile raise a dozen classes for damaged files
+    except Exception:  # numpy and zipfile raise many exception types for damaged files
         fix = "save arrays of numbers with numpy.save or numpy.savez"
         raise WrongTensor("the input file is damaged, or contains Python objects", field="input", fix=fix) from None
 

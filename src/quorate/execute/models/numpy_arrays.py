@@ -13,11 +13,11 @@ from quorate.model.serialization.codec import decode, encode
 
 NamedArrays: TypeAlias = Mapping[str, Any]
 _FRAME_BYTES = 4 * NAME_MAX + 5 * AXES_MAX + 128
-"""The most that the encoding adds to the numbers of one tensor."""
+"""The maximum number of bytes that the encoding adds to the data of one tensor."""
 
 
 def tensors_of(arrays: NamedArrays) -> Tensors:
-    """Raises WrongTensor or TooLarge."""
+    """Convert arrays to `Tensors`. Raise WrongTensor or TooLarge."""
     named = {name: np.asarray(array) for name, array in arrays.items()}
     size = sum(array.nbytes + _FRAME_BYTES for array in named.values())
     if size > Tensors.size_max or len(named) > TENSORS_MAX:
@@ -45,7 +45,7 @@ def _tensor(name: str, array: Any) -> Tensor:
 
 
 def arrays_of(tensors: Tensors) -> dict[str, Any]:
-    """The arrays share the bytes of the tensors, so they cannot be written to."""
+    """Return the tensors as read-only arrays that share their bytes."""
     return {
         tensor.name: np.frombuffer(tensor.data, np.dtype(tensor.dtype).newbyteorder("<")).reshape(tensor.shape)
         for tensor in tensors.tensors
@@ -53,10 +53,10 @@ def arrays_of(tensors: Tensors) -> dict[str, Any]:
 
 
 def packed_arrays(arrays: NamedArrays) -> bytes:
-    """The input of a job, or its output."""
+    """Encode arrays as the input or output of a job."""
     return encode(tensors_of(arrays))
 
 
 def unpacked_arrays(data: bytes) -> dict[str, Any]:
-    """Raises MalformedBytes."""
+    """Decode the input or output of a job into arrays. Raise MalformedBytes if it is invalid."""
     return arrays_of(decode(data, Tensors))

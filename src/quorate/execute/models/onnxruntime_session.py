@@ -1,7 +1,7 @@
 """Runs a model with onnxruntime, on the calling thread. No other module of a node or client may import that package.
 
-From version 1.29 on, its import starts a thread that reports to its vendor, and writes a device id and a database into
-the home folder. Only a variable that is set before the import stops this.
+From version 1.29 on, importing it starts a telemetry thread, and writes a device id and a database into the home
+directory. Only an environment variable that is set before the import prevents this.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class ModelSession:
             self._session = onnxruntime.InferenceSession(
                 model, _options(), providers=["CPUExecutionProvider"], enable_fallback=False
             )
-        except Exception as fault:  # its errors have no common class
+        except Exception as fault:  # onnxruntime's errors share no base class
             raise _refusal(fault) from None
 
     def run(self, inputs: NamedArrays) -> dict[str, Any]:
@@ -74,7 +74,7 @@ def _options() -> Any:
     options.intra_op_num_threads = options.inter_op_num_threads = 1
     options.execution_mode = onnxruntime.ExecutionMode.ORT_SEQUENTIAL
     options.log_severity_level = _SILENT
-    options.enable_cpu_mem_arena = False  # an arena doubles, and would reach a memory limit at half of it
+    options.enable_cpu_mem_arena = False  # an arena grows by doubling, so it would hit the memory limit early
     options.add_session_config_entry("session.load_model_format", "ONNX")  # the format that was checked
     return options
 
@@ -94,7 +94,7 @@ def _refusal(fault: Exception) -> NotAModel | UnsupportedOperator:
 
 
 def _said(fault: Exception) -> str:
-    """The message in one line, without places in the source. Raises MemoryError if that is what it means."""
+    """Return the message on one line, without source locations. Raise MemoryError for an out-of-memory error."""
     if isinstance(fault, MemoryError) or _NO_MEMORY.search(str(fault)):
         raise MemoryError from None
     return " ".join(_SOURCE_PLACE.sub("", str(fault)[:2000]).split())[:300]
