@@ -42,8 +42,8 @@ class Allowance:
 
     def spend(self, amount: float) -> None:
         now = self._now_ms()
-        back = (now - self._since_ms) * self._cap.hourly / HOUR_MS
-        self._used, self._since_ms = max(0.0, self._used - back) + amount, now
+        refill = (now - self._since_ms) * self._cap.hourly / HOUR_MS
+        self._used, self._since_ms = max(0.0, self._used - refill) + amount, now
 
     @contextlib.contextmanager
     def timing(self) -> Iterator[None]:

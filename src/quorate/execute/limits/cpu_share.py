@@ -88,11 +88,11 @@ class Governor:
 
     def _poll(self) -> bool:
         with self._lock:
-            for one in list(self._governed):
+            for process in list(self._governed):
                 try:
-                    one.poll()
+                    process.poll()
                 except OSError:
-                    self._governed.remove(one)
-                    os.close(one.descriptor)
+                    self._governed.remove(process)
+                    os.close(process.descriptor)
             self._is_polling = bool(self._governed)
             return self._is_polling

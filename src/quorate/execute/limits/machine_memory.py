@@ -45,16 +45,16 @@ def power_of_two_in(amount: int) -> int:
 
 def memory_available(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
     """Return the bytes that processes can use without swapping, or 0 if unknown."""
-    free = [_of_machine(proc, "MemAvailable:"), *(limit - used for limit, used in _of_groups(proc, cgroups))]
+    free = [_read_meminfo(proc, "MemAvailable:"), *(limit - used for limit, used in _read_cgroups(proc, cgroups))]
     return max(0, min(free))
 
 
 def memory_total(proc: Path = PROC, cgroups: Path = CGROUPS) -> int:
     """Return the bytes that processes could use if nothing else ran, or 0 if unknown."""
-    return min([_of_machine(proc, "MemTotal:"), *(limit for limit, _ in _of_groups(proc, cgroups))])
+    return min([_read_meminfo(proc, "MemTotal:"), *(limit for limit, _ in _read_cgroups(proc, cgroups))])
 
 
-def _of_machine(proc: Path, label: str) -> int:
+def _read_meminfo(proc: Path, label: str) -> int:
     if sys.platform == "darwin":  # macOS does not report free memory, so use the total
         return os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
     with contextlib.suppress(OSError):
@@ -64,7 +64,7 @@ def _of_machine(proc: Path, label: str) -> int:
     return 0
 
 
-def _of_groups(proc: Path, cgroups: Path) -> list[tuple[int, int]]:
+def _read_cgroups(proc: Path, cgroups: Path) -> list[tuple[int, int]]:
     """Return the memory limit and usage of each control group that contains this process."""
     with contextlib.suppress(OSError):
         for line in (proc / "self" / "cgroup").read_text().splitlines():
@@ -85,10 +85,10 @@ def _limits_and_uses(top: Path, path: str, names: tuple[str, str, str]) -> list[
     found = []
     for folder in (inner, *inner.parents):
         with contextlib.suppress(OSError, ValueError):
-            most = int((folder / limit).read_text())
-            if most < V1_UNLIMITED:
+            limit_bytes = int((folder / limit).read_text())
+            if limit_bytes < V1_UNLIMITED:
                 stat = dict(line.split() for line in (folder / "memory.stat").read_text().splitlines())
-                found.append((most, int((folder / used).read_text()) - int(stat.get(cached, 0))))
+                found.append((limit_bytes, int((folder / used).read_text()) - int(stat.get(cached, 0))))
         if folder == top:
             break
     return found

@@ -37,11 +37,11 @@ class ResidentMemory:
 
     @property
     def held_bytes(self) -> int:
-        return sum(one.held_bytes for one in (*self._idle, *self._busy))
+        return sum(item.held_bytes for item in (*self._idle, *self._busy))
 
     def make_room(self, needed_bytes: int) -> None:
         """Stop idle residents, the least recently used first, until `needed_bytes` fit beside the remaining ones."""
-        spare_bytes = self._memory_bytes - needed_bytes - sum(one.held_bytes for one in self._idle)
+        spare_bytes = self._memory_bytes - needed_bytes - sum(item.held_bytes for item in self._idle)
         while spare_bytes < 0 and self._idle:
             resident = next(iter(self._idle))
             spare_bytes += resident.held_bytes

@@ -78,11 +78,11 @@ def main() -> None:
         host = Host(port)
         host.send(messages.Started())
         try:
-            answer: frames.Frame = messages.Ended(asyncio.run(_serve(host)))
-        except QuorateError as fault:
-            answer = messages.Failed(fault.message, fault.fix)
+            response: frames.Frame = messages.Ended(asyncio.run(_serve(host)))
+        except QuorateError as error:
+            response = messages.Failed(error.message, error.fix)
         os.sync()
-        host.send(answer)
+        host.send(response)
         time.sleep(3600)  # the host ends the machine
 
 
@@ -144,15 +144,15 @@ async def _serve(host: Host) -> Execution:
     def note(text: str) -> None:
         host.send(messages.Note(text))
 
-    for place, package in enumerate(order.packages):
+    for index, package in enumerate(order.packages):
         if not store.files.path(package.sha256).exists():
-            host.fetch(messages.NeedPackage(place), package.size_bytes, work / "package")
+            host.fetch(messages.NeedPackage(index), package.size_bytes, work / "package")
             await store.files.add(package, work / "package", is_public=True)
     if not store.is_installed():
         note("unpacking Python in the virtual machine, once")
     await install_root(store, lambda line: None)
-    if fault := await self_test_once(store):
-        raise UnsupportedMachine(cause_and_fix(fault)[0], fix="use qemu 7.2 or newer")
+    if problem := await self_test_once(store):
+        raise UnsupportedMachine(cause_and_fix(problem)[0], fix="use qemu 7.2 or newer")
     lock = lock_of(order.task.module)
     if not store.has_environment(lock):
         note("preparing its packages in the virtual machine, once")
@@ -168,8 +168,8 @@ async def _serve(host: Host) -> Execution:
 def _with_own_files(task: Task, host: Host, work: Path) -> Task:
     """Return the task with local copies of its large inputs, and a directory for its large results."""
     copies = []
-    for place, file in enumerate(task.local_files):
-        host.fetch(messages.NeedInput(place), file.size_bytes, copy := work / f"input-{place}")
+    for index, file in enumerate(task.local_files):
+        host.fetch(messages.NeedInput(index), file.size_bytes, copy := work / f"input-{index}")
         copies.append(file._replace(source=str(copy), modified_ns=copy.stat().st_mtime_ns))
     folder = str(work / "results") if task.result_folder else ""
     return msgspec.structs.replace(task, local_files=tuple(copies), result_folder=folder)

@@ -89,8 +89,8 @@ async def build_image(files: PackageFiles, target: Path, note: Callable[[str], N
 async def _fetch_kernel(files: PackageFiles, scratch: Path) -> None:
     if files.path(KERNEL_PACKAGE.sha256).exists():
         return
-    if fault := await debian.download(KERNEL_FILE, scratch, files.fetch):
-        raise WorldError(f"the kernel of the virtual machine was not fetched: {fault}", fix=debian.MIRROR_FIX)
+    if problem := await debian.download(KERNEL_FILE, scratch, files.fetch):
+        raise WorldError(f"the kernel of the virtual machine was not fetched: {problem}", fix=debian.MIRROR_FIX)
     await files.add(KERNEL_PACKAGE, scratch, is_public=True)
 
 
@@ -156,8 +156,8 @@ def _install_libraries(site: Path) -> None:
         [*command, *_pin_libraries()], cwd=site, stdin=subprocess.DEVNULL, capture_output=True, text=True
     )
     if done.returncode:
-        said = f"the libraries of the virtual machine were not fetched: {' '.join(done.stderr.split())[:200]}"
-        raise WorldError(said, fix="check the network and your settings of uv")
+        message = f"the libraries of the virtual machine were not fetched: {' '.join(done.stderr.split())[:200]}"
+        raise WorldError(message, fix="check the network and your settings of uv")
     shutil.rmtree(site / "bin", ignore_errors=True)  # the uv binary is large, and the agent never runs it
 
 

@@ -53,8 +53,8 @@ def find_qemu(folder: Path) -> Qemu:
     command = tuple(shlex.split(os.environ.get(VARIABLE) or PROGRAM))
     if not shutil.which(command[0]):
         raise UnsupportedMachine(f"the virtual machine needs {command[0]}", field="runtime", fix=_INSTALL)
-    said = subprocess.run([*command, "--version"], stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
-    found = re.search(r"version (\d+)\.(\d+).*", said)
+    output = subprocess.run([*command, "--version"], stdin=subprocess.DEVNULL, capture_output=True, text=True).stdout
+    found = re.search(r"version (\d+)\.(\d+).*", output)
     if not found or (int(found[1]), int(found[2])) < VERSION_MIN:
         raise UnsupportedMachine(f"{command[0]} is too old to emulate AVX2", field="runtime", fix=_INSTALL)
     accelerator = (
@@ -102,8 +102,8 @@ class Machine:
         async def ask(name: str, **arguments: object) -> Any:
             writer.write(json.dumps({"execute": name, "arguments": arguments}).encode())
             while line := await reader.readline():
-                if (answer := json.loads(line)).keys() & {"return", "error"}:
-                    return answer.get("return", {})
+                if (response := json.loads(line)).keys() & {"return", "error"}:
+                    return response.get("return", {})
             raise self._describe_end()
 
         with contextlib.closing(writer):
@@ -125,8 +125,8 @@ class Machine:
     def _describe_end(self) -> WorldError:
         lines = self._log.read_text(errors="replace").splitlines()
         cause = next((line for line in lines if re.match(r"qemu.*: (?!warning)|\w+Error", line)), "")[:200]
-        said = f"the virtual machine has stopped{cause and f': {cause!a}'} (its log is {self._log})"
-        return WorldError(said, field="runtime", fix=f"try again, or delete {self._log.parent}")
+        message = f"the virtual machine has stopped{cause and f': {cause!a}'} (its log is {self._log})"
+        return WorldError(message, field="runtime", fix=f"try again, or delete {self._log.parent}")
 
 
 @contextlib.asynccontextmanager
@@ -173,8 +173,8 @@ async def _start(
             if is_emulated:
                 raise
             return None
-        if not isinstance(answer := await machine.receive(), messages.Ready):
-            raise WorldError(f"the virtual machine has not started: {str(answer)[:200]!a}", field="runtime")
+        if not isinstance(response := await machine.receive(), messages.Ready):
+            raise WorldError(f"the virtual machine has not started: {str(response)[:200]!a}", field="runtime")
         await machine.save(snapshot)
         undo.pop_all()
     return machine

@@ -59,7 +59,7 @@ def parsed_model(data: bytes) -> Any:
 
 def outline_of_model(model: Any) -> ModelOutline:
     """Check a model and return its outline. Raise ExternalWeights, UnsupportedOperator or NotAModel."""
-    own = {(one.domain, one.name) for one in model.functions if not _text(one.domain).startswith(VENDOR)}
+    own = {(item.domain, item.name) for item in model.functions if not _text(item.domain).startswith(VENDOR)}
     parts = defaultdict(list)
     for kind, part in _parts(model):
         if kind == "TensorProto" and (part.external_data or part.data_location):
@@ -88,8 +88,8 @@ def _parts(message: Any) -> Iterator[tuple[str, Any]]:
     yield kind, message
     for field, inner in () if kind in ("TensorProto", "ValueInfoProto") else message.ListFields():
         if field.message_type is not None:
-            for one in (inner,) if isinstance(inner, Message) else inner:
-                yield from _parts(one)
+            for item in (inner,) if isinstance(inner, Message) else inner:
+                yield from _parts(item)
 
 
 def _text(value: str | bytes) -> str:
@@ -176,7 +176,7 @@ def _computed_values(model: Any, parts: Parts) -> Iterator[tuple[str, str]]:
         for names in overloads:
             yield from zip_longest(names, node.input, fillvalue=_UNKNOWN)
         operator = "" if overloads else node.op_type
-        if operator == "Constant" and all(one.HasField("t") and _is_zero(one.t) for one in node.attribute):
+        if operator == "Constant" and all(item.HasField("t") and _is_zero(item.t) for item in node.attribute):
             continue
         source = node.input[0] if operator in _KEEP_ZERO and node.input else _UNKNOWN
         yield from ((name, source) for name in node.output)

@@ -51,11 +51,11 @@ def input_read(order: ReadInput, outline: ModelOutline) -> InputRead:
 
 def _refuse_media(data: bytes, outline: ModelOutline) -> None:
     takes = ", ".join(f"{port.name} as {port}" for port in outline.inputs)[:200]
-    for start, what, task in _MEDIA:
+    for start, media, task in _MEDIA:
         if re.match(start, data, re.DOTALL):
-            said = f"the input is a {what}, and an ONNX file does not specify how to convert a {what} to numbers"
+            message = f"the input is a {media}, and an ONNX file does not specify how to convert a {media} to numbers"
             fix = f"prepare the array and numpy.save it, or use a model of the catalogue: quorate run {task} FILE"
-            raise WrongTensor(said, field="input", limit=takes, fix=fix)
+            raise WrongTensor(message, field="input", limit=takes, fix=fix)
     if _VOICE_INPUTS.issubset(port.name for port in outline.inputs):
         fix = (
             "pass the phoneme ids as a .npz, or use the voice of the catalogue: quorate run piper-tts < TEXT > "

@@ -48,8 +48,8 @@ class ModelSession:
             self._session = onnxruntime.InferenceSession(
                 model, _options(), providers=["CPUExecutionProvider"], enable_fallback=False
             )
-        except Exception as fault:  # onnxruntime's errors share no base class
-            raise _refusal(fault) from None
+        except Exception as error:  # onnxruntime's errors share no base class
+            raise _refusal(error) from None
 
     def run(self, inputs: NamedArrays) -> dict[str, Any]:
         """Run the model, and return all outputs by name, in the model's order.
@@ -64,8 +64,8 @@ class ModelSession:
         names = [port.name for port in self.outline.outputs]
         try:
             return dict(zip(names, self._session.run(names, dict(inputs)), strict=True))
-        except Exception as fault:
-            raise WrongTensor(f"the model fails on this input: {_said(fault)}", field="input") from None
+        except Exception as error:
+            raise WrongTensor(f"the model fails on this input: {_error_text(error)}", field="input") from None
 
 
 def _options() -> Any:
@@ -79,22 +79,22 @@ def _options() -> Any:
     return options
 
 
-def _refusal(fault: Exception) -> NotAModel | UnsupportedOperator:
-    said = _said(fault)
-    if found := _NO_KERNEL.search(str(fault)):
-        lack = f"{VERSION} lacks the operator {found[1] or found[2]!r} in this version, or for these numbers"
-        return UnsupportedOperator(lack, field="model", fix=EXPORT_AGAIN)
-    if found := _NEW_OPSET.search(str(fault)):
+def _refusal(error: Exception) -> NotAModel | UnsupportedOperator:
+    detail = _error_text(error)
+    if found := _NO_KERNEL.search(str(error)):
+        message = f"{VERSION} lacks the operator {found[1] or found[2]!r} in this version, or for these numbers"
+        return UnsupportedOperator(message, field="model", fix=EXPORT_AGAIN)
+    if found := _NEW_OPSET.search(str(error)):
         fix = f"export it with opset {found[3]} or lower"
         return NotAModel(f"the model's opset {found[1]} of {found[2]} is too new for {VERSION}", field="model", fix=fix)
-    if found := _NEW_FORMAT.search(str(fault)):
+    if found := _NEW_FORMAT.search(str(error)):
         fix = f"save it with ir_version {found[2]} or lower"
         return NotAModel(f"the model's IR version {found[1]} is too new for {VERSION}", field="model", fix=fix)
-    return NotAModel(f"{VERSION} cannot load the model: {said}", field="model", fix="export it again")
+    return NotAModel(f"{VERSION} cannot load the model: {detail}", field="model", fix="export it again")
 
 
-def _said(fault: Exception) -> str:
+def _error_text(error: Exception) -> str:
     """Return the message on one line, without source locations. Raise MemoryError for an out-of-memory error."""
-    if isinstance(fault, MemoryError) or _NO_MEMORY.search(str(fault)):
+    if isinstance(error, MemoryError) or _NO_MEMORY.search(str(error)):
         raise MemoryError from None
-    return " ".join(_SOURCE_PLACE.sub("", str(fault)[:2000]).split())[:300]
+    return " ".join(_SOURCE_PLACE.sub("", str(error)[:2000]).split())[:300]
