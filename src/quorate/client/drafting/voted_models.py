@@ -1,7 +1,5 @@
-"""Turns the job of a model into a native one, on which providers can vote: there onnxruntime gives equal bytes.
-
-The model travels as a dependency, so it is sent once and the receipt names its digest.
-"""
+"""Turns a model's job into a native job, where onnxruntime is deterministic, so that providers can vote on it. The
+model is sent as a dependency, so it is transferred once and the receipt has its digest."""
 
 from __future__ import annotations
 
@@ -26,7 +24,7 @@ WHEELS = ("cbor2", "numpy", "onnxruntime")
 
 
 def native_draft(draft: Draft) -> Draft:
-    """Raises ContradictoryOptions or TooLarge."""
+    """Return the draft as a native job that runs the model. Raises ContradictoryOptions or TooLarge."""
     vote = draft.vote
     assert vote is not None
     assert draft.model is not None

@@ -1,5 +1,5 @@
-"""Turns a module into the program of a job: its profile, its entry, its dependencies, and what input it can take. A
-module that providers would refuse is refused here, before anything is sealed or sent."""
+"""Turns a WebAssembly module into a job's program: its profile, entry point and dependencies. A module that providers
+would reject is rejected here, before anything is sealed or sent."""
 
 from __future__ import annotations
 
@@ -36,8 +36,7 @@ def _engine(guard: GuardLimits) -> WasmtimeEngine:
 
 
 def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outline:
-    """The outline of a module, after the same validation as at a provider. Nothing is compiled. Raises a UserError for
-    the field `name`."""
+    """Validate a module as a provider does, without compiling it, and return its outline. Errors name field `name`."""
     try:
         return _engine(guard).validate(module)
     except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as fault:
@@ -48,7 +47,7 @@ def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outlin
 
 
 def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, bytes]) -> Program:
-    """The program with its dependencies. Raises a UserError if they do not fit together."""
+    """Return the program with its dependencies. Raises a UserError if they cannot be linked."""
     outlines = {digest: outline_of(code, "dependency") for digest, code in dependencies.items()}
     link_order(program.digest, outline, outlines)
     if outlines:
@@ -58,7 +57,7 @@ def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, byt
 
 
 def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none", "light", "full"]) -> Program:
-    """The program of a module without dependencies. Raises ForbiddenImport or MissingEntry."""
+    """Return the program for a module, without its dependencies. Raises ForbiddenImport or MissingEntry."""
     profile = _profile(outline)
     check_program(outline, profile, entry)
     return Program(
@@ -75,25 +74,25 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
 
 
 def is_command(module: bytes) -> bool:
-    """Whether the module is a WASI command. Raises the errors of `outline_of`."""
+    """Return whether the module is a WASI command. Raises the errors of `outline_of`."""
     return _profile(outline_of(module, "program")) == "command"
 
 
 def has_function(path: Path, name: str) -> bool:
-    """Whether the file is a module that exports the function and is no command. Such a module takes no words as
-    arguments, so the name can mean nothing else."""
+    """Return whether the file is a module that exports the function `name` and is not a WASI command. Such a module
+    takes no command-line arguments, so `name` can only mean the function."""
     if path.suffix.lower() not in (".wasm", ".wat") or not name.isidentifier() or not path.is_file():
         return False
     try:
         outline = inspect(module_of(path, "program"))
     except errors.UserError:
-        return False  # whoever makes the job reads it again, and says what is wrong
+        return False  # the error is reported later, when the job is built
     return _profile(outline) == "pure" and outline.function_named(name) is not None
 
 
 def _profile(outline: Outline) -> Literal["pure", "command"]:
-    """The profile that fits the module's imports: `pure` without imports, else `command`. Functions of dependencies do
-    not count. The check of the profile refuses other imports."""
+    """Return `command` for a WASI program, and `pure` otherwise. Imports from dependencies are ignored, and
+    `check_program` later rejects imports that the profile does not allow."""
     imports = foreign_imports(outline)
     if outline.is_component or any(item.module == MODULE for item in imports):
         return "command"
@@ -103,7 +102,7 @@ def _profile(outline: Outline) -> Literal["pure", "command"]:
 
 
 def check_use(program: Program, outline: Outline, has_input: bool, arguments: tuple[str, ...], has_files: bool) -> None:
-    """Raises a UserError if the program cannot take the input, the arguments or the files."""
+    """Raise a UserError if the program cannot accept the input, the arguments or the files."""
     if program.profile == "pure" and has_files:
         raise errors.ContradictoryOptions(
             "the job has files, but a WebAssembly module without imports cannot read files",

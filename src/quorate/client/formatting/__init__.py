@@ -1,1 +1,1 @@
-"""What the command line and the dashboard say in the same words."""
+"""Text formatting that the command line and the dashboard share."""

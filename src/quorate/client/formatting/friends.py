@@ -1,4 +1,4 @@
-"""The rule for a friend and its debts, as people read them."""
+"""Formats a friend's credit terms and debts for display."""
 
 from __future__ import annotations
 

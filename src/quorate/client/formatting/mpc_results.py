@@ -1,4 +1,4 @@
-"""What a function on shares has returned, as plain data and as lines."""
+"""Formats the result of a function on secret shares as JSON data or as lines of text."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PLACES = 6
 
 
 def plain_value(value: Any) -> Any:
-    """JSON has no NaN, so a number that is not defined becomes None."""
+    """Convert a value to JSON types. NaN and infinity become None, because JSON cannot represent them."""
     value = value.tolist() if hasattr(value, "tolist") else value
     if isinstance(value, dict):
         return {str(name): plain_value(item) for name, item in value.items()}
@@ -21,7 +21,7 @@ def plain_value(value: Any) -> Any:
 
 
 def value_lines(value: Any) -> Iterator[str]:
-    """One line for each name or row."""
+    """Yield one line for each dict key or list row."""
     if isinstance(value, dict):
         width = max(map(len, value), default=0)
         for name, item in value.items():

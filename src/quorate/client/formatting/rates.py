@@ -1,4 +1,4 @@
-"""The prices of a function as people read them."""
+"""Formats a function's prices for display."""
 
 from __future__ import annotations
 

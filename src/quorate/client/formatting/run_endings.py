@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 E = TypeVar("E", bound=errors.QuorateError)
 
 MORE, MORE_MEMORY = 10, 2
-"""The advice names a limit this many times as high as the one that was too low."""
+"""The factors by which the advice raises a limit that was too low: in general, and for memory."""
 REMARK, REASON_MAX = "quorate: ", 240
 _MISSING_LIBRARY = re.compile(rb"fatal error: ([!-~]{1,80}): No such file|cannot find (-l\w{1,80})")
 _ERROR_OF_PYTHON_2_CODE = re.compile(
@@ -40,7 +40,7 @@ SIGNALS = {
     15: ("SIGTERM", ""),
     31: ("SIGSYS", "build it for 64 bits"),
 }
-"""By their numbers in Linux. A jail reports 128 and that number, as a shell does. Without a fix, the log may help."""
+"""Name and fix by Linux signal number. A jail exits with 128 + the number. An empty fix refers the user to the log."""
 AT_THE_CAP = "do the work in parts: this network allows no more"
 NO_MORE_HERE = "split the work into smaller jobs, because this machine allows no higher limit"
 AT_AN_OLD_CAP = f"{AT_THE_CAP}; a script can have more with --here, or on a newly founded network"
@@ -50,7 +50,7 @@ BYTE_OPTIONS = {"memory_bytes": ("--memory-mib", MIB, MORE_MEMORY), "output_byte
 
 
 class RunTerms(Protocol):
-    """What a run was allowed, as a `JobView` says it. A run on this machine has an empty `job`."""
+    """The limits of a run, with the attribute names of `JobView`. A run on this machine has an empty `job`."""
 
     @property
     def job(self) -> str: ...
@@ -67,7 +67,7 @@ class RunTerms(Protocol):
 
 
 def with_price(error: E, view: RunTerms) -> E:
-    """Add to the error of a job what that job has cost. A run on this machine is free, and has no price."""
+    """Add the job's cost to its error. A run on this machine is free, so its error is unchanged."""
     from quorate.model.responses.views import JobView
 
     if isinstance(view, JobView) and view.price_max_micro:
@@ -100,7 +100,7 @@ def too_long() -> errors.ProofTooLong:
 
 
 def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError | None:
-    """The error of a job whose program failed, as its members agreed; None for any other job."""
+    """Return the error for a job whose members agreed that the program failed or was stopped, or else None."""
     if view.outcome == "stopped":
         return with_price(stopped(view.job), view)
     if view.outcome == "proof_too_long":
@@ -111,7 +111,7 @@ def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError 
 def program_error(
     view: RunTerms, caps: JobLimits, outcome: str, exit_code: int = 0, log: bytes = b"", *, is_native: bool = False
 ) -> errors.JobFailed:
-    """The error for a program that failed. `outcome` is a word of `quorate.model.runs.trap`."""
+    """Return the error for a program that failed. `outcome` is one of the names in `quorate.model.runs.trap`."""
     ended = f"exit code {exit_code}" if exit_code else outcome.replace("_", " ")
     name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
     if name:
@@ -124,13 +124,14 @@ def program_error(
 
 
 def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
-    """Adds the reason and the fix that the log gives: a remark of the engine, or the error of a script."""
+    """Return `ended` with the reason found in the log, and a fix. The log may have an engine's or a script's error."""
     from quorate.files.script_source import PYTHON_2_FIX
     from quorate.scripts.languages.python.unsupported_calls import advice_for
 
     line = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])
     last = line[:REASON_MAX]
-    if fetched := re.search(rb"\nCould not fetch (https?://[!-~]{1,150})\nHttpException", log):  # pandoc has no shim
+    # no shim records pandoc's downloads
+    if fetched := re.search(rb"\nCould not fetch (https?://[!-~]{1,150})\nHttpException", log):
         said = f"{ended}: pandoc needs {fetched[1].decode()}, but a job has no network"
         return said, "save that file in the project, and name it in the document; a citation style goes into `csl:`"
     if is_native and not last.startswith(REMARK) and (library := _MISSING_LIBRARY.search(log[-1000:])):
@@ -152,7 +153,7 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
 
 
 def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool = False) -> tuple[str, str] | None:
-    """What happened and the option that mends it, if `outcome` means a limit. The advice stays within `caps`."""
+    """Return a message and a fix within `caps` if `outcome` means that a limit was reached, or else None."""
     if is_native and outcome == "out_of_fuel":
         return "used up its processor time", f"{more_time(view)}, or a higher --budget"
     memory, output = view.memory_bytes_max, view.output_bytes_max
@@ -171,7 +172,7 @@ def limit_reached(view: RunTerms, caps: JobLimits, outcome: str, is_native: bool
 
 
 def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) -> str:
-    """Return the option that raises `limit`, or the way out if WebAssembly or the network allows no more."""
+    """Return the option that raises `limit`, or other advice if WebAssembly or the network allows no more."""
     from quorate.model.network import LIMITS_MAX
 
     option, unit, factor = BYTE_OPTIONS[limit]
@@ -188,7 +189,7 @@ def _more_bytes(view: RunTerms, caps: JobLimits, limit: str, is_native: bool) ->
 
 
 def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
-    """Raises the time too if that would be the next error."""
+    """Return the option that raises the fuel, and also the time if that limit would be reached next."""
     from quorate.client.drafting.defaults import FUEL_PER_MS_SLOW
 
     fuel = min(MORE * view.fuel_max, caps.fuel)
@@ -200,7 +201,7 @@ def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
 
 
 def blame_hold(error: errors.JobFailed, budget: str) -> None:
-    """For a program that ran out of the fuel of a shrunken hold. `budget` is how its user names one."""
+    """Explain in `error` that the fuel had been lowered to fit the free credits. `budget` is the option's spelling."""
     from quorate.jobs.ledger_refusals import advise_getting_credits
 
     error.message += ": that limit was lowered to fit your free credits"
@@ -213,7 +214,7 @@ def out_of_stack() -> errors.JobFailed:
 
 
 def more_time(view: RunTerms) -> str:
-    """The option for a program that ran longer than it may."""
+    """Return the advice for a program that exceeded its time limit."""
     if view.run_ms_max >= DAY_MS:
         return AT_THE_CAP if view.job else NO_MORE_HERE
     return "pass " + _time_option(min(MORE * view.run_ms_max, DAY_MS))
@@ -226,7 +227,7 @@ def _time_option(run_ms: int) -> str:
 
 
 def _brief(number: int) -> str:
-    """25000000 as 25e6."""
+    """Shorten a round number: 25000000 becomes 25e6."""
     digits = str(number).rstrip("0")
     zeros = len(str(number)) - len(digits)
     return f"{digits}e{zeros}" if zeros > 3 else str(number)

@@ -1,4 +1,4 @@
-"""Times, sizes, amounts, odds and ids as people read them."""
+"""Formats times, sizes, amounts, probabilities and ids for display."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ PARTS = 10**9
 
 
 def age(milliseconds: int) -> str:
-    """A time in its largest unit: 40 s, 5 min, 3 h, 12 d."""
+    """Format a time in its largest unit: 40 s, 5 min, 3 h, 12 d."""
     seconds = max(0, milliseconds // 1000)
     units = (("d", 86_400), ("h", 3_600), ("min", 60))
     return next((f"{seconds // factor} {unit}" for unit, factor in units if seconds >= factor), f"{seconds} s")
 
 
 def duration(milliseconds: float) -> str:
-    """A time with its unit for people: 850 ms, 1.4 s, 2 min 5 s, 3 h 20 min."""
+    """Format a duration: 850 ms, 1.4 s, 2 min 5 s, 3 h 20 min."""
     seconds = milliseconds / 1000
     if seconds < 0.9995:
         return f"{milliseconds:.0f} ms"
@@ -37,12 +37,12 @@ def money(micro: int) -> str:
 
 
 def short(text: str) -> str:
-    """The beginning of an id. Commands accept it in place of the whole id."""
+    """Return a prefix of an id, which commands accept in place of the whole id."""
     return text[:SHORT_ID]
 
 
 def size(count: int) -> str:
-    """A number of bytes with its unit: 99 bytes, 3.8 KiB, 64 MiB."""
+    """Format a number of bytes: 99 bytes, 3.8 KiB, 64 MiB."""
     if count < 1024:
         return f"{count} bytes" if count != 1 else "1 byte"
     for unit, factor in (("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)):
@@ -52,7 +52,7 @@ def size(count: int) -> str:
 
 
 def odds(parts_per_billion: int) -> str:
-    """Odds in the words people use: never, 1 in 1,250, 3.5 %, always."""
+    """Format a probability: never, 1 in 1,250, 3.5 %, always."""
     if parts_per_billion <= 0:
         return "never"
     if parts_per_billion >= PARTS:
@@ -63,7 +63,7 @@ def odds(parts_per_billion: int) -> str:
 
 
 def readable(data: bytes) -> str:
-    """As text if all bytes are printable ASCII, else as hexadecimal after 0x."""
+    """Format bytes as text if all are printable ASCII, or else as hexadecimal with the prefix 0x."""
     if data and all(32 <= byte < 127 for byte in data):
         return data.decode()
     return "0x" + data.hex()

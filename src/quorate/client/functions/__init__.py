@@ -1,1 +1,1 @@
-"""`@quorate.job`: Python functions that run as jobs. Begin at `decorator`."""
+"""`@quorate.job`: Python functions that run as jobs. Start reading at `decorator`."""

@@ -1,5 +1,5 @@
-"""The dataclasses, named tuples and enums that a function may take and return. A result can only choose among them:
-no name that a provider sends is imported or looked up anywhere else."""
+"""Finds the dataclasses, named tuples and enums that a job function may take and return. A result can use only these
+classes: a class name that a provider sends is never imported or looked up elsewhere."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ _PLAIN += (date, datetime, time, timedelta, timezone, ZoneInfo)  # type: ignore[
 
 
 class OwnClasses:
-    """Those that the function's module defines or imports, and those of their fields. `sent` has the classes of the
-    arguments so far. `folder` holds the user's own modules."""
+    """The classes that a function's module defines or imports, and the classes of their fields. `sent` has the classes
+    of the arguments packed so far. `folder` is the directory of the user's own modules."""
 
     def __init__(self, function: Callable[..., object], folder: Path) -> None:
         self._function = inspect.unwrap(function)
@@ -72,7 +72,8 @@ class OwnClasses:
                 values += self._offered_by(value)
 
     def _offered_by(self, module: ModuleType) -> Iterator[object]:
-        """A library offers only its enums: its other classes may act on what is put into them."""
+        """Yield a module's usable classes and submodules. From a library only enums, as other classes may act on
+        data."""
         path = Path(vars(module).get("__file__") or next(iter(vars(module).get("__path__", ())), "/")).absolute()
         is_own = path.resolve().is_relative_to(self._folder) and not path.is_relative_to(sys.base_prefix + "/lib")
         is_own = is_own and "site-packages" not in path.parts
@@ -83,7 +84,7 @@ class OwnClasses:
 
 
 def require_returnable(function: Callable[..., object]) -> None:
-    """Raises InvalidField if the annotation says that the result cannot travel."""
+    """Raise InvalidField if the return annotation names a type that cannot be sent back from a job."""
     if hasattr(function, "__wrapped__"):  # another decorator may return something else
         return
     if fault := _obstacle(_returned(function), function.__globals__, "its result", set()):
@@ -91,7 +92,7 @@ def require_returnable(function: Callable[..., object]) -> None:
 
 
 def _obstacle(hint: Any, names: dict[str, Any], place: str, around: set[type]) -> str:
-    """Empty unless it is sure."""
+    """Return why a value of type `hint` cannot be returned from a job, or "" unless that is certain."""
     hint = _meaning(hint, names)
     kind, inner = typing.get_origin(hint) or hint, typing.get_args(hint)
     if place.count("[") > 16:  # an alias that contains itself
@@ -121,7 +122,7 @@ def _heirs(kind: type) -> Iterator[type]:
 
 
 def _returned(function: Any) -> object:
-    with suppress(NameError):  # newer Pythons evaluate annotations only now
+    with suppress(NameError):  # newer Pythons evaluate annotations lazily, on this access
         return function.__annotations__.get("return", Any)
     return Any
 
@@ -139,7 +140,7 @@ def _names_around(kind: type) -> dict[str, Any]:
 
 
 def _meaning(hint: Any, names: dict[str, Any]) -> Any:
-    """An annotation of the user's own source may be a text."""
+    """Evaluate a string annotation, which comes from the user's own source. Return Any if that fails."""
     text = hint.__forward_arg__ if isinstance(hint, typing.ForwardRef) else hint
     if not isinstance(text, str):
         return hint

@@ -1,4 +1,4 @@
-"""The calls of a function that were started together: waits for them, and runs the failed ones again."""
+"""Waits for the calls of a function that were started together, and retries the failed ones."""
 
 from __future__ import annotations
 
@@ -183,8 +183,8 @@ class FunctionCalls(Generic[R]):
             self._wait()
 
     def _wait(self, timeout_s: float | None = None) -> None:
-        """The journal goes last: until the user has values and files, the same map must find its jobs again.
-        If no job gave a result, it raises the error of the first."""
+        """Wait for all calls and save their files. If no job gave a result, raise the first job's error. The journal is
+        removed last, so that an interrupted map can find its jobs again until the user has all values and files."""
         began_s = time.monotonic()
         while self._step(timeout_s, began_s):
             pass
@@ -199,7 +199,7 @@ class FunctionCalls(Generic[R]):
         self._parts = None
 
     def _step(self, timeout_s: float | None = None, began_s: float = 0) -> bool:
-        """False if all calls had ended before."""
+        """Advance the map by one step. Return False if all calls had already ended."""
         if (parts := self._parts) is None or parts.is_over:
             return False
         parts.step(timeout_s, began_s)
@@ -228,7 +228,7 @@ class FunctionCalls(Generic[R]):
                 print(f"quorate: {self._name}: {line}", file=sys.stderr)
         self._unsaved.append((list(runs), record))
         for place, (element, log) in runs.items():
-            if place in self._ends and self._ends[place].error is None:  # Ctrl-C has interrupted this loop before
+            if place in self._ends and self._ends[place].error is None:  # stored before a Ctrl-C interrupted this loop
                 continue
             name = self._name if len(self._inputs) == 1 else f"{self._name}, call {place}"
             end = self._ends[place] = end_of_call(name, element, log, self._class_named, is_native=is_native)
@@ -245,8 +245,8 @@ class FunctionCalls(Generic[R]):
             sys.stderr.write(end.logged)
 
     def _save_all(self) -> None:
-        """If two calls wrote different files of one name, each call gets a folder, as the runs of `--array` do. Only
-        the last part shows whether that is so."""
+        """Save the calls' files. If two calls wrote different content to one path, each call gets its own directory, as
+        with `--array`. That is known only after the last part has ended."""
         made = {place: end.files for place, end in self._ends.items() if end.files and end.error is None}
         versions = {file for files in made.values() for file in files.items()}
         apart = len(versions) > len(dict(versions))
@@ -264,7 +264,7 @@ class FunctionCalls(Generic[R]):
             del self._unsaved[0]
 
     def _save(self, files: dict[str, bytes], record: RunRecord) -> None:
-        # Never the current folder unless the user names it: this program imports from there.
+        # Never save to the current directory by default, because the calling program imports from there.
         unsaved, fix = sorted(files), 'out="FOLDER"'
         if self._options.out is not None:
             saved = save_files(files, Path(self._options.out), record.right_to_replace, record.is_expected)

@@ -1,4 +1,5 @@
-"""Drafts the jobs for the calls of a function. All parts of a `map` have the same version of code and files."""
+"""Drafts the jobs for the calls of a function. All parts of a `map` have the same version of code and files. A job has
+one array element for each call, or for each "chunk", a group of calls that share a run."""
 
 from __future__ import annotations
 
@@ -35,7 +36,8 @@ CALL_HEADER_BYTES = 64
 
 
 class PackedCalls(NamedTuple):
-    """The calls of the function `name`. `builder_of` reads code and files, also those that some calls name."""
+    """The serialized calls of the function `name`. `builder_of` reads the code, and the files that it or a call
+    names."""
 
     name: str
     inputs: Sequence[bytes]
@@ -44,14 +46,15 @@ class PackedCalls(NamedTuple):
     is_awaited: bool
 
     def may_use_chunks(self, options: FunctionOptions) -> bool:
-        """`submit_map` shows its job to the program, which may count on an element for each call."""
+        """Return whether calls may be chunked. A caller of `submit_map` sees the job, and may expect an element per
+        call."""
         is_asked = bool(options.parts) or options.shared_interpreter
         return self.is_map and (self.is_awaited or is_asked or len(self.inputs) > ELEMENTS_MAX)
 
 
 class EmptyDraft(NamedTuple):
-    """A draft with its lane and its limits, but without the calls: their own limits follow from these. With 0 `chunks`
-    each call is an element. A run on this machine has no quote."""
+    """A draft with its runtime and limits, but without the calls, whose own limits are derived from these. If `chunks`
+    is 0, each call is an array element. A run on this machine has no quote."""
 
     draft: Draft
     quote: Quote | None
@@ -59,7 +62,7 @@ class EmptyDraft(NamedTuple):
 
     @property
     def code(self) -> tuple[Digest, Workspace]:
-        """Runtime, packages, code and files. They are the same with and without chunks."""
+        """The program's digest and the workspace, which are the same with and without chunks."""
         program = (for_chunks(self.draft.program.digest) or self.draft).program
         return program.digest, decode(self.draft.input, RunInput).workspace
 
@@ -76,7 +79,7 @@ def fits_one_job(sources: bytes, calls: Sequence[bytes]) -> bool:
 
 
 class CallDrafts:
-    """Once `is_native` is set, all drafts have that lane: offers change, and the lanes differ in their numbers."""
+    """Drafts a map's jobs. Once `is_native` is set, all use that runtime, since the two can give different numbers."""
 
     def __init__(self, calls: PackedCalls, places: Sequence[int], options: FunctionOptions) -> None:
         self.options = options
@@ -85,11 +88,11 @@ class CallDrafts:
         self._builder = calls.builder_of(searched_calls([calls.inputs[place] for place in places]), options)
 
     def sources(self) -> bytes:
-        """Code and files, before a lane is chosen."""
+        """Return the encoded code and files, before a runtime is chosen."""
         return self._builder.with_empty_inputs(1).build().input
 
     def require_same_files(self, earlier: CallDrafts) -> None:
-        """Further files are allowed, and the starter or its settings change with them."""
+        """Raise UnsentFiles if a file of `earlier` has changed. New files and changed startup code are allowed."""
         old, new = (decode(each.sources(), RunInput).workspace for each in (earlier, self))
         paths = {file.path for file in set(old.files) - set(new.files)} - {STARTER, SETTINGS_FILE}
         changed = sorted(map(repr, paths))
@@ -101,7 +104,8 @@ class CallDrafts:
             raise UnsentFiles(said, field=self._name, fix="start it again with all that it reads in files= or dirs=")
 
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
-        """Falls back to an element for each call, if providers or budget do not allow chunks with their limits."""
+        """Return a draft without the calls. Use one element per call if the providers or the budget do not allow
+        chunks."""
         limits = self.options.limits
         if chunks and ((larger := _for_chunk(limits, -(-calls // chunks))).fuel or 0) <= LIMITS_MAX.fuel:
             with contextlib.suppress(AboveCap):
@@ -123,14 +127,14 @@ class CallDrafts:
         return EmptyDraft(with_machine_limits(in_lane_here(draft)), None, 0)
 
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
-        """Calls are dealt to the chunks in turn, because neighbours often take about equally long."""
+        """Add the calls to the draft. They go to the chunks round-robin, as neighbours often take similar times."""
         draft, _, chunks = empty
         inputs = [self._chunk(draft, calls[first::chunks]) for first in range(chunks)] or calls
         given = decode(draft.input, RunInput)
         return replace(draft, input=with_workspace(packed(draft.private, inputs), given.workspace, given.arguments))
 
     def _chunk(self, draft: Draft, calls: Sequence[bytes]) -> bytes:
-        """A call that hangs must reach its own limit before its chunk does."""
+        """Pack calls into a chunk, with limits that stop a hanging call before the chunk's own limit is reached."""
         limits, named = draft.limits, self.options.limits
         return pack_chunk(
             list(calls),
@@ -142,13 +146,13 @@ class CallDrafts:
 
 
 def _for_chunk(limits: AskedLimits, calls: int) -> AskedLimits:
-    """The user's limits are for one call. The start of the chunk counts as one more."""
+    """Scale the user's per-call limits to a chunk. The chunk's startup counts as one more call."""
     run_ms = limits.run_ms and max(limits.run_ms, min((calls + 1) * limits.run_ms, ARRAY_RUN_MS))
     return msgspec.structs.replace(limits, fuel=limits.fuel and (calls + 1) * limits.fuel, run_ms=run_ms)
 
 
 def _with_restored_pages(plain: EmptyDraft, compute: Quorate | None) -> EmptyDraft | None:
-    """In WebAssembly, chunks need a program that providers of earlier releases do not offer."""
+    """Switch a WebAssembly draft to the program for chunks, or return None if too few providers offer that program."""
     variants = [plain.draft] if compute else plain.draft.variants
     runtimes = filter(None, (for_chunks(variant.program.digest) for variant in variants))
     draft = replace(plain.draft, choices=tuple((one.program, one.description) for one in runtimes)).variants[0]

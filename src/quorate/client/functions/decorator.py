@@ -41,7 +41,7 @@ R = TypeVar("R")
 CALLS_MAX, ARGUMENT_BYTES_MAX = 1_000_000, 1 << 30
 _MISSING = object()
 _MARKS = {library: pack("type") + pack((library, ""))[: -len(pack(""))] for library in ("numpy", "pandas")}
-"""How a packed value of each library begins. Only some runtimes can unpack it."""
+"""The prefix of a packed value of each library. Only a runtime that has the library can unpack such a value."""
 
 
 @overload
@@ -256,7 +256,7 @@ class JobFunction(Generic[P, R]):
         classes = OwnClasses(self._function, self._origin.folder)
         inputs: list[bytes] = []
         size = 0
-        with contextlib.suppress(OverflowError):  # the loop refuses a range that is too long for `len`
+        with contextlib.suppress(OverflowError):  # the loop below rejects a range too long for `len`
             _require_bounded(len(column) if isinstance(column, Sized) else 0, size)
         for place, row in enumerate(zip_longest(column, *columns, fillvalue=_MISSING)):
             if columns and any(item is _MISSING for item in row):
@@ -289,7 +289,8 @@ class JobFunction(Generic[P, R]):
     def _packed(
         self, classes: OwnClasses, arguments: Sequence[object], keywords: Mapping[str, object], place: int | None = None
     ) -> bytes:
-        """Random numbers follow from the input. With `place` in it, equal calls of a map draw different ones."""
+        """Serialize a call. The input seeds the random numbers, so the index `place` makes equal calls of a map
+        differ."""
         field = self._name if place is None else f"{self._name}, call {place}"
         try:
             if not place:  # all calls of a map have the same form
@@ -305,7 +306,7 @@ class JobFunction(Generic[P, R]):
                 return pack((arguments, keywords, place or 0), "list", classes.name_of)
             except NoPlainValue:
                 named = self._signature.bind(*arguments, **keywords).arguments
-                for name, value in named.items():  # once more, to learn the name
+                for name, value in named.items():  # pack each again, so that the error names the argument
                     pack(value, name, classes.name_of)
                 raise
         except NoPlainValue as fault:
@@ -342,9 +343,9 @@ class JobFunction(Generic[P, R]):
         return FunctionCalls(calls, self._options, classes.class_named)
 
     def _cut_with_state(self, classes: OwnClasses) -> tuple[Excerpt, bytes]:
-        """Return the function's source, and what the program has changed in the modules that travel with it.
+        """Return the function's source, and the changes that the program has made to the modules that are sent with it.
 
-        A changed value may be a function that the source lacks so far, and which uses further modules in turn.
+        This iterates, because a changed value may be a function that the source still lacks and that uses more modules.
         """
         package = inspect.unwrap(self._function).__globals__.get("__package__") or ""
         further: list[object] = []
@@ -367,7 +368,7 @@ class JobFunction(Generic[P, R]):
                 break
             for value in changes.missing:
                 tried.add(id(value))
-                with contextlib.suppress(InvalidField):  # the job stops only if it uses that value
+                with contextlib.suppress(InvalidField):  # the job fails only if it uses that value
                     self._read_later_cells([value])
                     excerpt = cut(value)
                     further.append(value)
