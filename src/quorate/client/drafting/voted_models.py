@@ -29,11 +29,11 @@ def native_draft(draft: Draft) -> Draft:
     assert vote is not None
     assert draft.model is not None
     if draft.privacy:
-        said = (
+        message = (
             "a vote on a model needs the runtime native, which does not support the privacy tier "
             f"{','.join(draft.privacy)}"
         )
-        raise ContradictoryOptions(said, field="proof", fix="omit --proof and --replication")
+        raise ContradictoryOptions(message, field="proof", fix="omit --proof and --replication")
     pinned = wheel_lock("onnx").wheels  # providers that sell a model have these already
     program, lock = native_program(WheelLock(wheels=tuple(wheel for wheel in pinned if wheel.package in WHEELS)))
     more_ms = 0 if vote.has_named_clock else preparation_ms(program, lock)

@@ -39,10 +39,10 @@ def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outlin
     """Validate a module as a provider does, without compiling it, and return its outline. Errors name field `name`."""
     try:
         return _engine(guard).validate(module)
-    except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as fault:
-        fault.field = name
+    except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as error:
+        error.field = name
         cut = "build it again, or copy it again if it was cut short"
-        fault.fix = fault.fix or (cut if isinstance(fault, errors.MalformedModule) else "build a smaller module")
+        error.fix = error.fix or (cut if isinstance(error, errors.MalformedModule) else "build a smaller module")
         raise
 
 

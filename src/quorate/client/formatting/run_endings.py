@@ -95,8 +95,8 @@ def stopped(job: str) -> errors.JobStopped:
 
 
 def too_long() -> errors.ProofTooLong:
-    said = "the run is too long to prove; you pay for the run, but not for the proof"
-    return errors.ProofTooLong(said, field="job", fix="prove a shorter run, or choose --proof quorum")
+    message = "the run is too long to prove; you pay for the run, but not for the proof"
+    return errors.ProofTooLong(message, field="job", fix="prove a shorter run, or choose --proof quorum")
 
 
 def failed(view: JobView, caps: JobLimits, log: bytes = b"") -> errors.JobError | None:
@@ -116,11 +116,11 @@ def program_error(
     name, usual_fix = SIGNALS.get(exit_code - 128, ("", ""))
     if name:
         ended += f", which stands for the signal {name}"
-    said, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
+    message, fix = limit_reached(view, caps, outcome, is_native) or _from_log(f"ended with {ended}", log, is_native)
     fix = fix or usual_fix
     if not fix and view.job and log.strip():
         fix = f"read the log with quorate logs {short(view.job)}"
-    return with_price(errors.JobFailed(f"the program {said}", field="job", fix=fix), view)
+    return with_price(errors.JobFailed(f"the program {message}", field="job", fix=fix), view)
 
 
 def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
@@ -132,11 +132,11 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
     last = line[:REASON_MAX]
     # no shim records pandoc's downloads
     if fetched := re.search(rb"\nCould not fetch (https?://[!-~]{1,150})\nHttpException", log):
-        said = f"{ended}: pandoc needs {fetched[1].decode()}, but a job has no network"
-        return said, "save that file in the project, and name it in the document; a citation style goes into `csl:`"
+        message = f"{ended}: pandoc needs {fetched[1].decode()}, but a job has no network"
+        return message, "save that file in the project, and name it in the document; a citation style goes into `csl:`"
     if is_native and not last.startswith(REMARK) and (library := _MISSING_LIBRARY.search(log[-1000:])):
-        said = f"{ended}: the compiler did not find {(library[1] or library[2]).decode()}"
-        return said, "if that belongs to a library, list its package from conda-forge in environment.yml"
+        message = f"{ended}: the compiler did not find {(library[1] or library[2]).decode()}"
+        return message, "if that belongs to a library, list its package from conda-forge in environment.yml"
     if last.startswith(REMARK):
         reason, fix = (part[:REASON_MAX] for part in errors.cause_and_fix(line.removeprefix(REMARK)))
         if not fix:
@@ -240,13 +240,13 @@ def bad_end(
     if not bad:
         if all(is_of_media(part.written, view.output_media) for part in parts):
             return None
-        said = f"the result does not have the expected media type {view.output_media}"
-        return with_price(errors.JobFailed(said, field="job", fix="report this to the program's author"), view)
+        message = f"the result does not have the expected media type {view.output_media}"
+        return with_price(errors.JobFailed(message, field="job", fix="report this to the program's author"), view)
     first = bad[0]
     is_native = origin is not None and origin.is_native
     if len(parts) == 1:
         return program_error(view, caps, first.status, first.exit_code, log, is_native=is_native)
     assert first.error is not None
-    said = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
+    message = f"{len(bad)} of {len(parts)} elements failed: {first.error.message}"
     _, fix = limit_reached(view, caps, first.status, is_native) or ("", "add --json to see how each of them ended")
-    return with_price(errors.JobFailed(said, field="job", fix=fix), view)
+    return with_price(errors.JobFailed(message, field="job", fix=fix), view)

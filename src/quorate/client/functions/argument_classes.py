@@ -51,7 +51,7 @@ class OwnClasses:
         if not self._known:
             function = self._function
             enclosed = inspect.getclosurevars(function).nonlocals.values() if function.__closure__ else ()
-            self._add([*self.sent.values(), *enclosed, *_named_in(_returned(function), function.__globals__)])
+            self._add([*self.sent.values(), *enclosed, *_named_in(_return_hint(function), function.__globals__)])
             self._add(list(function.__globals__.values()))
         if name not in self._known:
             raise UnknownClass(name)
@@ -66,12 +66,12 @@ class OwnClasses:
             if issubclass(type(value), type):
                 if travels(value):
                     self._known.setdefault(name_of(value, self._home), value)
-                    values += [kind for _, hint in _fields(value) for kind in _named_in(hint, _names_around(value))]
+                    values += [kind for _, hint in _fields(value) for kind in _named_in(hint, _module_globals(value))]
                 values += [each for each in vars(value).values() if issubclass(type(each), type)]
             elif type(value) is ModuleType:
-                values += self._offered_by(value)
+                values += self._list_members(value)
 
-    def _offered_by(self, module: ModuleType) -> Iterator[object]:
+    def _list_members(self, module: ModuleType) -> Iterator[object]:
         """Yield a module's usable classes and submodules. From a library only enums, as other classes may act on
         data."""
         path = Path(vars(module).get("__file__") or next(iter(vars(module).get("__path__", ())), "/")).absolute()
@@ -87,41 +87,41 @@ def require_returnable(function: Callable[..., object]) -> None:
     """Raise InvalidField if the return annotation names a type that cannot be sent back from a job."""
     if hasattr(function, "__wrapped__"):  # another decorator may return something else
         return
-    if fault := _obstacle(_returned(function), function.__globals__, "its result", set()):
-        raise InvalidField(f"{fault}, which cannot be returned from a job", field=function.__name__, fix=PLAIN_VALUES)
+    if problem := _obstacle(_return_hint(function), function.__globals__, "its result", set()):
+        raise InvalidField(f"{problem}, which cannot be returned from a job", field=function.__name__, fix=PLAIN_VALUES)
 
 
 def _obstacle(hint: Any, names: dict[str, Any], place: str, around: set[type]) -> str:
     """Return why a value of type `hint` cannot be returned from a job, or "" unless that is certain."""
-    hint = _meaning(hint, names)
+    hint = _resolve_hint(hint, names)
     kind, inner = typing.get_origin(hint) or hint, typing.get_args(hint)
     if place.count("[") > 16:  # an alias that contains itself
         return ""
     if kind in (typing.Union, UnionType, typing.Annotated):
-        faults = [_obstacle(each, names, place, around) for each in inner[: 1 if kind is typing.Annotated else None]]
-        return faults[0] if all(faults) else ""
+        problems = [_obstacle(each, names, place, around) for each in inner[: 1 if kind is typing.Annotated else None]]
+        return problems[0] if all(problems) else ""
     if not isinstance(kind, type) or kind is Any or kind in around or kind.__module__.startswith(("numpy", "pandas")):
         return ""
     if travels(kind):
-        parts = [(each, _names_around(kind), f"{place}.{name}") for name, each in _fields(kind)]
+        parts = [(each, _module_globals(kind), f"{place}.{name}") for name, each in _fields(kind)]
         around = {*around, kind}
     elif typing.is_typeddict(kind) or getattr(kind, "_is_protocol", False):
         return ""
     elif any(issubclass(plain, kind) for plain in _PLAIN):
         parts = [(each, names, f"{place}[...]") for each in inner]
     else:
-        return "" if any(map(travels, _heirs(kind))) else f"{place} has the type {kind.__qualname__}"
+        return "" if any(map(travels, _all_subclasses(kind))) else f"{place} has the type {kind.__qualname__}"
     return next(filter(None, (_obstacle(*part, around) for part in parts)), "")
 
 
-def _heirs(kind: type) -> Iterator[type]:
-    heirs: list[type] = type.__subclasses__(kind)
-    for heir in heirs:
-        yield heir
-        yield from _heirs(heir)
+def _all_subclasses(kind: type) -> Iterator[type]:
+    children: list[type] = type.__subclasses__(kind)
+    for child in children:
+        yield child
+        yield from _all_subclasses(child)
 
 
-def _returned(function: Any) -> object:
+def _return_hint(function: Any) -> object:
     with suppress(NameError):  # newer Pythons evaluate annotations lazily, on this access
         return function.__annotations__.get("return", Any)
     return Any
@@ -135,11 +135,11 @@ def _fields(kind: type) -> Iterable[tuple[str, object]]:
     return ()
 
 
-def _names_around(kind: type) -> dict[str, Any]:
+def _module_globals(kind: type) -> dict[str, Any]:
     return getattr(sys.modules.get(kind.__module__), "__dict__", {})
 
 
-def _meaning(hint: Any, names: dict[str, Any]) -> Any:
+def _resolve_hint(hint: Any, names: dict[str, Any]) -> Any:
     """Evaluate a string annotation, which comes from the user's own source. Return Any if that fails."""
     text = hint.__forward_arg__ if isinstance(hint, typing.ForwardRef) else hint
     if not isinstance(text, str):
@@ -150,7 +150,7 @@ def _meaning(hint: Any, names: dict[str, Any]) -> Any:
 
 
 def _named_in(hint: Any, names: dict[str, Any], depth: int = 0) -> Iterator[object]:
-    hint = _meaning(hint, names)
+    hint = _resolve_hint(hint, names)
     yield typing.get_origin(hint) or hint
     if typing.get_origin(hint) is not typing.Literal and depth < 16:  # an alias may contain itself
         for each in typing.get_args(hint)[: 1 if typing.get_origin(hint) is typing.Annotated else None]:

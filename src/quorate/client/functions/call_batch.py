@@ -175,7 +175,7 @@ class FunctionCalls(Generic[R]):
     def _begin(self, places: Sequence[int]) -> None:
         if not places:
             return
-        parts = MapParts(self._calls, places, self._options, self.jobs, self._keep)
+        parts = MapParts(self._calls, places, self._options, self.jobs, self._store_results)
         parts.begin()
         self._parts = parts
         self._awaited = places
@@ -194,8 +194,8 @@ class FunctionCalls(Generic[R]):
         parts.finish()
         if not parts.ended_calls:
             raise next(iter(parts.lost.values()))
-        ends = {fault: self._without_result(fault) for fault in set(parts.lost.values())}
-        self._ends.update((place, ends[fault]) for place, fault in parts.lost.items())
+        ends = {cause: self._without_result(cause) for cause in set(parts.lost.values())}
+        self._ends.update((place, ends[cause]) for place, cause in parts.lost.items())
         self._parts = None
 
     def _step(self, timeout_s: float | None = None, began_s: float = 0) -> bool:
@@ -207,20 +207,22 @@ class FunctionCalls(Generic[R]):
         if parts.is_over:
             self._save_all()
         elif timeout_s is not None and time.monotonic() - began_s >= timeout_s:
-            said = (
+            message = (
                 f"timed out waiting for the map: only {parts.ended_calls:,} of {len(self._awaited):,} calls have ended"
             )
-            raise WorldError(said, field="timeout", limit=f"{timeout_s} s", fix="wait again, or increase the timeout")
+            raise WorldError(
+                message, field="timeout", limit=f"{timeout_s} s", fix="wait again, or increase the timeout"
+            )
         return True
 
-    def _without_result(self, fault: QuorateError) -> FunctionEnd:
-        fix = fault.fix or "run the same map again: it pays only for the remaining calls"
-        error = FunctionFailed(f"one job of the map has no result: {fault.message}", field=self._name, fix=fix)
-        error.__cause__ = fault
+    def _without_result(self, cause: QuorateError) -> FunctionEnd:
+        fix = cause.fix or "run the same map again: it pays only for the remaining calls"
+        error = FunctionFailed(f"one job of the map has no result: {cause.message}", field=self._name, fix=fix)
+        error.__cause__ = cause
         error.calls = self
         return FunctionEnd(None, error, "", "", {})
 
-    def _keep(self, runs: dict[int, CallRun], record: RunRecord, draft: Draft) -> None:
+    def _store_results(self, runs: dict[int, CallRun], record: RunRecord, draft: Draft) -> None:
         is_native = draft.origin is not None and draft.origin.is_native
         for line in record.notes(in_python=True):
             if line not in self._noted:

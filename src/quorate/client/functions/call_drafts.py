@@ -97,11 +97,11 @@ class CallDrafts:
         paths = {file.path for file in set(old.files) - set(new.files)} - {STARTER, SETTINGS_FILE}
         changed = sorted(map(repr, paths))
         if changed := changed or ["a data set" for data in old.data if data not in new.data]:
-            said = (
+            message = (
                 f"one job of the map was missing files, and {changed[0]} has changed since the map began, so that job "
                 "cannot be rerun with them"
             )
-            raise UnsentFiles(said, field=self._name, fix="start it again with all that it reads in files= or dirs=")
+            raise UnsentFiles(message, field=self._name, fix="start it again with all that it reads in files= or dirs=")
 
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
         """Return a draft without the calls. Use one element per call if the providers or the budget do not allow

@@ -233,7 +233,7 @@ class JobFunction(Generic[P, R]):
             A handle whose `result()` waits for the return value.
         """
         classes = OwnClasses(self._function, self._origin.folder)
-        return self._start([self._packed(classes, arguments, keywords)], classes, is_map=False)
+        return self._start([self._pack_call(classes, arguments, keywords)], classes, is_map=False)
 
     def submit_map(self, column: Iterable[Any], /, *columns: Iterable[Any], **shared: Any) -> FunctionCalls[R]:
         """Start a `map` without waiting for it.
@@ -265,7 +265,7 @@ class JobFunction(Generic[P, R]):
                     field="map",
                     fix="pass lists of equal length",
                 )
-            inputs.append(self._packed(classes, row, shared, place))
+            inputs.append(self._pack_call(classes, row, shared, place))
             size += len(inputs[-1])
             _require_bounded(len(inputs), size)
         return self._start(inputs, classes, is_map=True, is_awaited=is_awaited)
@@ -286,7 +286,7 @@ class JobFunction(Generic[P, R]):
         vars(other).update(vars(self), _options=self._options.changed(options))
         return other
 
-    def _packed(
+    def _pack_call(
         self, classes: OwnClasses, arguments: Sequence[object], keywords: Mapping[str, object], place: int | None = None
     ) -> bytes:
         """Serialize a call. The input seeds the random numbers, so the index `place` makes equal calls of a map
@@ -295,9 +295,9 @@ class JobFunction(Generic[P, R]):
         try:
             if not place:  # all calls of a map have the same form
                 self._signature.bind(*arguments, **keywords)
-        except TypeError as fault:
+        except TypeError as error:
             raise WrongArguments(
-                f"the arguments do not match the function: {fault}",
+                f"the arguments do not match the function: {error}",
                 field=field,
                 fix=f"call {self._name}{self._signature}",
             ) from None
@@ -309,8 +309,8 @@ class JobFunction(Generic[P, R]):
                 for name, value in named.items():  # pack each again, so that the error names the argument
                     pack(value, name, classes.name_of)
                 raise
-        except NoPlainValue as fault:
-            raise WrongArguments(f"the argument {fault}", field=field, fix=PLAIN_VALUES) from None
+        except NoPlainValue as error:
+            raise WrongArguments(f"the argument {error}", field=field, fix=PLAIN_VALUES) from None
 
     def _start(
         self, inputs: list[bytes], classes: OwnClasses, *, is_map: bool, is_awaited: bool = False
@@ -383,8 +383,8 @@ class JobFunction(Generic[P, R]):
         function = inspect.unwrap(self._function)
         current = function.__globals__.get(self._name)
         if callable(current) and inspect.unwrap(current) is not function:
-            said = "later cells have defined this function again, and also something that it uses"
-            raise InvalidField(said, field=self._name, fix="call its newest definition")
+            message = "later cells have defined this function again, and also something that it uses"
+            raise InvalidField(message, field=self._name, fix="call its newest definition")
         self._origin = origin_of(self._function)
         return True
 
@@ -399,6 +399,6 @@ def _require_bounded(calls: int, size: int) -> None:
         fix = "let each call take a list of items, or use several maps"
         raise InvalidField(f"the map has more than {CALLS_MAX:,} calls", field="map", limit=f"{CALLS_MAX:,}", fix=fix)
     if size > ARGUMENT_BYTES_MAX:
-        said = f"the arguments of {calls:,} calls have {size:,} bytes, which is too large for one map"
+        message = f"the arguments of {calls:,} calls have {size:,} bytes, which is too large for one map"
         fix = "put what the calls share into files= or data=, or use several maps"
-        raise TooLarge(said, field="map", limit=f"{ARGUMENT_BYTES_MAX:,} bytes", fix=fix)
+        raise TooLarge(message, field="map", limit=f"{ARGUMENT_BYTES_MAX:,} bytes", fix=fix)
