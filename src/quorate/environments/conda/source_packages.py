@@ -1,9 +1,8 @@
-"""Completes a conda solution with R packages that are built from their sources.
+"""Completes a conda solution with R packages that are built from source.
 
-conda-forge's build is taken where it has the version. The source of any other package names further packages, so the
-solver is asked again until nothing is new. A package that cannot be had is left out, with those that depend on it.
-
-The solver never sees the pin of a package that nothing needs. A pin is taken once an answer has its package.
+conda-forge's build is used if it has the required version. Any other package is built from a source archive, which may
+name further dependencies, so the solver runs again until no new ones appear. An unavailable package is left out,
+together with its dependents. A pinned version is passed to the solver only once a solution includes its package.
 """
 
 from __future__ import annotations
@@ -45,7 +44,7 @@ _BH = "r-bh"
 
 
 class WithSources(NamedTuple):
-    """An `answer` without the packages that are left out, and the `builds` in the order of their dependencies."""
+    """The solver's `answer` without the omitted packages, and the `builds` from source in dependency order."""
 
     answer: Answer
     builds: tuple[PackageBuild, ...]
@@ -53,11 +52,13 @@ class WithSources(NamedTuple):
 
 
 class _NeedsLater(Exception):
-    """Raised with the packages whose sources of a date failed although conda-forge has others, and with a cause."""
+    """Sources from the requested date failed for packages that conda-forge has in later versions. Args: names,
+    cause."""
 
 
 class SourcePackages:
-    """`wishes` says, by conda's names, where packages are. It may have some that nothing needs yet."""
+    """Finds and builds the R packages that a solution lacks. `wishes` has their sources by conda name, needed or
+    not."""
 
     def __init__(
         self,
@@ -85,7 +86,7 @@ class SourcePackages:
         self._results: dict[str, CondaPackage] = {}
 
     def complete(self, answer: Answer) -> WithSources:
-        """Find and build what `answer` lacks. Raises a UserError if a package that the code loads cannot be had."""
+        """Find and build what `answer` lacks. Raises a UserError if a package that the code loads is unavailable."""
         try:
             return self._complete(answer)
         except _NeedsLater as needed:
@@ -115,7 +116,7 @@ class SourcePackages:
         return WithSources(replace(answer, packages=packages), builds, (*self._warn(), *self._warn_of_detours()))
 
     def _settle(self, answer: Answer) -> Answer:
-        """Take the pins and find the sources that the answer needs, and ask again until the question stays the same."""
+        """Add the pins and find the sources that the solution needs, and solve again until nothing changes."""
         finder = self._make_finder(answer)
         while True:
             self._take_pins(answer)
@@ -150,7 +151,8 @@ class SourcePackages:
         self._buildable.add(name)
 
     def _compare_repositories(self) -> None:
-        """Observe whether the repositories that a lock records have CRAN's packages, which conda-forge has built."""
+        """Compare the project's recorded repositories with CRAN. conda-forge's builds can only replace CRAN's
+        packages."""
         groups: dict[tuple[str, bool], list[str]] = {}
         for name in sorted(self._buildable - self._compared):
             wish = self._wishes[name]
@@ -172,7 +174,7 @@ class SourcePackages:
         self._compared |= self._buildable
 
     def _drop_unneeded(self, answer: Answer) -> Answer:
-        """Drop the packages that only another version of some package had needed."""
+        """Drop the packages that were needed only by versions that are no longer in the solution."""
         needs = self._list_needs(answer)
         unneeded = self._buildable - self._roots.union(*(needs.get(name, ()) for name in self._roots))
         self._buildable -= unneeded
@@ -227,11 +229,12 @@ class SourcePackages:
             version = known.version if known and known.version else one.version
             self._requirements[one.name] = replace(known, version=version) if known else one
             self._wishes.setdefault(one.name, SourceWish(package))
-            if self._requirements[one.name].need != "required":  # it must not be dropped as a mere guess
+            if self._requirements[one.name].need != "required":  # an optional package could be dropped
                 self._requirements[one.name] = replace(self._requirements[one.name], need="declared")
 
     def _keep_pinned_boost(self, answer: Answer) -> None:
-        """Old C++ fails with a later Boost. BH has only headers, so its pinned version fits any R and any package."""
+        """Build the pinned BH (Boost) from source, as old C++ fails with a newer one. It has only headers, so it
+        fits."""
         is_changed = any(one.pin.name == _BH for one in answer.changed_pins)
         if is_changed and _BH in self._buildable and any("BH" in found.depends for found in self._found.values()):
             self._wishes[_BH] = replace(self._wishes[_BH], is_binding=True)
@@ -247,7 +250,8 @@ class SourcePackages:
         )
 
     def _list_needs(self, answer: Answer) -> dict[str, tuple[str, ...]]:
-        """Return all R packages that each one needs, directly or not. A package comes after those."""
+        """Return each R package's direct and indirect R dependencies. A package's key follows those of its
+        dependencies."""
         direct = {name: set(names) for name, names in answer.r_depends.items()}
         for name, found in self._found.items():
             direct[name] = {r_requirement(package, "optional", "").name for package in found.depends} - {R_BASE}
@@ -261,7 +265,8 @@ class SourcePackages:
         return needs
 
     def _leave_out_dependents(self, needs: Mapping[str, tuple[str, ...]]) -> None:
-        """Raise a UserError if the code surely loads a package that is left out."""
+        """Mark the dependents of unavailable packages as unavailable. Raise a UserError if a required one is
+        affected."""
         installed = [name for name in sorted(self._lacking.keys() & self._buildable) if self._wishes[name].is_installed]
         if installed:
             raise UnmetInstalled({name: self._lacking[name] for name in installed})
@@ -326,7 +331,7 @@ class SourcePackages:
             names = [self._requirements.get(name, Requirement(name)).shown for name in faults]
             causes = "; ".join([*dict.fromkeys(fault.message for fault in faults.values())][:CAUSES_MAX])
             said = f"left out, so the job fails if it loads them: {some(names)}; {causes}; fix: {fix}"
-            # The fault may quote a log, a path or a mirror, so readers get only the names.
+            # The error may quote a log, a path or a mirror, so the published form of the warning has only the names.
             yield VersionNote(said, f"R packages are left out: {some(names)}", tuple(names[5:]))
         from_git = (found for _, found in sorted(self._found.items()) if "/" in found.archive.reference)
         if partial_sources := [found.archive.package for found in from_git if found.has_submodules]:
@@ -338,7 +343,7 @@ class SourcePackages:
                 yield VersionNote(f"{said}: {some(later)}", details=tuple(later[5:]))
 
     def _warn_of_detours(self) -> Iterable[str]:
-        """Name the packages that do not come from where they were recorded, and where they come from."""
+        """Warn of the packages that do not come from their recorded repository, and name the source that was used."""
         groups: dict[tuple[str, str], list[str]] = {}
         causes: dict[str, str] = {}
         for name in sorted(self._buildable - self._lacking.keys()):
@@ -351,12 +356,13 @@ class SourcePackages:
                 if wish.addresses and not wish.is_binding:
                     causes[wish.package] += "; if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
         for (used, _), names in groups.items():
-            # An internal address is not for the readers of a bundle.
+            # The published form of the warning omits the cause, which may contain an internal URL.
             public = f"{used} replaces the repository that is recorded for {some(names)}"
             yield VersionNote(f"{public}: {causes[names[0]]}", public, tuple(names[5:]))
 
 
 def find_package_name(wish: SourceWish) -> str:
-    """Return the name of the package in a git repository, which may have another one. Raises a UserError."""
+    """Return the name of the package in a git repository, which may differ from the repository's. Raises a
+    UserError."""
     finder = SourceFinder(NativeStore().files, "4.0")  # the version of R matters only for Bioconductor
     return run_blocking(finder.find(replace(wish, package=""))).archive.package

@@ -19,8 +19,7 @@ _WELL_KNOWN = ("pandas", "numpy", "r-tidyverse", "r-dplyr", "r-data.table", "r-g
 def describe_interpreter(
     version: str, packages: Mapping[str, str], requirements: Sequence[Requirement], origin: str
 ) -> str:
-    """Return a line such as "4.5.3 with dplyr 1.1.4 and 61 more, from renv.lock". `packages` has the versions of the
-    interpreter's packages."""
+    """Return a line such as "4.5.3 with dplyr 1.1.4 and 61 more, from renv.lock". `packages` maps names to versions."""
     named = [one for one in requirements if one.name in packages and (one.need != "optional" or one.if_missing)]
     if not named:
         return f"{version}, from {origin}"
@@ -50,7 +49,7 @@ def suggest_date(answer: Answer, unpinned: Sequence[Requirement], folder: Path) 
 
 
 def _find_last_change(folder: Path) -> float:
-    """Return when the R code in the folder was last changed, or 0. A paper's archive has these times, but no commit."""
+    """Return when the directory's R code was last modified, or 0. Archived projects keep file times, but no commits."""
     with suppress(OSError, ValueError):
         time_s = max(one.stat().st_mtime for one in folder.iterdir() if one.suffix.lower() in (".r", ".rmd", ".qmd"))
         return time_s if datetime.fromtimestamp(time_s, UTC).year >= YEARS[0] else 0

@@ -10,7 +10,7 @@ from quorate.files.file_formatting import some
 
 EXPORT_LIBRARIES_MIN = 3
 SHELL_TOOLS = ("diffutils", "findutils", "gawk", "make", "tar", "which")
-"""Shell scripts take these for granted, and the root of the runtime lacks them."""
+"""Packages that shell scripts assume to exist, and that the native runtime's root file system lacks."""
 PROGRAMS_OF_SHELL_TOOLS = ("awk", "cmp", "diff", "find", "gawk", "make", "tar", "which", "xargs")
 _PROGRAMS_OF_PACKAGE = {
     "bc": "bc dc",
@@ -86,12 +86,12 @@ def is_for_other_system(name: str) -> bool:
 
 
 def is_unusable(name: str) -> bool:
-    """Only the programs that gcc links are made repeatable."""
+    """Return whether the package is for another system, or is clang: only programs that gcc links are deterministic."""
     return (name.startswith("clang") and is_compiler(name)) or is_for_other_system(name)
 
 
 def is_system_package(name: str) -> bool:
-    """Return whether the package is a compiler, a system library or another by-product of how others were built."""
+    """Return whether the package is a compiler, a system library, or specific to Anaconda or another system."""
     return any(pattern.fullmatch(name) for pattern in (_COMPILERS, _OF_OTHER_SYSTEMS, _OF_ANACONDA, _LIBRARIES))
 
 
@@ -109,8 +109,10 @@ def is_export(requirements: Sequence[Requirement]) -> bool:
 
 
 def without_system_packages(requirements: Sequence[Requirement]) -> tuple[list[Requirement], list[str]]:
-    """Return the requirements of an export that can hold for conda-forge's builds for Linux, and a warning about the
-    others. Those are the system libraries of other builds, with which these cannot be linked."""
+    """Drop the system packages from an exported environment, and return the other requirements and a warning.
+
+    Those packages belong to other builds, and conda-forge's builds for Linux cannot link against them.
+    """
     dropped = [one for one in requirements if one.need == "declared" and is_system_package(one.name)]
     kept = [one for one in requirements if one not in dropped]
     kept += [Requirement(one.name, need="optional") for one in dropped if is_well_known_program(one.name)]

@@ -1,7 +1,7 @@
-"""Expands environment variables in the addresses of a project.
+"""Expands environment variables in the URLs of a project's files.
 
-They may hold secrets, which go to the host that the address names. So they are expanded only in those files, and in
-that form, in which the file's own tool expands them.
+A variable may hold a secret, which would be sent to the URL's host. Variables are therefore expanded only in the files,
+and with the syntax, for which the file's own tool does so.
 """
 
 from __future__ import annotations

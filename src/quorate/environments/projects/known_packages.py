@@ -1,6 +1,6 @@
 """Lists well-known packages by the modules that they provide.
 
-Only these are fetched because of an import alone: any other name may belong to a stranger.
+Only these are installed just because a script imports them: any other name on an index may be a stranger's package.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _OTHERS = {
     "z3": "z3-solver",
 }
 PACKAGE_OF = {module: normalised(module) for module in _ALIKE.split()} | _OTHERS
-"""By top-level module."""
+"""The package that provides each top-level module."""
 _FOR_RESEARCH = """
     adjustText agate anndata arviz autograd bambi brian2 cartopy celluloid cmocean colorcet contextily corner cssselect
     cytoolz dabest datashader descartes emcee fiona fuzzywuzzy geojson geopy geoplot gseapy hdbscan holoviews
@@ -73,28 +73,28 @@ LESS_USED = {module: normalised(module) for module in _FOR_RESEARCH.split()} | {
     "skopt": "scikit-optimize",
     "slugify": "python-slugify",
 }
-"""These serve an import only if neither the project nor one of the user's Pythons has a package for it."""
+"""Packages that are used for an import only if neither the project nor the user's Pythons have one for it."""
 EDITIONS = {
     "cv2": ("opencv-contrib-python-headless",),
     "onnxruntime": ("onnxruntime-gpu",),
     "polars": ("polars-lts-cpu", "polars-u64-idx"),
     "xgboost": ("xgboost-cpu",),
 }
-"""Other packages with the same module."""
+"""Alternative packages that provide the same module."""
 HEADLESS = {name: f"{name}-headless" for name in ("opencv-python", "opencv-contrib-python")}
-"""These need a desktop's libGL, which a job has not."""
+"""The replacements for packages that need a desktop's libGL, which jobs do not have."""
 OF_OTHER_SYSTEMS = re.compile(
     r"pywin32|pypiwin32|pywinpty|wincertstore|windows-curses|pyobjc.*|appscript|pkg-resources"
     r"|twisted-iocpsupport|python-magic-bin|winloop"
 )
-"""`pip freeze` lists these on Windows, on macOS, and by a fault of Ubuntu."""
+"""Packages that `pip freeze` lists only on Windows or macOS, or because of a bug in Ubuntu (pkg-resources)."""
 _WITH_OPTIONAL_EXTENSIONS = """
     coverage dulwich fastavro frozenlist ijson immutables lazy-object-proxy markupsafe msgpack multidict peewee pendulum
     propcache protobuf pymongo pyrsistent pyyaml rapidfuzz scandir simplejson sqlalchemy tornado wrapt yarl
     zope-interface
 """
 ONLY_FASTER = frozenset(_WITH_OPTIONAL_EXTENSIONS.split())
-"""These work without their compiled part, though they import it in a roundabout way."""
+"""Packages that work without their compiled extension, although their import statements do not show that."""
 WELL_KNOWN = frozenset(PACKAGE_OF.values()).union(*EDITIONS.values())
 
 WITH_PANDAS = "pandas geopandas seaborn statsmodels xarray dask"
@@ -147,7 +147,7 @@ _ON_DEMAND = (
     (WITH_PANDAS, r"\.zst\b", "zstandard"),
     (WITH_PANDAS, r"calamine", "python_calamine"),
 )
-"""If a script has one of these modules and such words, the library will import those modules."""
+"""Rows of (libraries, pattern, modules): if a script imports a library and matches, the modules get imported too."""
 _ENGINE = re.compile(r"""(?:(?:engine|backend|flavor) ?= ?["']|["'](?=html5lib))(\w+)["']""")
 
 

@@ -1,4 +1,4 @@
-"""Finds the folders from which the user's Pythons import, without starting one of them."""
+"""Finds the directories from which the user's Pythons import, without running any of these Pythons."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from quorate.environments.projects.project import folders_above, is_own_checkout
 
 
 class Environment:
-    """The import folders of one of the user's Pythons.
+    """The import directories of one of the user's Pythons.
 
-    `sites` are the folders of one Python, in the order in which it searches them. An environment that the user has
-    activated, or that lies in the project, has a `name` for messages and the minor version of its `python`.
+    `sites` are the directories in search order. An environment that is activated, or is inside the project, also has a
+    `name` for messages, and its minor version in `python`.
     """
 
     def __init__(self, sites: list[Path], name: str = "", python: str = "") -> None:
@@ -29,7 +29,7 @@ class Environment:
 
     @cached_property
     def folders(self) -> list[Path]:
-        """The sites, each followed by the folders that its .pth files name."""
+        """The site directories, each followed by the directories that its .pth files name."""
         found = []
         for site in filter(os.path.isdir, self._sites):
             lines = [line.strip() for path in sorted(site.glob("*.pth")) for line in text_of(path).splitlines()]
@@ -46,7 +46,7 @@ class Environment:
         return found
 
     def place_of(self, module: str) -> Path | None:
-        """Return the file or folder of a top-level module. A folder without __init__.py comes last, as in Python."""
+        """Return the path of a top-level module, or None. As in Python, a directory without __init__.py comes last."""
         for folder in self.folders:
             if os.path.isfile(folder / module / "__init__.py"):
                 return folder / module
@@ -75,7 +75,7 @@ def text_of(path: Path) -> str:
 def is_from_index(record: Path) -> bool:
     """Return whether the package with this .dist-info was installed from an index or by conda.
 
-    conda records its build folder in direct_url.json, which otherwise marks a direct install.
+    direct_url.json normally marks an install from a URL or path, but conda also records its build directory there.
     """
     return not os.path.isfile(record / "direct_url.json") or text_of(record / "INSTALLER").strip() == "conda"
 
@@ -105,14 +105,14 @@ def environments(folder: Path, *, is_running: bool = False) -> list[Environment]
 
 
 def list_activated_prefixes() -> list[Path]:
-    """Return the activated virtual and conda environments in their order on PATH, which the user's commands follow."""
+    """Return the activated virtual and conda environments, in their order on PATH."""
     prefixes = [Path(value) for value in map(os.environ.get, ("VIRTUAL_ENV", "CONDA_PREFIX")) if value]
     folders = list(map(Path, os.get_exec_path()))
     return sorted(prefixes, key=lambda one: folders.index(one / "bin") if one / "bin" in folders else len(folders))
 
 
 def environment_at(prefix: Path) -> Environment:
-    """Return the import folders of the virtual or conda environment at `prefix`."""
+    """Return the import directories of the virtual or conda environment at `prefix`."""
     python = _python_of(prefix)
     return Environment(
         [*_list_python_path(), *_sites(prefix / "bin" / "python")] if python else [], prefix.name, python
@@ -124,8 +124,8 @@ def _list_python_path() -> list[Path]:
 
 
 def activated_python() -> tuple[str, str] | None:
-    """Return the version of Python 3 in the activated environment, and that environment's name for messages. The one
-    in which Quorate itself runs says nothing about a script."""
+    """Return the Python 3 version of the activated environment and its name for messages, or None. The environment in
+    which Quorate itself runs is ignored, because it may be unrelated to the script."""
     prefix = next(iter(list_activated_prefixes()), Path(sys.prefix))
     if os.path.realpath(prefix) == os.path.realpath(sys.prefix) or is_own_checkout(prefix.parent):
         return None
@@ -141,7 +141,7 @@ def _python_of(prefix: Path) -> str:
 
 
 def own_places(modules: Iterable[str], among: list[Environment]) -> Iterator[Path]:
-    """Yield the files and folders of the modules that are the user's own, by an editable install or PYTHONPATH."""
+    """Yield the paths of those modules that are the user's own code, found by an editable install or PYTHONPATH."""
     for module in modules:
         place = next(filter(None, (each.place_of(module) for each in among)), None)
         if place and not place.parent.name.endswith("-packages") and not any(place.parent.glob("*.dist-info")):

@@ -40,9 +40,9 @@ class LockedNeed(NamedTuple):
 class LockEntry(NamedTuple):
     """One package in a lock file.
 
-    `text` has its files and hashes. `address` is empty for a package of an index, and `index_address` if the lock names
-    none. The entry counts where `marker` holds. One that `is_required` is installed although nothing needs it. `needs`
-    is None if the lock does not say what the package needs.
+    `text` has its files and hashes. `address` is empty for a package from an index, and `index_address` is empty if the
+    lock names no index. The entry applies where `marker` holds. With `is_required`, it is installed even if nothing
+    depends on it. `needs` is None if the lock does not list the package's dependencies.
     """
 
     name: str
@@ -55,7 +55,7 @@ class LockEntry(NamedTuple):
     needs: tuple[LockedNeed, ...] | None = ()
 
     def file_tables(self) -> list[dict[str, Any]]:
-        """Return the files for which the lock has an address or a path."""
+        """Return the files for which the lock has a URL or a path."""
         try:
             table = json.loads(self.text) if self.text.startswith("{") else _table_in(self.text)
             files = [*table.get("wheels", ()), *table.get("files", ()), table.get("sdist", {})]
@@ -65,10 +65,7 @@ class LockEntry(NamedTuple):
 
 
 class LockFile(NamedTuple):
-    """A parsed lock file.
-
-    `pythons` limits the version of Python. `indexes` has the name of each index by its address.
-    """
+    """A parsed lock file. `pythons` limits the version of Python. `indexes` has the name of each index by its URL."""
 
     path: Path
     entries: tuple[LockEntry, ...]
@@ -76,7 +73,7 @@ class LockFile(NamedTuple):
     indexes: Mapping[str, str] = {}
 
     def entries_for(self, holds: Callable[[str], bool]) -> dict[str, LockEntry]:
-        """Return by package the entries whose markers hold. PDM has one more entry for each set of extras."""
+        """Return the entries whose markers hold, by package. PDM's extra entries for each set of extras are merged."""
         holding = [entry for entry in self.entries if holds(entry.marker)]
         by_name: dict[str, list[LockEntry]] = {}
         for entry in holding:
@@ -94,9 +91,9 @@ class LockFile(NamedTuple):
 
 
 def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry]:
-    """Return the entries of the version that satisfies most `bounds`, preferring the newest.
+    """Return the entries of the version that satisfies the most `bounds`, preferring the newest.
 
-    Older locks of Poetry have a version for each Python, and only the bounds of other packages tell them apart.
+    Older Poetry locks have a version for each Python, and only the bounds in other packages distinguish them.
     """
     from packaging.specifiers import SpecifierSet  # slow to import
     from packaging.version import Version
@@ -116,7 +113,7 @@ def _best_version(several: list[LockEntry], bounds: list[str]) -> list[LockEntry
 
 def read_lock_file(path: Path, text: str) -> LockFile:
     """Parse the text of a lock file. Raise UnmetPin if it is empty or damaged."""
-    if not text.strip():  # a failed export leaves such a file, and the pins that it should hold are lost
+    if not text.strip():  # a failed export leaves an empty file; do not run without its pins
         raise UnmetPin(
             "the file is empty, but a lock file must list the project's packages",
             field=path.name,
@@ -141,10 +138,9 @@ def _describe_fault(fault: Exception) -> str:
 
 
 def _settle_variables(lock: LockFile) -> LockFile:
-    """Return the lock with the variables in its addresses expanded or escaped, as its own tool would treat them.
+    """Return the lock with the variables in its URLs expanded or escaped, as its own tool would treat them.
 
-    Of the tools that write locks, only Pipenv and PDM expand variables. uv would expand unescaped ones in the addresses
-    of packages.
+    Only Pipenv and PDM expand variables in their locks. For other locks they are escaped, or uv would expand them.
     """
     if lock.path.name == "pdm.lock":
         return lock
@@ -166,7 +162,7 @@ def hashes_in(text: str) -> frozenset[str]:
 
 
 def address_in(source: dict[str, Any]) -> str:
-    """Return the address in a table that says where a package comes from."""
+    """Return the URL or path in a table that describes a package's source."""
     keys = ("path", "url", "git", "file", "directory", "editable", "virtual", "workspace")
     return next((str(source[key]) for key in keys if key in source and source[key] is not False), "")
 
@@ -174,7 +170,7 @@ def address_in(source: dict[str, Any]) -> str:
 def _read_pipenv_lock(path: Path, text: str) -> LockFile:
     """Parse a Pipfile.lock.
 
-    The file has no graph of dependencies. With hashes it is complete, and Pipenv installs whole sections.
+    The file has no dependency graph, and Pipenv installs whole sections. A section with hashes is complete.
     """
     document = json.loads(text)
     about = document.get("_meta", {})

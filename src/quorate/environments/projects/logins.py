@@ -1,4 +1,4 @@
-"""Removes the user name and password from addresses."""
+"""Removes the user name and password from URLs."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ _ANY_LOGIN = re.compile(r"//[^/\s:]*:\S{0,1024}@")
 
 
 def without_login(address: str) -> str:
-    """Return the address without its user name and password, which may contain an unescaped `/`.
+    """Return the URL without its user name and password, which may contain an unescaped `/`.
 
-    An `@` in the path after a host and its port is kept, so the address still leads to its file.
+    An `@` in the path after a host and port is kept, so that the URL still works.
     """
     return _LOGIN.sub("//", address)
 

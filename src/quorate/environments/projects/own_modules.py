@@ -21,9 +21,10 @@ def is_own_module(module: str, project: Path) -> bool:
 
 
 def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: str = "*.py") -> str:
-    """Return the fix for a missing module if a file or folder of the user has its name, or else an empty string.
+    """Return the fix for a missing module if a file or directory of the user has its name, or else an empty string.
 
-    A package of that name in an index would be a stranger's. A distant folder needs a file with `distant_pattern`.
+    A package of that name on an index would be a stranger's. A directory far from `near` and from the current directory
+    counts only if it contains a file that matches `distant_pattern`.
     """
     here = Path.cwd()
     starts = [*near, here, here.parent]
@@ -42,10 +43,7 @@ def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: st
 
 
 def _folders_below(starts: list[Path]) -> Iterator[Path]:
-    """Yield each start and a limited number of folders below it, the nearest first.
-
-    The last start is searched only one level deep.
-    """
+    """Yield each start and a limited number of directories below it, breadth first, but only one level for the last."""
     for start in dict.fromkeys(starts):
         due = deque([start])
         for _ in range(_SEARCHED_FOLDERS_MAX):

@@ -1,4 +1,4 @@
-"""Reads how a project builds its own package, and which compiled modules that makes. No code of it runs here."""
+"""Reads how a project builds its own package, and which compiled modules result, without running the project's code."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class OwnPackage(NamedTuple):
         lines = [str(line) for line in listed] if isinstance(listed, list) else []
         lines += ["setuptools", "wheel"] if self.backend.startswith("setuptools") else []
         lines += re.findall(r"""["']([\w.<>=,~! -]+)["']""", "".join(_SETUP_REQUIRES.findall(self.setup)))
-        lines += ["editables"] if self.backend.startswith(("hatchling", "pdm")) else []  # they ask for it in a build
+        lines += ["editables"] if self.backend.startswith(("hatchling", "pdm")) else []  # these backends request it
         return [line.replace("oldest-supported-numpy", "numpy") for line in lines] + _BUILD_IMPORT.findall(self.setup)
 
     @property
@@ -63,7 +63,7 @@ class OwnPackage(NamedTuple):
         return names
 
     def walk(self) -> Iterator[Path]:
-        """Yield the files and folders of the project, without those in hidden folders and in environments."""
+        """Yield the project's files and directories, except those inside hidden directories and environments."""
         for folder, inner, names in os.walk(self.folder):
             is_environment = "pyvenv.cfg" in names or "conda-meta" in inner
             inner[:] = [] if is_environment else [name for name in inner if name[0] != "."]
@@ -71,7 +71,7 @@ class OwnPackage(NamedTuple):
 
 
 def find_own_package(folder: Path) -> OwnPackage | None:
-    """Return the package of the project that has this folder."""
+    """Return the package of the project that contains this directory, or None."""
     for each in project_folders(folder):
         package = OwnPackage(each, text_of(each / SETUP), text_of(each / "pyproject.toml"))
         if package.setup or package.pyproject:
