@@ -70,8 +70,8 @@ class SourcePackages:
         self._question = question
         self._solve = solve
         self._day = format_day(question.times_s[R_BASE]) if R_BASE in question.times_s else ""
-        self._stated_wishes = wishes
-        self._wishes = dict(wishes)
+        self._stated_sources = wishes
+        self._sources = dict(wishes)
         self._too_late: set[str] = set()
         self._asked = without_unused_pins(question)
         self._buildable = set(self._asked.buildable)
@@ -92,12 +92,12 @@ class SourcePackages:
         except _NeedsLater as needed:
             names, cause = needed.args
             question = replace(self._question, accepts_later=(*self._question.accepts_later, *names))
-            later = SourcePackages(question, self._stated_wishes, self._note, self._solve)
+            later = SourcePackages(question, self._stated_sources, self._note, self._solve)
             done = later.complete(self._solve(without_unused_pins(question)))
             if not (taken := [one.package for one in done.answer.packages if one.package in names]):
                 return done
-            said = f"builds of {some(taken)} from conda-forge take the place of the sources of {self._day}"
-            return done._replace(warnings=(VersionNote(f"{said}: {cause}", said), *done.warnings))
+            message = f"builds of {some(taken)} from conda-forge take the place of the sources of {self._day}"
+            return done._replace(warnings=(VersionNote(f"{message}: {cause}", message), *done.warnings))
 
     def _complete(self, answer: Answer) -> WithSources:
         answer = self._drop_unneeded(self._settle(answer))
@@ -128,9 +128,9 @@ class SourcePackages:
                 self._add_dependencies(found)
             self._keep_pinned_boost(answer)
             if len(self._found) > BUILDS_MAX:
-                said = "the job needs too many packages that conda-forge lacks"
-                raise MissingPackage(said, field="dependencies", limit=str(BUILDS_MAX), fix=Fix("add ", NEAREST))
-            question = self._ask_again()
+                message = "the job needs too many packages that conda-forge lacks"
+                raise MissingPackage(message, field="dependencies", limit=str(BUILDS_MAX), fix=Fix("add ", NEAREST))
+            question = self._next_question()
             if question == self._asked:
                 return answer
             self._asked = question
@@ -155,22 +155,22 @@ class SourcePackages:
         packages."""
         groups: dict[tuple[str, bool], list[str]] = {}
         for name in sorted(self._buildable - self._compared):
-            wish = self._wishes[name]
-            for address in () if wish.is_binding or wish.reference else wish.addresses:
-                groups.setdefault((address, bool(wish.recorded)), []).append(name)
+            source = self._sources[name]
+            for address in () if source.is_binding or source.reference else source.addresses:
+                groups.setdefault((address, bool(source.recorded)), []).append(name)
         for (address, is_doubtful), names in groups.items():
-            wishes = {name: self._wishes[name] for name in names if name not in self._compared}
-            versions = {wish.package: wish.version for wish in wishes.values()}
+            sources = {name: self._sources[name] for name in names if name not in self._compared}
+            versions = {source.package: source.version for source in sources.values()}
             verdicts = compare_with_cran(address, versions, is_doubtful=is_doubtful)
-            for name, wish in wishes.items():
-                if verdicts[wish.package] == "unknown":
+            for name, source in sources.items():
+                if verdicts[source.package] == "unknown":
                     continue
                 self._compared.add(name)
-                self._wishes[name] = replace(wish, addresses={}, recorded="")
-                if verdicts[wish.package] == "different":
-                    title = wish.addresses[address]
-                    own = replace(wish, addresses={address: title}, recorded=title)
-                    self._wishes[name] = replace(own, is_binding=not self._question.nearest)
+                self._sources[name] = replace(source, addresses={}, recorded="")
+                if verdicts[source.package] == "different":
+                    title = source.addresses[address]
+                    own = replace(source, addresses={address: title}, recorded=title)
+                    self._sources[name] = replace(own, is_binding=not self._question.nearest)
         self._compared |= self._buildable
 
     def _drop_unneeded(self, answer: Answer) -> Answer:
@@ -191,7 +191,7 @@ class SourcePackages:
     def _forget_unfit(self, finder: SourceFinder) -> None:
         """Forget the sources that were chosen for another version of R."""
         for name, found in list(self._found.items()):
-            if not finder.fits(found) or (found.archive.origin == "bioconductor" and not self._wishes[name].release):
+            if not finder.fits(found) or (found.archive.origin == "bioconductor" and not self._sources[name].release):
                 del self._found[name]
 
     def _make_finder(self, answer: Answer) -> SourceFinder:
@@ -199,36 +199,36 @@ class SourcePackages:
         return SourceFinder(self._store.files, r_version, self._day)
 
     async def _find(self, finder: SourceFinder, name: str) -> None:
-        one, wish = self._requirements[name], self._wishes[name]
-        if one.version.startswith("==") and not wish.version:
-            wish = replace(wish, version=one.format_version(one.version[2:]))
+        one, source = self._requirements[name], self._sources[name]
+        if one.version.startswith("==") and not source.version:
+            source = replace(source, version=one.format_version(one.version[2:]))
         try:
-            found = await finder.find(wish, one.version)
+            found = await finder.find(source, one.version)
             if not allows_version(one.version, found.archive.version):
-                said = f"the source of {one.title} has version {found.archive.version}"
+                message = f"the source of {one.title} has version {found.archive.version}"
                 raise MissingPackage(
-                    f"{said}, but {one.source} needs {one.version}", fix="pin a version that fits, as renv.lock does"
+                    f"{message}, but {one.source} needs {one.version}", fix="pin a version that fits, as renv.lock does"
                 )
             self._found[name] = found
-        except UserError as fault:
-            self._lacking[name] = fault
+        except UserError as error:
+            self._lacking[name] = error
 
     def _add_dependencies(self, found: FoundSource) -> None:
-        remotes = {wish.package: wish for wish in found.remotes}
+        remotes = {source.package: source for source in found.remotes}
         for package, bound in found.depends.items():
             one = r_requirement(package, "optional", found.archive.package, bound)
             if one.name in self._pins:
                 self._take_pin(one.name)
             known = self._requirements.get(one.name)
-            if package in remotes and self._wishes.get(one.name, SourceWish(package)) == SourceWish(package):
-                self._wishes[one.name] = remotes[package]
+            if package in remotes and self._sources.get(one.name, SourceWish(package)) == SourceWish(package):
+                self._sources[one.name] = remotes[package]
                 self._found.pop(one.name, None)
             if one.name == R_BASE or (known and known.version and known.need != "constraint"):
                 continue
             self._buildable.add(one.name)
             version = known.version if known and known.version else one.version
             self._requirements[one.name] = replace(known, version=version) if known else one
-            self._wishes.setdefault(one.name, SourceWish(package))
+            self._sources.setdefault(one.name, SourceWish(package))
             if self._requirements[one.name].need != "required":  # an optional package could be dropped
                 self._requirements[one.name] = replace(self._requirements[one.name], need="declared")
 
@@ -237,10 +237,10 @@ class SourcePackages:
         fits."""
         is_changed = any(one.pin.name == _BH for one in answer.changed_pins)
         if is_changed and _BH in self._buildable and any("BH" in found.depends for found in self._found.values()):
-            self._wishes[_BH] = replace(self._wishes[_BH], is_binding=True)
+            self._sources[_BH] = replace(self._sources[_BH], is_binding=True)
 
-    def _ask_again(self) -> Question:
-        binding = (name for name in self._buildable if self._wishes[name].is_binding)
+    def _next_question(self) -> Question:
+        binding = (name for name in self._buildable if self._sources[name].is_binding)
         return replace(
             self._question,
             requirements=tuple(self._requirements[name] for name in sorted(self._requirements)),
@@ -259,15 +259,17 @@ class SourcePackages:
         try:
             for name in TopologicalSorter({name: sorted(direct[name]) for name in sorted(direct)}).static_order():
                 needs[name] = tuple(sorted({each for one in direct.get(name, ()) for each in (one, *needs[one])}))
-        except CycleError as fault:
-            said = f"the R packages {some(sorted(set(fault.args[1])))} depend on each other"
-            raise MissingPackage(said, field="dependencies", fix="pin other versions of them") from None
+        except CycleError as error:
+            message = f"the R packages {some(sorted(set(error.args[1])))} depend on each other"
+            raise MissingPackage(message, field="dependencies", fix="pin other versions of them") from None
         return needs
 
     def _leave_out_dependents(self, needs: Mapping[str, tuple[str, ...]]) -> None:
         """Mark the dependents of unavailable packages as unavailable. Raise a UserError if a required one is
         affected."""
-        installed = [name for name in sorted(self._lacking.keys() & self._buildable) if self._wishes[name].is_installed]
+        installed = [
+            name for name in sorted(self._lacking.keys() & self._buildable) if self._sources[name].is_installed
+        ]
         if installed:
             raise UnmetInstalled({name: self._lacking[name] for name in installed})
         for name, needed in needs.items():
@@ -276,16 +278,16 @@ class SourcePackages:
         failed = self._too_late & self._lacking.keys()
         if first := sorted(name for name in failed if failed.isdisjoint(needs.get(name, ()))):
             raise _NeedsLater(first, self._lacking[first[0]].message)
-        for name, fault in sorted(self._lacking.items()):
+        for name, error in sorted(self._lacking.items()):
             if (one := self._requirements.get(name)) and one.need == "required":
-                wishes = (self._wishes[each] for each in self._buildable if self._lacking.get(each) is fault)
-                fix = fault.advice
-                if not self._question.nearest and any(wish.version and not wish.is_binding for wish in wishes):
+                sources = (self._sources[each] for each in self._buildable if self._lacking.get(each) is error)
+                fix = error.advice
+                if not self._question.nearest and any(source.version and not source.is_binding for source in sources):
                     fix = Fix(fix, "; or add ", NEAREST, " to take other versions from conda-forge")
-                elif isinstance(fault, BuildFailed) and not (self._day or one.is_exact):
+                elif isinstance(error, BuildFailed) and not (self._day or one.is_exact):
                     fix = Fix(fix, "; or add --as-of commit for the R and the packages of the project's time")
-                said = f"the R package {one.shown} cannot be had: {fault.message}"
-                raise UnmetPin(said, field=one.source or "dependencies", fix=fix)
+                message = f"the R package {one.shown} cannot be had: {error.message}"
+                raise UnmetPin(message, field=one.source or "dependencies", fix=fix)
 
     async def _build_all(self, answer: Answer, order: list[str], needs: Mapping[str, tuple[str, ...]]) -> None:
         await install_root(self._store, self._note)
@@ -301,8 +303,8 @@ class SourcePackages:
                 recipe = self._make_recipe(answer, name, needs[name])
                 try:
                     self._results[name] = await build_unless_failed(builder, recipe)
-                except BuildFailed as fault:
-                    self._lacking[name] = fault
+                except BuildFailed as error:
+                    self._lacking[name] = error
                     self._leave_out_dependents(needs)
 
         try:
@@ -326,43 +328,45 @@ class SourcePackages:
         return count
 
     def _warn(self) -> Iterable[str]:
-        for fix in sorted({fault.fix for fault in self._lacking.values()}):
-            faults = {name: fault for name, fault in sorted(self._lacking.items()) if fault.fix == fix}
-            names = [self._requirements.get(name, Requirement(name)).shown for name in faults]
-            causes = "; ".join([*dict.fromkeys(fault.message for fault in faults.values())][:CAUSES_MAX])
-            said = f"left out, so the job fails if it loads them: {some(names)}; {causes}; fix: {fix}"
+        for fix in sorted({error.fix for error in self._lacking.values()}):
+            errors = {name: error for name, error in sorted(self._lacking.items()) if error.fix == fix}
+            names = [self._requirements.get(name, Requirement(name)).shown for name in errors]
+            causes = "; ".join([*dict.fromkeys(error.message for error in errors.values())][:CAUSES_MAX])
+            message = f"left out, so the job fails if it loads them: {some(names)}; {causes}; fix: {fix}"
             # The error may quote a log, a path or a mirror, so the published form of the warning has only the names.
-            yield VersionNote(said, f"R packages are left out: {some(names)}", tuple(names[5:]))
+            yield VersionNote(message, f"R packages are left out: {some(names)}", tuple(names[5:]))
         from_git = (found for _, found in sorted(self._found.items()) if "/" in found.archive.reference)
         if partial_sources := [found.archive.package for found in from_git if found.has_submodules]:
             yield VersionNote(f"the job builds {some(partial_sources)} without the submodules of its git repository")
         if day := self._day:
-            unpinned = (found for name, found in sorted(self._found.items()) if not self._wishes[name].version)
+            unpinned = (found for name, found in sorted(self._found.items()) if not self._sources[name].version)
             if later := [f"{one.archive.package} {one.archive.version}" for one in unpinned if one.published > day]:
-                said = f"no sources of {day} were found that fit, so these are later"
-                yield VersionNote(f"{said}: {some(later)}", details=tuple(later[5:]))
+                message = f"no sources of {day} were found that fit, so these are later"
+                yield VersionNote(f"{message}: {some(later)}", details=tuple(later[5:]))
 
     def _warn_of_detours(self) -> Iterable[str]:
         """Warn of the packages that do not come from their recorded repository, and name the source that was used."""
         groups: dict[tuple[str, str], list[str]] = {}
         causes: dict[str, str] = {}
         for name in sorted(self._buildable - self._lacking.keys()):
-            wish = self._wishes[name]
+            source = self._sources[name]
             found = self._found.get(name)
-            if found.detour if found else wish.recorded:
+            if found.detour if found else source.recorded:
                 used = ORIGIN_TITLES[found.archive.place] if found else "conda-forge"
-                groups.setdefault((used, wish.recorded), []).append(wish.package)
-                causes[wish.package] = found.detour if found else wish.recorded
-                if wish.addresses and not wish.is_binding:
-                    causes[wish.package] += "; if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
+                groups.setdefault((used, source.recorded), []).append(source.package)
+                causes[source.package] = found.detour if found else source.recorded
+                if source.addresses and not source.is_binding:
+                    causes[source.package] += (
+                        "; if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
+                    )
         for (used, _), names in groups.items():
             # The published form of the warning omits the cause, which may contain an internal URL.
             public = f"{used} replaces the repository that is recorded for {some(names)}"
             yield VersionNote(f"{public}: {causes[names[0]]}", public, tuple(names[5:]))
 
 
-def find_package_name(wish: SourceWish) -> str:
+def find_package_name(source: SourceWish) -> str:
     """Return the name of the package in a git repository, which may differ from the repository's. Raises a
     UserError."""
     finder = SourceFinder(NativeStore().files, "4.0")  # the version of R matters only for Bioconductor
-    return run_blocking(finder.find(replace(wish, package=""))).archive.package
+    return run_blocking(finder.find(replace(source, package=""))).archive.package

@@ -44,8 +44,8 @@ def suggest_date(answer: Answer, unpinned: Sequence[Requirement], folder: Path) 
     later = [one.title for one in unpinned if time_s and answer.released_s.get(one.name, 0) > time_s]
     if commit or not later:
         return suggest_commit_date(later, commit, folder) if commit and later else ""
-    said = f"the job uses versions of {some(later, 3)} that are newer than the files of the code"
-    return DateNote(f"{said}; for those of their last change, add --as-of {format_day(int(time_s))}")
+    message = f"the job uses versions of {some(later, 3)} that are newer than the files of the code"
+    return DateNote(f"{message}; for those of their last change, add --as-of {format_day(int(time_s))}")
 
 
 def _find_last_change(folder: Path) -> float:

@@ -44,6 +44,6 @@ def _read(path: str, source: bytes) -> tuple[list[Requirement], SpecifierSet, An
     try:
         block = msgspec.toml.decode(re.sub(r"(?m)^# ?", "", blocks[0]), type=_Block)
         return list(map(Requirement, block.dependencies)), SpecifierSet(block.requires_python), block.tool.get("uv", {})
-    except (msgspec.MsgspecError, ValueError) as fault:
-        reason = str(fault).partition("\n")[0]
+    except (msgspec.MsgspecError, ValueError) as error:
+        reason = str(error).partition("\n")[0]
         raise BadScript(f"the script's `# /// script` block is invalid: {reason}", field=path, fix=fix) from None

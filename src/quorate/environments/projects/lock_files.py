@@ -122,18 +122,18 @@ def read_lock_file(path: Path, text: str) -> LockFile:
     is_json = path.name == "Pipfile.lock" or text.lstrip().startswith("{")
     try:
         return _settle_variables(_read_pipenv_lock(path, text) if is_json else _read_toml_lock(path, text))
-    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, StopIteration) as fault:
-        what = f"the lock file cannot be parsed: {_describe_fault(fault)}"
-        raise UnmetPin(what, field=path.name, fix="lock the project again") from None
+    except (ValueError, LookupError, TypeError, AttributeError, RecursionError, StopIteration) as error:
+        message = f"the lock file cannot be parsed: {_describe_error(error)}"
+        raise UnmetPin(message, field=path.name, fix="lock the project again") from None
 
 
-def _describe_fault(fault: Exception) -> str:
-    if isinstance(fault, RecursionError):
+def _describe_error(error: Exception) -> str:
+    if isinstance(error, RecursionError):
         return "it is nested too deeply"
-    if isinstance(fault, KeyError):
-        return f"an entry is missing {fault}"
-    if isinstance(fault, ValueError):
-        return str(fault).partition(" (at ")[0].partition("\n")[0]
+    if isinstance(error, KeyError):
+        return f"an entry is missing {error}"
+    if isinstance(error, ValueError):
+        return str(error).partition(" (at ")[0].partition("\n")[0]
     return "a table or a list has the wrong type"
 
 
@@ -266,8 +266,8 @@ def _poetry_needs(listed: dict[str, Any], extras: dict[str, list[str]]) -> Itera
             for extra, lines in extras.items()
             if normalised(name) in (_need_in_line(line, "").name for line in lines)
         ]
-        for wish in given if isinstance(given, list) else [given]:
-            table = wish if isinstance(wish, dict) else {"version": wish}
+        for spec in given if isinstance(given, list) else [given]:
+            table = spec if isinstance(spec, dict) else {"version": spec}
             own_extras = tuple(map(normalised, table.get("extras", ())))
             need = LockedNeed(
                 normalised(name), own_extras, poetry_marker(table), "", poetry_bounds(table.get("version", "*"))

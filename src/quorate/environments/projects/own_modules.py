@@ -45,13 +45,13 @@ def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: st
 def _folders_below(starts: list[Path]) -> Iterator[Path]:
     """Yield each start and a limited number of directories below it, breadth first, but only one level for the last."""
     for start in dict.fromkeys(starts):
-        due = deque([start])
+        queue = deque([start])
         for _ in range(_SEARCHED_FOLDERS_MAX):
-            if not due:
+            if not queue:
                 break
-            yield (folder := due.popleft())
+            yield (folder := queue.popleft())
             if (start != starts[-1] or folder == start) and not os.path.isfile(folder / "pyvenv.cfg"):
-                due += _folders_in(folder)
+                queue += _folders_in(folder)
 
 
 def _folders_in(folder: Path) -> list[Path]:
