@@ -1,7 +1,8 @@
-"""Tables of secret numbers, from CSV, workbooks, Parquet, numpy and pandas. Names never leave this machine.
+"""Loads tables of secret numbers from CSV, workbooks, Parquet, numpy and pandas. Column names are never sent.
 
-A `source` has the cells. `csv_source` finds them by `encoding`, `dialect`, `grid`, `header` and `body`, and reads them
-with `text_numbers`. `data_table` leaves out gaps and `totals`, and `fixed_point` makes whole numbers of the rest.
+`source.py` defines access to a table's cells. `csv_source.py` implements it for CSV: it locates the cells with
+`encoding.py`, `dialect.py`, `grid.py`, `header.py` and `body.py`, and parses them with `text_numbers.py`.
+`data_table.py` drops rows with missing values or totals, and `fixed_point.py` converts the rest to integers.
 """
 
 from __future__ import annotations

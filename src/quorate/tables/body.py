@@ -1,6 +1,6 @@
-"""Chooses the rows of data below a header: no empty rows, repeated headers, comments or footnotes.
+"""Selects the data rows below a header, without empty rows, repeated headers, comments or footnotes.
 
-A row that may be data stays. If it has no number, it is a gap, about which the user is asked.
+A row that may be data is kept. If it has no number, it counts as a missing value, which the user must decide on.
 """
 
 from __future__ import annotations
@@ -33,17 +33,15 @@ BY_NUMBER = Choice({"header_row": "0", "missing": "drop-text"}, "read all rows, 
 
 
 class Body(NamedTuple):
-    """The rows of data below a header.
-
-    `rows` are indexes in the grid. `skipped` has those of the rows that are left out, by what they are.
-    """
+    """The data rows below a header. `rows` are grid indexes, and `skipped` maps a reason to the rows left out for
+    it."""
 
     rows: Any
     skipped: dict[str, Any]
 
 
 def find_header(grid: Grid, name: str, options: ReadingOptions) -> Header:
-    """Find the header among the rows that are not skipped. A row that is named as data is no part of it."""
+    """Find the header among the rows that are not skipped. Rows that the `rows` option selects are never part of it."""
     numbers = np.arange(1, grid.height + 1)
     is_skipped = mark_rows(options.skip_rows, numbers)
     header = header_of(grid, name, options.header_row, is_skipped)
@@ -72,7 +70,7 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
     skip("repeated header", sorted(at for row in header.rows for at in _copies(grid, row)))
     is_wanted = mark_wanted(grid, options)
     if header.rows and (second := _second_header(grid, header, is_data & (is_wanted | bool(options.rows)))):
-        # Named rows below another header would be read by the names of the first one.
+        # Selected rows below a second header would be read with the column names of the first header.
         is_settled = options.rows and (is_wanted[second] or not is_wanted[second:].any())
         if options.header_row is None and not is_settled:
             first = "read the named rows by the first header" if options.rows else "read the first table"
@@ -92,13 +90,13 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
         said = f"the header is repeated with different column names: {show_row(grid, changed)}"
         raise UnclearTable(said, field=f"row {changed + 1} of {name}", choices=choices)
     rows = np.flatnonzero(is_data)
-    if len(grid.columns) == 1 and len(rows):  # here an empty row is a missing cell
+    if len(grid.columns) == 1 and len(rows):  # in a one-column table, an empty row is a missing value
         is_data[rows[0] : rows[-1]] |= grid.is_blank[rows[0] : rows[-1]]
     return Body(np.flatnonzero(is_data), skipped)
 
 
 def mark_wanted(grid: Grid, options: ReadingOptions) -> Any:
-    """Return for each row of the grid whether `rows` and `skip_rows` leave it in."""
+    """Return a mask of the grid rows that the options `rows` and `skip_rows` keep."""
     numbers = np.arange(1, grid.height + 1)
     return mark_rows(options.rows or [RowRange(1, None)], numbers) & ~mark_rows(options.skip_rows, numbers)
 
@@ -108,7 +106,10 @@ def show_row(grid: Grid, at: int) -> str:
 
 
 def split_quoted_rows(grid: Grid, header: Header, separator: str, options: ReadingOptions) -> tuple[Grid, list[int]]:
-    """Split the rows that a spreadsheet saved as one cell, and list them. They would pass for gaps or notes."""
+    """Split the rows that a spreadsheet saved as one quoted cell, and return the new grid and their indexes.
+
+    Without the split, such rows would be mistaken for missing values or notes.
+    """
     split = {}
     width = grid.widths[header.rows or slice(None)].max()
     is_lone = (grid.widths == 1) & mark_wanted(grid, options)
@@ -130,7 +131,7 @@ def split_quoted_rows(grid: Grid, header: Header, separator: str, options: Readi
 
 
 def _changed_header(grid: Grid, top: int, is_data: Any) -> int | None:
-    """Find a row with most of the header's names, or with other years, as where exports were joined."""
+    """Find a row that repeats most of the header's names, or has other years, as happens in concatenated exports."""
     names = grid.row(top)
     words = [column[top] for column in grid.columns if any(map(str.isalpha, column[top]))]
     has_name = np.any([column.among(words) for column in grid.columns[:2]], axis=0)
@@ -151,7 +152,7 @@ def _copies(grid: Grid, row: int) -> Any:
         same &= column.equals(row)
         if np.count_nonzero(same) == 1:
             break
-    # In a single column, a cell may well equal the name.
+    # In a one-column table, a data cell may equal a header that is not plain text.
     return np.flatnonzero(same) if len(grid.columns) > 1 or grid.kinds(row) == [Kind.TEXT] else []
 
 
@@ -163,7 +164,7 @@ def _comments(grid: Grid) -> list[int]:
 
 
 def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
-    """Find a row of names soon after an empty row, with numbers below it."""
+    """Return the index of a row of names that closely follows an empty row and has numbers below it, or None."""
     columns = [column for column in header.numeric if column]
     first = int(np.argmax(is_data))
     starts = np.flatnonzero(grid.is_blank[first:-1] & ~grid.is_blank[first + 1 :]) + first + 1
@@ -184,7 +185,7 @@ def _second_header(grid: Grid, header: Header, is_data: Any) -> int | None:
 
 
 def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
-    """Return the rows of the footer: all from the first note on, among the last rows that have no figures."""
+    """Return the footer rows: among the last rows without numbers, all from the first note onwards."""
     tail = rows[1:][-FOOTER_ROWS_MAX:].tolist()
     start = grid.height
     columns = [column for column in header.numeric if column] or header.numeric
@@ -194,7 +195,7 @@ def _footer(grid: Grid, header: Header, rows: Any) -> list[int]:
         is_short = grid.widths[at] < grid.widths[rows[0]]
         is_note = bool(NOTE.match(cells[0]))
         if any(kinds[column] is Kind.NUMBER for column in columns):
-            # The comma of "Source: Census, 2021" has cut the note in two.
+            # A note such as "Source: Census, 2021" is split at its comma, so it seems to have a number.
             if not (NOTE_WORD.match(cells[0]) and ":" in cells[0] and _is_cut_sentence(grid, at, rows[0])):
                 break
         elif not is_short and len(cells) > 2 and not _is_cut_sentence(grid, at, rows[0]):

@@ -1,4 +1,4 @@
-"""A table in CSV: puts encoding, dialect, grid, header and body together."""
+"""Reads a CSV table by detecting its encoding, dialect, header and data rows."""
 
 from __future__ import annotations
 
@@ -82,9 +82,9 @@ class CsvSource(Source):
         return self._body.rows[mark_wanted(self._grid, self._options)[self._body.rows]]
 
     def _align(self, data: bytes, name: str) -> bool:
-        """Cut the rows by position if they are aligned, and return whether they are."""
+        """Split the rows at fixed character positions if they are aligned, and return whether they are."""
         wanted = self._list_wanted()
-        # Rows that are left out help to show the columns, unless they are the ones that break the alignment.
+        # Excluded rows help to find the column positions, so try with them first, and then without them.
         for rows in [self._body.rows, wanted] if len(wanted) < len(self._body.rows) else [wanted]:
             if grid := align_grid(data, self._grid, self._header, rows, name, self._options):
                 self._grid = grid
@@ -94,7 +94,7 @@ class CsvSource(Source):
         return False
 
     def _keep_word_aliases(self, aliases: list[list[str]], words: Grid) -> None:
-        """Keep the names and numbers that a split at every space gives, where they mean the same cells.
+        """Add the column names and numbers from splitting at every space as aliases, if they refer to the same cells.
 
         Commands that were written for release 0.5.0 use them.
         """
@@ -108,13 +108,13 @@ class CsvSource(Source):
                 names[-1:] = [f"column {sum(counts[:index]) + 1}"] if counts[index] else []
 
     def _check_lengths(self, quoted: list[int], name: str) -> Any:
-        """Return the uneven rows that are read from the left. Raises UnclearTable if the options do not allow that."""
+        """Return the uneven rows, which are read from the left. Raises UnclearTable unless the options allow that."""
         rows = self._list_wanted()
         if len(self._grid.columns) == 1 or not len(rows):
             return rows[:0]
         uneven = UnevenRows(self._grid, self._header, rows, self._separator)
         if not self._options.uneven:
-            # This comes first, because the option that splits quoted rows also accepts every uneven row.
+            # Check this first, because the option that is offered for quoted rows also accepts every uneven row.
             uneven.require_none(name, self._options)
             if quoted:
                 choices = [Choice({"uneven": "keep"}, "split such rows into their cells")]
@@ -133,7 +133,7 @@ class CsvSource(Source):
             return whole
         rows = np.arange(len(cells)) if self.is_selected is None else np.flatnonzero(self.is_selected)
         own = whole
-        # Rows that are not selected may show the decimal mark or the currency, but their faults do not count.
+        # Unselected rows may reveal the decimal mark or the currency, but their invalid cells are no error.
         if len(rows) < len(cells):
             own = numbers_of(cells.take(rows), self.names[index], self._options, lambda: self._is_point_usual)
         if doubt := own.doubt:
@@ -143,7 +143,7 @@ class CsvSource(Source):
         return whole.merge(rows, own) if len(rows) < len(cells) else own
 
     def _without_footnotes(self, cells: TextColumn) -> TextColumn:
-        """Turn cells such as (4) into text, not -4, if each bracket in the column holds the number of a footnote."""
+        """Treat cells such as (4) as text instead of -4, if every bracketed cell matches the number of a footnote."""
         notes = self._body.skipped["notes"]
         if not len(notes) or not (cells.data == ord("(")).any():
             return cells
@@ -155,9 +155,9 @@ class CsvSource(Source):
 
     @cached_property
     def _is_point_usual(self) -> bool:
-        """Whether commas separate the cells and no column shows a decimal comma.
+        """Whether a decimal point is the likely mark: commas separate the cells, and no column has a decimal comma.
 
-        That suggests decimal points. Another column can cast doubt on them, but proves nothing about this one.
+        A decimal comma in one column makes the mark uncertain in the others, but does not prove that they use it too.
         """
         return self._separator == "," and not any("," in proved_marks(self.cells(at)) for at in self._header.numeric)
 
@@ -172,14 +172,14 @@ class CsvSource(Source):
         return " | ".join(filter(None, self._grid.row(self.rows[at] - 1)))
 
     def _find_totals(self, formulas: Any) -> Totals:
-        """Find the rows of totals. Unused columns count too, because such a row has no sum in a column of rates."""
+        """Find the total rows. Unused columns are checked too, because a used column of rates may have no sum."""
         numeric = self._header.numeric
         spread = numeric[:: max(1, -(-len(numeric) // TOTAL_COLUMNS_MAX))]
         texts = sorted(set(range(len(self.names))) - set(numeric))[:LABEL_COLUMNS_MAX]
-        with ThreadPoolExecutor(2) as threads:  # pyarrow works without the interpreter's lock
+        with ThreadPoolExecutor(2) as threads:  # pyarrow releases the GIL
             labels = threads.submit(lambda: list(labels_of({at: self.cells(at) for at in texts})))
             columns = [numbers.floats for numbers in threads.map(self.numbers, spread)]
-        # A total also has its label among years or item numbers.
+        # The label of a total may also be in a numeric column, such as one of years or item numbers.
         mixed = [at for at in numeric[:-1][:2] if np.isnan(self.numbers(at).floats).any()]
         mixed += [at for at in spread[2:-1] if (np.isnan(self.numbers(at).floats) & ~self.numbers(at).gaps).any()]
         labelled = [*labels.result(), *labels_of({at: self.cells(at) for at in mixed})]
@@ -204,7 +204,7 @@ class CsvSource(Source):
         return ""
 
     def _may_shift_at_spaces(self) -> bool:
-        """Return whether `--separator space` would read uneven rows from the left without a question."""
+        """Return whether `--separator space` would silently read uneven rows from the left."""
         text = "\n".join(self._grid.columns[0]).encode()
         with suppress(BadTable):
             return bool(len(CsvSource(text, "", replace(self._options, separator=" ", encoding="utf-8"))._uneven))
@@ -217,10 +217,10 @@ def split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, s
 
 
 def _split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, str, bytes]:
-    """Return the cells, their separator, and the text as it was split."""
+    """Return the cells, their separator, and the normalised text that was split."""
     data = data.rstrip(b"\x1a")
     if codecs.BOM_UTF8[0] in data:
-        data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # files that were joined
+        data = data.replace(b"\n" + codecs.BOM_UTF8, b"\n")  # concatenated files
     if re.match(rb"[^\r\n]*\r(?!\n)", data):
         data = data.replace(b"\r\r\n", b"\n").replace(b"\r\n", b"\n").replace(b"\r", b"\n")
     if hint := re.match(rb'"?sep=([\t;|,:^~])"?[\t;,]*(?=\r?\n)', data):
@@ -241,24 +241,23 @@ def _split_text(data: bytes, name: str, options: ReadingOptions) -> tuple[Grid, 
 def _has_row_names(sample: str, separator: str) -> bool:
     """Return whether each row begins with a quoted name that has no cell in the header, as R writes it.
 
-    A file with commas is excluded if the further comma of each row may be a decimal mark.
+    A comma-separated file does not count if the extra comma in each row may be a decimal mark.
     """
     lines = sample.splitlines()
     if separator == "," and all(re.search(r"\d,\d", line) for line in lines[1:]):
         return False
     if len(lines) < 3 or not all(line.startswith('"') for line in lines):
         return False
-    if lines[0][-1] == separator or all(line[-1] == separator for line in lines[1:]):  # it merely ends each row
+    if lines[0][-1] == separator or all(line[-1] == separator for line in lines[1:]):  # a trailing separator
         return False
     counts = [re.sub('"[^"]*"', "", line).count(separator) for line in lines]
     return counts[0] > 0 and set(counts[1:]) == {counts[0] + 1}
 
 
 class UnevenRows:
-    """Stops at rows with more or fewer cells than the header, and offers only options that leave cells in their
-    columns.
+    """Finds the rows with more or fewer cells than the header or, without a header, than the median row.
 
-    Compares the lengths of these rows with that of the header, or without a header with their usual length.
+    Its errors offer only options that keep every cell in its correct column.
     """
 
     def __init__(self, grid: Grid, header: Header, rows: Any, separator: str) -> None:
@@ -276,7 +275,7 @@ class UnevenRows:
         self.rows = np.union1d(self._short, self._long)
 
     def require_none(self, name: str, options: ReadingOptions) -> None:
-        """Raise UnclearTable for rows whose numbers may stand in the wrong columns."""
+        """Raise UnclearTable for rows whose numbers may be in the wrong columns."""
         if len(self._long):
             raise self._refuse_long(name, options)
         if not len(self._short) or (self._widths.max() == self._widths.min() > 1 and len(self._rows) > 2):
@@ -300,7 +299,7 @@ class UnevenRows:
 
     def _find_long(self) -> Any:
         is_long = np.zeros(len(self._rows), bool)
-        # Where the last column may be empty, one separator too many pushes out an empty cell.
+        # If the last column may be empty, an extra separator can make a row longer by just an empty cell.
         last = self._grid.columns[self._width - 1].take(self._rows).blanks()
         if last.any():
             is_long = (self._widths > max(self._width, np.median(self._widths))) & ~last
@@ -310,14 +309,14 @@ class UnevenRows:
 
     def _refuse_long(self, name: str, options: ReadingOptions) -> UnclearTable:
         at = self._long[0]
-        # The option applies to every row, so one row that it may shift rules it out. Between spaces, any may.
+        # `--uneven keep` affects all rows, so offer it only if none may be shifted. With spaces, any row may be.
         are_remarks = not self._has_spaces and not len(self._short) and all(map(self._ends_with_remark, self._long))
         said = self._describe_length(at) + ("" if are_remarks else ", so its cells may be in the wrong columns")
         said += f": {show_row(self._grid, at)}"
         if not options.separator and 5 * np.count_nonzero(self._widths != self._width) > len(self._rows):
             said += " (--separator may be needed)"
         choices = [_IGNORE_REMARKS] if are_remarks else []
-        if self._widths.min() == self._widths.max():  # nothing shows which columns lack their names
+        if self._widths.min() == self._widths.max():  # it is unknown which columns lack a name
             choices.append(BY_NUMBER)
         elif are_remarks or self._can_trust_others():
             choices += offer_skipping_few(options, self._long + 1, "that are too long")
@@ -326,15 +325,15 @@ class UnevenRows:
         )
 
     def _can_trust_others(self) -> bool:
-        """Return whether the rows of the header's length have their cells in place, so that the rest can be skipped.
+        """Return whether the rows with the header's length are surely unshifted, so that the rest can be skipped.
 
-        Between spaces, a further word and an empty cell cancel out, and the header may have the wrong length itself.
+        With spaces as separators, an extra word and an empty cell cancel out, and the header's own length may be wrong.
         """
         if not self._has_spaces:
             return True
         if 2 * len(self.rows) >= len(self._rows) or (len(self._long) and len(self._short)):
             return False
-        has_numbers = all(Kind.NUMBER in self._grid.kinds(at) for at in self.rows[:SAMPLE_ROWS])  # or it is a header
+        has_numbers = all(Kind.NUMBER in self._grid.kinds(at) for at in self.rows[:SAMPLE_ROWS])  # else a header
         return has_numbers and all(map(self._has_usual_kinds, np.setdiff1d(self._rows, self.rows)[:SAMPLE_ROWS]))
 
     def _describe_length(self, at: int) -> str:
@@ -353,7 +352,7 @@ class UnevenRows:
         return bool(numbers) and numbers[-1] + 1 in self._numeric
 
     def _may_lack_inner_cell(self, at: int) -> bool:
-        """Return whether a short row may lack another cell than its last. Between spaces, that leaves no trace."""
+        """Return whether a short row may lack a cell other than its last. Space separators hide empty cells."""
         has_number = Kind.NUMBER in self._grid.kinds(at)
         is_unusual = not self._has_usual_kinds(at)
         return (has_number or is_unusual) if self._has_spaces else (has_number and is_unusual)

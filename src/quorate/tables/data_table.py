@@ -1,4 +1,4 @@
-"""A table's columns by name, and the rows that they share once gaps and totals are left out."""
+"""Provides a table's columns by name, with rows that have missing values or totals dropped from all of them."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ class DataTable(Mapping[str, Column]):
         For internal use.
         """
         if self._header_doubt:
-            # Who asks for a column by a cell of that row takes it for the header. But 2 may mean the second column.
+            # Naming a cell of the uncertain header confirms that header, unless the name may be a column number.
             if name not in self or (name.isdecimal() and 0 < int(name) <= len(self._source.names)):
                 return []
             self._header_doubt = None
@@ -222,10 +222,9 @@ class DataTable(Mapping[str, Column]):
         return self._statement(self.title(name)).places
 
     def state(self, places: int | Mapping[str, int | None] | None, ranges: Stated, categories: Stated) -> None:
-        """Record the decimal places, ranges and categories that the user specified for the table, and check that those
-        columns exist.
+        """Record the user's decimal places, ranges and categories, and check that the named columns exist.
 
-        `places` is one number for all columns, or one by column name. `ranges` has the (lowest, highest) of columns,
+        `places` is one number for all columns, or one by column name. `ranges` holds the (lowest, highest) of columns,
         and `categories` their possible strings, by name. For internal use.
         """
         self._places, each = (self._places, places) if isinstance(places, Mapping) else (places, {})
@@ -274,13 +273,13 @@ class DataTable(Mapping[str, Column]):
         return self._options.missing.startswith("drop")
 
     def _rows(self) -> Any:
-        """Return the indexes in the source of the rows that are used."""
+        """Return the source indexes of the rows that are used."""
         if self._kept is None:
             self._kept = self._rows_for(self._used)
         return self._kept
 
     def _label_rows(self) -> Any:
-        """Return the index that pandas has for the rows that are used."""
+        """Return the pandas index of the rows that are used."""
         if self._source.pandas_index is None:
             return range(self.rows)
         return self._source.pandas_index[self._rows()] if self.dropped else self._source.pandas_index
@@ -326,7 +325,7 @@ class DataTable(Mapping[str, Column]):
         return np.flatnonzero(is_kept)
 
     def _find_unwanted(self) -> Any:
-        """Return a mask of the rows that the user's options leave out, whatever they hold."""
+        """Return a mask of the rows that the user's options exclude regardless of their values."""
         is_hidden = self._source.hidden & (self._options.hidden == "drop")
         return ~self._is_selected | is_hidden
 
@@ -338,7 +337,7 @@ class DataTable(Mapping[str, Column]):
         for use in [use for use in used if not self._options.missing and self._gaps(use)[rows].any()][:1]:
             unclear = [*totals.doubtful, *totals.trailing, *totals.nested]
             if self._is_numeric(use) and self._gaps(use)[unclear].all():
-                self._column(use.title, rows)  # raises, and its option suffices
+                self._column(use.title, rows)  # raises the missing-value error, whose fix also removes these rows
             doubt.extend_fix(f"{use.title} also has missing values, so add --missing drop")
         raise doubt
 
@@ -375,7 +374,7 @@ class DataTable(Mapping[str, Column]):
         if whole.doubt:
             raise whole.doubt.refusal(self._place(title, whole.doubt.at))
         if (is_bad := np.isnan(numbers.floats)).any():
-            # Text comes first, because its option deals with the gaps too.
+            # Report a text cell first, because `--missing drop-text` also handles the empty cells.
             is_text = is_bad & ~numbers.gaps
             at = int((is_text if is_text.any() else is_bad).argmax())
             cells = self._source.cells(self._index(title))
@@ -427,12 +426,12 @@ class DataTable(Mapping[str, Column]):
 
 
 def aligned(tables: Iterable[DataTable], work: Callable[[], Result]) -> Result:
-    """Call `work` until it has seen the same rows throughout: each column that it reads may leave out more of them."""
+    """Call `work` repeatedly until the used rows stay the same, because each column that it reads may drop rows."""
     own = [table for table in tables if not table._is_aligning]
     try:
         for table in own:
             table._is_aligning = True
-            if table._drops_gaps and table._used:  # the gaps of earlier work do not count
+            if table._drops_gaps and table._used:  # restore the rows that earlier calls dropped for missing values
                 table._select(table._chosen)
         return _until_stable(own, work)
     finally:
@@ -463,13 +462,10 @@ def _counted(count: int, thing: str) -> str:
     return f"{count:,} {thing}" if count == 1 else f"{count:,} {thing}s"
 
 
-# Stops at rows that may not belong in a sum, shows them, and lists the options that decide.
-
-
 def find_total_doubt(
     source: Source, name: str, totals: Totals, is_kept: Any, options: ReadingOptions
 ) -> UnclearTable | None:
-    """Return the question about totals, if one remains. A row that is left out anyway needs no decision."""
+    """Return the error that asks the user about possible totals, or None. Rows that are excluded anyway are ignored."""
     groups = (totals.sure, totals.doubtful, totals.nested, totals.trailing)
     sure, doubtful, nested, trailing = ([at for at in rows if is_kept[at]] for rows in groups)
     last_resort = [] if options.rows else _offer_first_block(source, sorted(sure + doubtful + nested), is_kept)
@@ -503,7 +499,7 @@ def find_total_doubt(
 
 
 def _offer_first_block(source: Source, totals: list[int], is_kept: Any) -> list[Choice]:
-    """Offer the rows above the first total, if others follow it: these may be another table or breakdown."""
+    """Offer to use only the rows above the first total, since rows after it may be another table or breakdown."""
     rows = np.setdiff1d(np.flatnonzero(is_kept), totals)
     above = rows[rows < totals[0]] if totals else rows
     if not 1 < len(above) < len(rows):
@@ -513,7 +509,7 @@ def _offer_first_block(source: Source, totals: list[int], is_kept: Any) -> list[
 
 
 def require_one_currency(source: Source, name: str, index: int, rows: Any, options: ReadingOptions) -> None:
-    """Ask if the formats of a column show several currencies among the `rows` that are used."""
+    """Raise UnclearTable if the cell formats of a column show several currencies among the used `rows`."""
     floats = source.numbers(index).floats
     masks = source.find_currencies(index).items()
     found = {sign: own for sign, mask in masks if (own := rows[mask[rows] & (abs(floats[rows]) > 0)].tolist())}

@@ -1,7 +1,7 @@
-"""Finds the project whose files decide on a job's Python, and the one that decides on its other languages.
+"""Finds the project whose files determine a job's Python environment, and the project for its other languages.
 
-A job has one environment, but its programs may lie in different projects. Those can be combined only if one program has
-all the files that the others of its language have.
+A job has one environment, but its programs may belong to different projects. These can be combined only if one
+program's project files include those of all other programs in its language.
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from quorate.scripts.steps.named_files import is_mentioned
 
 
 class StepProjects:
-    """Finds the project files that apply to the steps of a job.
+    """Finds the project files that apply to the steps of a job. Raises a UserError.
 
-    `python` has the files for Python, whose search has started in `folder`. If `is_closed` is set, only script blocks
-    decide on Python. Raises a UserError.
+    `python` holds the Python project files, found by a search that started in `folder`. If `is_closed` is set, only `#
+    /// script` blocks determine the Python environment.
     """
 
     def __init__(self, needs: JobNeeds, *, has_python: bool) -> None:
@@ -41,7 +41,7 @@ class StepProjects:
         folders = {read.script.path: read.importer.folder for read in scripts if read.importer.folder}
         self.folder = self._choose_folder(commands | folders if has_python else commands, self._python_paths)
         self.is_closed = bool(needs.steps) and all(map(has_only_block, needs.steps)) and needs.programs is None
-        if self.is_closed and self.folder != needs.folder:  # a started script may have a project of its own
+        if self.is_closed and self.folder != needs.folder:  # a script that a step starts may have its own project
             self.is_closed = self._python_paths(self.folder) <= self._python_paths(needs.folder)
         self.python = ProjectFiles(self.folder, needs.options, is_closed=self.is_closed)
         self._other_folder = self._choose_folder(needs.command_folders, self._other_paths) if others else self.folder
@@ -87,9 +87,9 @@ class StepProjects:
         return describe_unread(searched, read, languages)
 
     def _choose_folder(self, folders: Mapping[str, Path], paths_of: Callable[[Path], set[Path]]) -> Path | None:
-        """Return the folder whose project files include those of all other programs, or raise UnmetPin.
+        """Return the directory whose project files include those of all other programs, or raise UnmetPin.
 
-        `folders` has the folder of each program by its name.
+        `folders` maps each program's name to its directory.
         """
         if self._needs.folder is None or len(set(folders.values())) < 2:
             return self._needs.folder and next(iter(folders.values()), self._needs.folder)
@@ -105,7 +105,7 @@ class StepProjects:
 
     @cached_property
     def _sourced(self) -> dict[str, Path]:
-        """The folder of each file that another script loads with `source`, and so runs in its own environment."""
+        """The directory of each file that another script loads with `source`, and that thus shares its environment."""
         needs = self._needs
         texts = {path: text_of(content) for files in needs.code.values() for path, content in files.items()}
         loaders = {path: text for path, text in texts.items() if re.search(r"\bsource\b", text)}

@@ -1,6 +1,6 @@
-"""Stops a job before its run if a step needs licensed software, and finds the documents that need LaTeX.
+"""Rejects a job before its run if a step needs licensed software, and finds the documents that need LaTeX.
 
-This only saves time. If a script starts such a program, the run reports it.
+These checks only save time, because the run also reports when a script starts such a program.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _FORMATS = re.compile(r"(?m)^format *:(.*)((?:\n(?:[ \t].*)?)*)")
 
 
 def variables_for(render_to: str, octave: bool) -> dict[str, str]:
-    """Return the variables through which these two options reach the job. Readers of a bundle see them."""
+    """Return the job variables for `--render-to` and `--octave`. Readers of a bundle can see them."""
     return {name: value for name, value in ((RENDER_VARIABLE, render_to), (OCTAVE_VARIABLE, octave and "1")) if value}
 
 
@@ -71,9 +71,9 @@ def refuse_licensed_file(program: str) -> None:
 
 
 def _list_formats(step: JobStep, files: Mapping[str, bytes]) -> Iterator[str]:
-    """R Markdown renders the first format of the header. Quarto renders all of the header, or else of the project."""
+    """Yield the step's output formats: R Markdown's first, or all in a Quarto header or else in its project file."""
     if step.kind == "r_markdown":
-        from quorate.scripts.languages.r.markdown import read_document  # other jobs should not wait for this
+        from quorate.scripts.languages.r.markdown import read_document  # lazy: only R Markdown needs it
 
         yield read_document(text_of(step.files[step.path]), is_sure=True).output_format
     elif step.kind == "quarto":
