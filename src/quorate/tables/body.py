@@ -53,9 +53,9 @@ def find_header(grid: Grid, name: str, options: ReadingOptions) -> Header:
     below = [one._replace(first=max(one.first, header.end + 1)) for one in options.rows]
     listed = ",".join(str(one) for one in below if one.last is None or one.last >= one.first)
     choices = [Choice({"rows": listed}, "start below the header")] if listed else []
-    said = f"the row is named as data, but the header is in row {header.rows[0] + 1}"
+    message = f"the row is named as data, but the header is in row {header.rows[0] + 1}"
     choices.append(offer_header(0, "read it as data, and number the columns 1, 2, ..."))
-    raise UnclearTable(said, field=f"row {named[0] + 1} of {name}", choices=choices)
+    raise UnclearTable(message, field=f"row {named[0] + 1} of {name}", choices=choices)
 
 
 def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> Body:
@@ -77,8 +77,8 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
             choices = [offer_header(header.rows[0] + 1, first), offer_header(second + 1, "read the second table")]
             if not options.rows:
                 choices = [offer_skipping(options, [second + 1], "read both as one"), *choices, BY_NUMBER]
-            said = f"a second table begins in this row: {show_row(grid, second)}"
-            raise UnclearTable(said, field=f"row {second + 1} of {name}", choices=choices)
+            message = f"a second table begins in this row: {show_row(grid, second)}"
+            raise UnclearTable(message, field=f"row {second + 1} of {name}", choices=choices)
         skip("other tables", () if options.rows else range(second, grid.height))
     skip("notes", () if options.rows else sorted({*_footer(grid, header, np.flatnonzero(is_data)), *_comments(grid)}))
     if header.rows and not options.rows and (changed := _changed_header(grid, header.rows[-1], is_data & is_wanted)):
@@ -87,8 +87,8 @@ def body_of(grid: Grid, header: Header, name: str, options: ReadingOptions) -> B
             offer_skipping(options, RowRange(changed + 1, None), "read the rows above it"),
             offer_header(changed + 1, "read the rows below it"),
         ]
-        said = f"the header is repeated with different column names: {show_row(grid, changed)}"
-        raise UnclearTable(said, field=f"row {changed + 1} of {name}", choices=choices)
+        message = f"the header is repeated with different column names: {show_row(grid, changed)}"
+        raise UnclearTable(message, field=f"row {changed + 1} of {name}", choices=choices)
     rows = np.flatnonzero(is_data)
     if len(grid.columns) == 1 and len(rows):  # in a one-column table, an empty row is a missing value
         is_data[rows[0] : rows[-1]] |= grid.is_blank[rows[0] : rows[-1]]

@@ -57,8 +57,8 @@ class CsvSource(Source):
             self._body = body_of(self._grid, self._header, name, options)
             is_aligned = self._separator == " " and self._align(data, name)
             self._uneven = self._check_lengths(quoted, name)
-        except BadTable as refusal:
-            raise self.header_doubt or refusal from None
+        except BadTable as error:
+            raise self.header_doubt or error from None
         self.rows = self._body.rows + 1
         self.aliases = aliases = names_of(self._grid, self._header)
         if is_aligned and self._header.rows:
@@ -197,10 +197,10 @@ class CsvSource(Source):
                 return f"pass --encoding {encoding}"
         for sign, word in {";": "';'", ",": ",", "\t": "tab", "|": "'|'", ":": ":", " ": "space"}.items():
             if len(self.names) == 1 and wanted in map(folded, header.split(sign)):
-                said = f"the only column is {self.names[0][:80]!r}"
+                message = f"the only column is {self.names[0][:80]!r}"
                 if sign == " " and self._may_shift_at_spaces():
-                    return f"{said}, and its rows do not have one word for each name; {REPAIR}"
-                return f"{said}; to split it, pass --separator {word}"
+                    return f"{message}, and its rows do not have one word for each name; {REPAIR}"
+                return f"{message}; to split it, pass --separator {word}"
         return ""
 
     def _may_shift_at_spaces(self) -> bool:
@@ -292,10 +292,10 @@ class UnevenRows:
         field = f"row {at + 1} of {name}"
         choices = offer_skipping_few(options, self._short + 1, "that are too short")
         if shifted is None:
-            said = f"{self._describe_length(at)}, so column {self._names[self._needed - 1]} is missing"
-            raise UnclearTable(said, field=field, choices=[_DROP_LAST, *choices])
-        said = f"{self._describe_length(at)}, and nothing shows which cell is missing: {show_row(self._grid, at)}"
-        raise UnclearTable(said, field=field, choices=choices if self._can_trust_others() else [], repair=REPAIR)
+            message = f"{self._describe_length(at)}, so column {self._names[self._needed - 1]} is missing"
+            raise UnclearTable(message, field=field, choices=[_DROP_LAST, *choices])
+        message = f"{self._describe_length(at)}, and nothing shows which cell is missing: {show_row(self._grid, at)}"
+        raise UnclearTable(message, field=field, choices=choices if self._can_trust_others() else [], repair=REPAIR)
 
     def _find_long(self) -> Any:
         is_long = np.zeros(len(self._rows), bool)
@@ -311,17 +311,17 @@ class UnevenRows:
         at = self._long[0]
         # `--uneven keep` affects all rows, so offer it only if none may be shifted. With spaces, any row may be.
         are_remarks = not self._has_spaces and not len(self._short) and all(map(self._ends_with_remark, self._long))
-        said = self._describe_length(at) + ("" if are_remarks else ", so its cells may be in the wrong columns")
-        said += f": {show_row(self._grid, at)}"
+        message = self._describe_length(at) + ("" if are_remarks else ", so its cells may be in the wrong columns")
+        message += f": {show_row(self._grid, at)}"
         if not options.separator and 5 * np.count_nonzero(self._widths != self._width) > len(self._rows):
-            said += " (--separator may be needed)"
+            message += " (--separator may be needed)"
         choices = [_IGNORE_REMARKS] if are_remarks else []
         if self._widths.min() == self._widths.max():  # it is unknown which columns lack a name
             choices.append(BY_NUMBER)
         elif are_remarks or self._can_trust_others():
             choices += offer_skipping_few(options, self._long + 1, "that are too long")
         return UnclearTable(
-            said, field=f"row {at + 1} of {name}", choices=choices, repair="" if are_remarks else REPAIR
+            message, field=f"row {at + 1} of {name}", choices=choices, repair="" if are_remarks else REPAIR
         )
 
     def _can_trust_others(self) -> bool:

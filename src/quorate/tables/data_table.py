@@ -71,7 +71,7 @@ class DataTable(Mapping[str, Column]):
         self._used: list[_Use] = []
         self._kept: Any = None
         self._is_aligning = False
-        self._has_moved = False
+        self._rows_changed = False
         self._is_selected = select_rows(source, options, lambda name: self._index(self.title(name)))
         if columns is not None:
             self._names = [self.title(column) for column in columns]
@@ -228,9 +228,9 @@ class DataTable(Mapping[str, Column]):
         and `categories` their possible strings, by name. For internal use.
         """
         self._places, each = (self._places, places) if isinstance(places, Mapping) else (places, {})
-        digits = self._titled(each, "places")
-        ends = self._titled(ranges, "ranges")
-        listed = self._titled(categories, "categories")
+        digits = self._key_by_title(each, "places")
+        ends = self._key_by_title(ranges, "ranges")
+        listed = self._key_by_title(categories, "categories")
         for title in {**digits, **ends, **listed}:
             if title in listed and (title in digits or title in ends):
                 raise InvalidField(
@@ -243,7 +243,7 @@ class DataTable(Mapping[str, Column]):
             if not self._drops_gaps and self._options.totals != "drop":
                 self._read[title] = self[title]
 
-    def _titled(self, stated: object, option: str) -> dict[str, Any]:
+    def _key_by_title(self, stated: object, option: str) -> dict[str, Any]:
         if not isinstance(stated, Mapping):
             raise InvalidField(
                 f"the value of {option} must be a mapping from column names",
@@ -294,11 +294,11 @@ class DataTable(Mapping[str, Column]):
         if self._used and not np.array_equal(self._rows_for(used), self._rows()):
             if self._is_aligning:
                 self._select(used)
-            said = (
+            message = (
                 f"column {use.title} needs different rows dropped than {self._used[0].title}, which is already in use"
             )
             raise BadTable(
-                said, field=self.name, fix="list all the columns that you use together: qs.table(..., columns=[...])"
+                message, field=self.name, fix="list all the columns that you use together: qs.table(..., columns=[...])"
             )
         self._select(used)
 
@@ -306,7 +306,7 @@ class DataTable(Mapping[str, Column]):
         kept = self._rows_for(used)
         if self._kept is not None and not np.array_equal(kept, self._kept):
             self._read.clear()
-            self._has_moved = True
+            self._rows_changed = True
         self._used = used
         self._kept = kept
 
@@ -320,8 +320,8 @@ class DataTable(Mapping[str, Column]):
         if not is_kept.any() and self._is_selected[self._dropped(totals)].any():
             raise UnclearTable("only totals are left of the table", field=self.name, choices=[KEEP])
         if not is_kept.any():
-            said = f"no row has a value in {' and '.join(use.title for use in used)[:200]}"
-            raise BadTable(said, field=self.name, fix="choose other columns")
+            message = f"no row has a value in {' and '.join(use.title for use in used)[:200]}"
+            raise BadTable(message, field=self.name, fix="choose other columns")
         return np.flatnonzero(is_kept)
 
     def _find_unwanted(self) -> Any:
@@ -378,10 +378,10 @@ class DataTable(Mapping[str, Column]):
             is_text = is_bad & ~numbers.gaps
             at = int((is_text if is_text.any() else is_bad).argmax())
             cells = self._source.cells(self._index(title))
-            said = what_is_wrong(cells[rows[at]])
-            said += f"; {is_bad.sum():,} of {len(rows):,} rows have no number" if is_bad.sum() > 1 else ""
+            message = what_is_wrong(cells[rows[at]])
+            message += f"; {is_bad.sum():,} of {len(rows):,} rows have no number" if is_bad.sum() > 1 else ""
             texts = {self._source.rows[row]: cells[row] for row in rows[is_text]}
-            raise refuse_cells(self._options, said, where(at), texts, bool(texts))
+            raise refuse_cells(self._options, message, where(at), texts, bool(texts))
         return fixed_column(numbers, title, places, within, where)
 
     def _in_words(self, rows: Sequence[int]) -> str:
@@ -443,19 +443,19 @@ def _until_stable(tables: list[DataTable], work: Callable[[], Result]) -> Result
     while True:
         before = [len(table._used) for table in tables]
         for table in tables:
-            table._has_moved = False
+            table._rows_changed = False
         try:
             result = work()
         except Exception:
-            if _have_moved(tables, before):
+            if _have_rows_changed(tables, before):
                 continue
             raise
-        if not _have_moved(tables, before):
+        if not _have_rows_changed(tables, before):
             return result
 
 
-def _have_moved(tables: list[DataTable], used_before: list[int]) -> bool:
-    return any(one._has_moved and len(one._used) > count for one, count in zip(tables, used_before, strict=True))
+def _have_rows_changed(tables: list[DataTable], used_before: list[int]) -> bool:
+    return any(one._rows_changed and len(one._used) > count for one, count in zip(tables, used_before, strict=True))
 
 
 def _counted(count: int, thing: str) -> str:
@@ -474,28 +474,34 @@ def find_total_doubt(
         last_resort.append(Choice({"rows": f"{parts[0]}-{parts[-1]}", "totals": "keep"}, meaning))
     keep = KEEP._replace(meaning="count every row, even the certain totals") if sure else KEEP
     if nested:
-        said = "some rows seem to be subtotals of others, and there may be more; --rows or --where can name one level"
+        message = (
+            "some rows seem to be subtotals of others, and there may be more; --rows or --where can name one level"
+        )
         choices = [
             keep,
-            _skip(source, options, sorted({*sure, *doubtful, *nested}), "count all other rows", totals="keep"),
+            _offer_skip(source, options, sorted({*sure, *doubtful, *nested}), "count all other rows", totals="keep"),
         ]
         if others := sorted(sure + doubtful):
-            choices.append(_skip(source, options, others, f"leave out only {_in_words(source, others)}", totals="keep"))
+            choices.append(
+                _offer_skip(source, options, others, f"leave out only {_in_words(source, others)}", totals="keep")
+            )
         if 0 < 2 * len(ratios := [at for at in totals.ratios if is_kept[at]]) < np.count_nonzero(is_kept):
             meaning = f"leave out only the rows that seem to be calculated, such as {source.show_row(ratios[0])[:30]!r}"
-            choices.append(_skip(source, options, ratios, meaning, totals="keep"))
-        return _ask(source, name, nested, said, choices + last_resort)
+            choices.append(_offer_skip(source, options, ratios, meaning, totals="keep"))
+        return _unclear_rows_error(source, name, nested, message, choices + last_resort)
     if options.totals or not (doubtful or trailing):
         return None
     dropped = _in_words(source, sorted(sure + doubtful))
     choices = [Choice({"totals": "drop"}, f"leave out {dropped}" if sure or doubtful else "count the rows as they are")]
     if trailing:
-        choices.append(_skip(source, options, trailing, f"also leave out {_in_words(source, trailing)}", totals="drop"))
+        choices.append(
+            _offer_skip(source, options, trailing, f"also leave out {_in_words(source, trailing)}", totals="drop")
+        )
     if sure and doubtful:
-        choices.append(_skip(source, options, sure, "leave out only the certain totals", totals="keep"))
-    said = "the table seems to contain a total or summary of other rows, which would be counted twice"
-    said = said if doubtful else "the table continues below its total, with rows that may not be data"
-    return _ask(source, name, doubtful or trailing, said, [keep, *choices, *last_resort])
+        choices.append(_offer_skip(source, options, sure, "leave out only the certain totals", totals="keep"))
+    message = "the table seems to contain a total or summary of other rows, which would be counted twice"
+    message = message if doubtful else "the table continues below its total, with rows that may not be data"
+    return _unclear_rows_error(source, name, doubtful or trailing, message, [keep, *choices, *last_resort])
 
 
 def _offer_first_block(source: Source, totals: list[int], is_kept: Any) -> list[Choice]:
@@ -515,12 +521,14 @@ def require_one_currency(source: Source, name: str, index: int, rows: Any, optio
     found = {sign: own for sign, mask in masks if (own := rows[mask[rows] & (abs(floats[rows]) > 0)].tolist())}
     if len(found) > 1:
         marked = {at for own in found.values() for at in own}
-        choices = [_skip(source, options, sorted(marked - set(own)), f"use only {sign}") for sign, own in found.items()]
-        said = f"column {source.names[index]} is formatted in different currencies: {', '.join(found)}"
-        raise _ask(source, name, sorted(own[0] for own in found.values()), said, choices)
+        choices = [
+            _offer_skip(source, options, sorted(marked - set(own)), f"use only {sign}") for sign, own in found.items()
+        ]
+        message = f"column {source.names[index]} is formatted in different currencies: {', '.join(found)}"
+        raise _unclear_rows_error(source, name, sorted(own[0] for own in found.values()), message, choices)
 
 
-def _skip(source: Source, options: ReadingOptions, rows: Sequence[int], meaning: str, **others: str) -> Choice:
+def _offer_skip(source: Source, options: ReadingOptions, rows: Sequence[int], meaning: str, **others: str) -> Choice:
     return Choice({**others, **offer_skipping(options, [source.rows[at] for at in rows]).options}, meaning)
 
 
@@ -528,6 +536,8 @@ def _in_words(source: Source, rows: Sequence[int]) -> str:
     return rows_in_words([source.rows[at] for at in rows])
 
 
-def _ask(source: Source, name: str, rows: Sequence[int], said: str, choices: list[Choice]) -> UnclearTable:
+def _unclear_rows_error(
+    source: Source, name: str, rows: Sequence[int], message: str, choices: list[Choice]
+) -> UnclearTable:
     shown = ", ".join(f"row {source.rows[at]} is {source.show_row(at)[:50]!r}" for at in rows[:2])
-    return UnclearTable(f"{said} ({shown})", field=f"{_in_words(source, rows)} of {name}", choices=choices)
+    return UnclearTable(f"{message} ({shown})", field=f"{_in_words(source, rows)} of {name}", choices=choices)

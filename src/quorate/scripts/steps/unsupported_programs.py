@@ -37,8 +37,8 @@ def variables_for(render_to: str, octave: bool) -> dict[str, str]:
 def require_runnable(steps: Sequence[JobStep], variables: Mapping[str, str]) -> None:
     """Raise a UserError for a step that cannot run."""
     if (chosen := variables.get(RENDER_VARIABLE)) and chosen not in RENDER_FORMATS:
-        said = f"a document cannot be rendered to {chosen[:40]!r}"
-        raise InvalidField(said, field="render-to", limit=", ".join(RENDER_FORMATS), fix="choose one of them")
+        message = f"a document cannot be rendered to {chosen[:40]!r}"
+        raise InvalidField(message, field="render-to", limit=", ".join(RENDER_FORMATS), fix="choose one of them")
     for step in steps:
         if step.kind == "octave" and not variables.get(OCTAVE_VARIABLE):
             fix = "put --octave before the program's name to run it with Octave, whose results may differ"
