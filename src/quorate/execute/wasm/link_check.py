@@ -1,12 +1,12 @@
-"""Checks whether the modules of a program fit together. It reads their outlines and runs nothing.
+"""Checks whether the modules of a program can be linked. It reads only their outlines, and runs nothing.
 
-A module names another one by its content: the module name of the import is `blake3:` and the digest of the other
-module's bytes, in 64 digits (0-9a-f). A dependency may import from further ones in the same way, and nothing else. Only
-functions can be imported. Memories, tables and globals stay private to their module, so that a dependency can read or
-change only what it is given.
+A module refers to another by content: the import's module name is `blake3:` followed by the digest of the other
+module's bytes, in 64 hex digits. A dependency may import only from further dependencies, in the same way. Only
+functions can be imported. Memories, tables and globals stay private, so a dependency can access only what is passed to
+it.
 
-A program lists all of its dependencies, also indirect ones. Real digests cannot form a cycle. But the list may be wrong
-until all bytes have arrived, so it is checked like any other input.
+A program lists all of its dependencies, including indirect ones. Real digests cannot form a cycle, but the list is
+unverified until all bytes have arrived, so it is validated like any other input.
 """
 
 from __future__ import annotations
@@ -20,19 +20,17 @@ from quorate.model.units import DIGEST_BYTES, Digest
 PREFIX = "blake3:"
 LIBRARY_FUEL = 20_000
 IMPORT_FUEL = 5_000
-"""The fuel for each further module and for each import from it. It matches their real cost (20 and 4 microseconds; a
-microsecond is about a thousand fuel)."""
+"""The fuel for each dependency and each import from one. They take 20 and 4 microseconds, at about 1,000 fuel each."""
 _DIGITS = frozenset("0123456789abcdef")
 
 
 def import_name(digest: Digest) -> str:
-    """The module name under which a module imports from the one with this digest."""
+    """Return the module name under which other modules import from the module with this digest."""
     return PREFIX + digest.hex()
 
 
 def dependency_named(module: str) -> Digest | None:
-    """The digest in the module name of an import. None for other names. Raises ForbiddenImport if the name begins with
-    the prefix but has no valid digest."""
+    """Return the digest in an import's module name, or None. Raises ForbiddenImport if the digest is malformed."""
     if not module.startswith(PREFIX):
         return None
     digits = module.removeprefix(PREFIX)
@@ -47,13 +45,13 @@ def dependency_named(module: str) -> Digest | None:
 
 
 def foreign_imports(outline: Outline) -> tuple[Import, ...]:
-    """The imports that do not come from a dependency."""
+    """Return the imports that do not come from a dependency."""
     return tuple(item for item in outline.imports if dependency_named(item.module) is None)
 
 
 def link_order(root: Digest, outline: Outline, dependencies: Mapping[Digest, Outline]) -> tuple[Digest, ...]:
-    """The dependencies in the order in which they are instantiated. Each comes after all modules that it imports from:
-    depth first from the root, and in the order of their digests.
+    """Return the dependencies in instantiation order, in which each follows all modules that it imports from. The order
+    is depth first from the root, with siblings sorted by digest.
 
     Raises MissingDependency, UnusedDependency, DependencyCycle, UnlinkedImport or ForbiddenImport.
     """
@@ -76,14 +74,14 @@ def link_order(root: Digest, outline: Outline, dependencies: Mapping[Digest, Out
 
 
 def link_fuel(outline: Outline, dependencies: Iterable[Outline]) -> int:
-    """The fuel that linking these modules costs each run."""
+    """Return the fuel that each run pays for linking these modules."""
     outlines = (outline, *dependencies)
     ties = sum(len(found.imports) - len(foreign_imports(found)) for found in outlines)
     return LIBRARY_FUEL * (len(outlines) - 1) + IMPORT_FUEL * ties
 
 
 def _visit(at: Digest, modules: Mapping[Digest, Outline], path: tuple[Digest, ...], order: dict[Digest, None]) -> None:
-    """Adds `at` to `order`, after everything that it needs. `path` has the modules that led to it."""
+    """Add the module `at` to `order`, after all of its dependencies. `path` holds the modules that led to it."""
     if at in path:
         raise _cycle((*path[path.index(at) :], at))
     if at in order:
@@ -102,7 +100,7 @@ def _visit(at: Digest, modules: Mapping[Digest, Outline], path: tuple[Digest, ..
 
 
 def _listed(given: Iterable[Digest]) -> str:
-    """The dependencies that were given, so that the user can find a wrong file."""
+    """Format the supplied dependencies for an error, so that the user can spot a wrong file."""
     return "given: " + (", ".join(import_name(digest)[:23] for digest in sorted(given)) or "none")
 
 
@@ -114,8 +112,8 @@ def _cycle(way: tuple[Digest, ...]) -> DependencyCycle:
 
 
 def _check_imports(importer: Outline, modules: Mapping[Digest, Outline], field: str) -> None:
-    """Checks the imports of a module. A dependency may import only from dependencies. The profile decides what else the
-    program itself may import."""
+    """Check a module's imports. A dependency may import only from dependencies. For the main module, the profile
+    decides which other imports are allowed."""
     for item in importer.imports:
         digest = dependency_named(item.module)
         if digest is not None:

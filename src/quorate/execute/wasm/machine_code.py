@@ -1,5 +1,5 @@
-"""A file of machine code that a worker maps: the engine's code, the outline of the module, the size of the outline, and
-a MAC. The engine reads only the first part. With the outline, a worker never needs the module itself."""
+"""The format of the machine code file that a worker maps: the engine's code, the module's outline, the outline's size,
+and a MAC. The engine reads only the code. With the outline, a worker never needs the module itself."""
 
 from __future__ import annotations
 
@@ -22,9 +22,9 @@ _COPY_BYTES = 1 << 30
 
 
 def trailer_of(outline: Outline) -> bytes:
-    """What stands between the code and the MAC."""
+    """Return the bytes between the code and the MAC: the encoded outline and its size."""
     fields = tuple(outline)
-    if outline.engine == FIRST_ENGINE:  # earlier releases share the caches, and know only these fields
+    if outline.engine == FIRST_ENGINE:  # earlier releases share the cache, and parse only these fields
         fields = fields[: Outline._fields.index("engine")]
     encoded = msgspec.msgpack.encode(fields)
     return encoded + len(encoded).to_bytes(_SIZE_BYTES, "little")
@@ -32,7 +32,7 @@ def trailer_of(outline: Outline) -> bytes:
 
 @contextlib.contextmanager
 def executable_path(descriptor: int) -> Iterator[str]:
-    """A name by which the engine can map the code. On a mount with `noexec`, it is that of a copy in memory."""
+    """Yield a path from which the engine can map the code. On a `noexec` mount, it is that of a copy in memory."""
     if not forbids_execution(descriptor):
         yield f"/proc/self/fd/{descriptor}"
         return
@@ -43,8 +43,8 @@ def executable_path(descriptor: int) -> Iterator[str]:
 
 
 def outline_in(descriptor: int, has_functions: bool = True) -> Outline:
-    """The outline in a file whose MAC was checked. Raises ValueError or OSError if the file has another form. Reading
-    the functions of a runtime takes longer than mapping its code."""
+    """Read the outline from a file whose MAC was checked. Raises ValueError or OSError for another format. Without
+    `has_functions`, the functions are skipped, because decoding a runtime's takes longer than mapping its code."""
     end = os.fstat(descriptor).st_size - MAC_BYTES - _SIZE_BYTES
     size = int.from_bytes(os.pread(descriptor, _SIZE_BYTES, end), "little")
     try:

@@ -1,8 +1,8 @@
-"""Makes the memory of a kept instance equal to its image again.
+"""Resets the memory of a reused instance to its image (a snapshot in a file).
 
-Mapping the image anew does that, but then the next call has a page fault for each page that it uses. So the pages
-that calls have written are copied back instead, as long as they are few. The kernel says which they are. Source:
-Linux `Documentation/admin-guide/mm/pagemap.rst`.
+Mapping the image again would do that, but the next call would then have a page fault for each page that it uses. As
+long as few pages were written, only those are copied back instead. The kernel reports which pages were written; see
+`Documentation/admin-guide/mm/pagemap.rst` of Linux.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ if TYPE_CHECKING:
     import wasmtime
 
 SNAPSHOT_BYTES_MAX = 256 * MIB
-"""The jail's limit of memory does not count the pages of a file, so the file has this size for good."""
+"""The snapshot file has this fixed size, because the jail's memory limit does not count the pages of a file."""
 SNAPSHOT_FILES_BYTES_MAX = 32 * MIB
-"""A snapshot copies the files that the guest has written into the worker's own memory."""
+"""The limit on the files that the guest has written, because a snapshot copies them into the worker's own memory."""
 COPIED_PAGES_MAX = 2_048
 _ENTRY_BYTES = 8
 _PRESENT, _SWAPPED, _OF_A_FILE = 0x80, 0x40, 0x20
 _IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRESENT) for top in range(256))
-"""By the highest byte of an entry."""
+"""Maps the highest byte of a pagemap entry to 1 if the page was written, and to 0 otherwise."""
 _RUN = re.compile(b"\x01+")
 _NEAR_RUNS = re.compile(b"\x01+(?:\x00{1,3}\x01+)*")
-"""Copying a short gap takes no longer than another mapping, and a process may have only 65,530 mappings."""
+"""Joins nearby pages. Copying a short gap is no slower than another mapping, and a process may have only 65,530."""
 
 
 class MemoryImage:
-    """The image in the file `descriptor`, which may be empty until its first use. Make it before the jail stands."""
+    """The image in the file `descriptor`, which may be empty until first used. Create it before entering the jail."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = descriptor
         self._view: memoryview | None = None
         self._last = 0, b""
         self._faults = 0
-        """The page faults of this process when `_copies` were last known to be complete, or 0."""
+        """This process's count of page faults when `_copies` was last known to be complete, or 0."""
         self._copies: list[tuple[memoryview, memoryview]] = []
         try:
             self._pages = os.open("/proc/self/pagemap", os.O_RDONLY | os.O_CLOEXEC)
@@ -63,8 +63,8 @@ class MemoryImage:
             )
 
     def restore(self, memory: LinearMemories) -> None:
-        """For a memory that was covered, and has been used since."""
-        # The first write to a page is a fault. Without a new one, the long table need not be read again.
+        """Reset a memory over which `cover` has mapped the image."""
+        # The first write to a page causes a page fault. Without a new one, the pagemap need not be read again.
         usage = resource.getrusage(resource.RUSAGE_SELF)
         faults = usage.ru_minflt + usage.ru_majflt
         if not 0 < faults == self._faults and not self._find_copies(memory):
@@ -75,14 +75,14 @@ class MemoryImage:
         return None
 
     def _find_copies(self, memory: LinearMemories) -> bool:
-        """False if the written pages are unknown, or too many."""
+        """Update `_copies` with the written pages. Return False if they are unknown or too many."""
         assert memory.own is not None
         address, size = memory.own.address, memory.own.size
         written = self._written(address, size)
-        # Each call writes something. A kernel that shows nothing does not keep this table.
+        # Every call writes something, so no written pages means that the kernel provides no pagemap.
         if not 0 < written.count(1) <= COPIED_PAGES_MAX:
             return False
-        if self._last != (address, written):  # a page that was written once stays so, and the set soon stops growing
+        if self._last != (address, written):  # written pages stay marked, so the set soon stops growing
             target, copies = view_at(address, size), []
             for image, pages in self._divide_by_file(written):
                 if image is None:
@@ -92,12 +92,12 @@ class MemoryImage:
         return True
 
     def _divide_by_file(self, pages: bytes) -> list[tuple[memoryview | None, bytes]]:
-        """Return each file of the image, with those of the marked pages that it holds."""
+        """Return each file of the image, paired with the mask of those `pages` that it holds."""
         self._view = self._view or file_view(self._descriptor, self.size_bytes)
         return [(self._view, pages)]
 
     def _written(self, address: int, size: int) -> bytes:
-        """One byte for each page, or nothing."""
+        """Return one byte for each page, 1 if it was written, or b"" if the pagemap cannot be read."""
         wanted = size // PAGE_BYTES * _ENTRY_BYTES
         try:
             entries = os.pread(self._pages, wanted, address // PAGE_BYTES * _ENTRY_BYTES)
@@ -107,7 +107,7 @@ class MemoryImage:
 
 
 class _PatchedImage(MemoryImage):
-    """An image whose file holds only the pages in which it differs from a base, the image of the runtime."""
+    """An image whose file holds only the pages that differ from a base, which is the runtime's image."""
 
     def __init__(self, descriptor: int) -> None:
         super().__init__(descriptor)
@@ -116,11 +116,11 @@ class _PatchedImage(MemoryImage):
         self._own_pages = b""
 
     def find_differences(self, memory: LinearMemories) -> list[slice]:
-        """Make the file that covers `memory` the base, and return the spans that this image's file must hold."""
+        """Use the file that is mapped over `memory` as the base, and return the spans that this image must store."""
         assert memory.own is not None
         self._base, self._last = memory.own.image, (0, b"")
         written = self._written(memory.own.address, self._base[1])
-        # Pages beyond the base are held too. So are all pages, if the kernel does not show the written ones.
+        # Pages beyond the base are stored too. If the kernel reports no written pages, all pages are stored.
         marked = (written if 1 in written else b"").ljust(memory.own.size // PAGE_BYTES, b"\x01")
         self._own_pages = _NEAR_RUNS.sub(lambda run: b"\x01" * len(run[0]), marked)
         return _find_spans(self._own_pages)
@@ -155,9 +155,9 @@ def _find_spans(pages: bytes) -> list[slice]:
 
 
 class MemorySnapshot:
-    """An image that a worker takes of its running guest. Make it before the jail stands.
+    """A snapshot that a worker takes of its running guest. Create it before entering the jail.
 
-    A guest that has started from the image of its runtime has written few of its pages, and only these are copied.
+    A guest that started from its runtime's image has written few of its pages, and only those are copied.
     """
 
     def __init__(self, memory: LinearMemories) -> None:
@@ -171,7 +171,7 @@ class MemorySnapshot:
         self._was_refused = False
 
     def take(self) -> bool:
-        """False if the guest holds too much."""
+        """Take the snapshot, or return False if the guest's memory or files are too large."""
         memory = self._memory
         assert memory.own is not None
         self._files_bytes = memory.held_bytes - memory.mapped_bytes
@@ -186,7 +186,7 @@ class MemorySnapshot:
         return True
 
     def cover_new(self, store: wasmtime.Store, exported: wasmtime.Memory) -> bool:
-        """Give the memory to a new instance of the same module. False if it exceeds the limit. Raises HostFault."""
+        """Load the snapshot into a new instance. Return False if it exceeds the memory limit. Raises HostFault."""
         lacking_bytes = self._size - exported.data_len(store)
         if self._memory.held_bytes + lacking_bytes > self._memory.limit_bytes:
             return False
@@ -195,11 +195,11 @@ class MemorySnapshot:
         return True
 
     def restore(self, store: wasmtime.Store, exported: wasmtime.Memory) -> None:
-        """Also undoes a growth. Raises HostFault."""
+        """Reset the memory to the snapshot, including its size. Raises HostFault."""
         memory = self._memory
         assert memory.own is not None
         if memory.own.size > self._size:
-            # WebAssembly knows no shrinking, but after a growth by nothing the engine asks us for the size.
+            # WebAssembly memory cannot shrink, but growing it by 0 makes the engine query the size again.
             has_shrunk = memory.shrink(self._size)
             exported.grow(store, 0)
             if not has_shrunk or exported.data_len(store) != self._size:

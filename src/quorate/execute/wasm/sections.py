@@ -1,9 +1,9 @@
 """Reads the outline of a WebAssembly module without compiling it: sections, imports, exports, types, memory.
 
-Source: WebAssembly core specification 3.0, chapter 5 (binary format). It reads what the guard and the profiles need.
-The engine validates the whole module. Every size is compared with the bytes that are left, so that a false count in a
-hostile module cannot use up memory. What it accepts for the first engine never changes, because released nodes must
-come to the same verdict.
+The source is the WebAssembly core specification 3.0, chapter 5 (binary format). Only the parts that `compile_limits`
+and `import_policy` need are read; the engine validates the whole module. Every size is checked against the remaining
+bytes, so that a false count in a hostile module cannot exhaust memory. The set of modules that is accepted for the
+first engine version must never change, because released nodes must reach the same verdict.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ GC_OPERANDS = {
     **dict.fromkeys((2, 3, 4, 5, 8, 9, 10, 17, 18, 19), 2),
     **dict.fromkeys((24, 25), 4),
 }
-"""How many integers follow each instruction of garbage collection."""
+"""The number of integer operands of each garbage collection instruction."""
 
 
 class FunctionType(NamedTuple):
@@ -52,8 +52,8 @@ class FunctionType(NamedTuple):
 
 
 class DefinedType(NamedTuple):
-    """An entry of the type section. Structs and arrays have no `signature`. A type `is_linkable` if any module or host
-    that writes the same signature means the same type."""
+    """An entry of the type section. Structs and arrays have no `signature`. `is_linkable` is true if the same signature
+    denotes the same type in every module and in the host."""
 
     signature: FunctionType | None
     is_linkable: bool = True
@@ -67,10 +67,10 @@ class Import(NamedTuple):
 
 
 class Outline(NamedTuple):
-    """What a module says about itself. `bodies` are the (start, end) of function bodies in its bytes. `engine` is
-    the version for which it was read. The fields after that one are read only for the second engine: the number of
-    `memories`, and the exported functions that no other module can import. The outline of a component has the sums of
-    its instances, the names of its own imports and exports, and no `functions`."""
+    """A summary of a module's declarations. `bodies` are the (start, end) offsets of the function bodies. `engine` is
+    the engine version for which it was read. The later fields are set only for the second version: the number of
+    `memories`, and the exported functions that no other module can import. A component's outline has the sums over its
+    instances, the names of its own imports and exports, and no `functions`."""
 
     size_bytes: int
     imports: tuple[Import, ...]
@@ -106,7 +106,7 @@ class Reader:
         return self.data[self.at - 1]
 
     def number(self) -> int:
-        """An unsigned 32-bit LEB128 integer, at most five bytes."""
+        """Read an unsigned 32-bit LEB128 integer of at most five bytes."""
         value = 0
         for shift in range(0, 35, 7):
             byte = self.byte()
@@ -118,7 +118,7 @@ class Reader:
         raise MalformedModule("the WebAssembly module is malformed: an integer is too long", field="module")
 
     def wide_number(self) -> int:
-        """An unsigned LEB128 integer of at most ten bytes."""
+        """Read an unsigned LEB128 integer of at most ten bytes."""
         value = 0
         for shift in range(0, 70, 7):
             byte = self.byte()
@@ -128,7 +128,7 @@ class Reader:
         raise MalformedModule("the WebAssembly module is malformed: an integer is too long", field="module")
 
     def count(self) -> int:
-        """The length of a vector: never more than the bytes left, since each item takes at least one."""
+        """Read a vector's length. It cannot exceed the remaining bytes, since each item takes at least one."""
         value = self.number()
         if value > self.end - self.at:
             raise MalformedModule(
@@ -137,7 +137,7 @@ class Reader:
         return value
 
     def skip(self, size: int) -> int:
-        """Moves on by `size` bytes and returns where they began."""
+        """Skip `size` bytes, and return the offset at which they began."""
         if size > self.end - self.at:
             raise MalformedModule("the WebAssembly module is malformed: a section ends too early", field="module")
         self.at += size
@@ -152,7 +152,7 @@ class Reader:
             raise MalformedModule("the WebAssembly module is malformed: a name is not UTF-8", field="module") from None
 
     def value_type(self) -> str:
-        """Read a value type, and return its name. The name is empty if the first engine does not know the type."""
+        """Read a value type and return its name, which is "" for a type that the first engine does not support."""
         code = self.byte()
         if not self.is_extended or code in VALUE_TYPES:
             return VALUE_TYPES.get(code, "")
@@ -168,7 +168,7 @@ class Reader:
         return f"{prefix} 0x{heap_type:02x}"
 
     def limits(self) -> int:
-        """A size range; returns its minimum."""
+        """Read a size range, and return its minimum."""
         flags = self.byte()
         if self.is_extended and flags < 8 and flags & _IS_SHARED:
             raise MalformedModule(
@@ -185,13 +185,12 @@ class Reader:
 
 
 def is_component(data: bytes) -> bool:
-    """Return whether `data` begins like a component, also of an older version or with a header that is cut short."""
+    """Return whether `data` begins like a component, even of an older version or with a truncated header."""
     return data[:4] == MAGIC[:4] and (data[4:5] == COMPONENT_MAGIC[4:5] or data[6:8] == COMPONENT_MAGIC[6:])
 
 
 def sections_of(data: bytes) -> dict[int, tuple[int, int]]:
-    """The start and end of each section's contents. Raises NotWasm, or MalformedModule for wrong order, repetition or
-    sizes."""
+    """Return the (start, end) of each section's contents by its id. Raises NotWasm or MalformedModule."""
     if data[:4] != MAGIC[:4]:
         raise NotWasm("the bytes are not a WebAssembly module", field="module", fix="pass a .wasm file")
     if data[:8] != MAGIC:
@@ -219,7 +218,7 @@ def sections_of(data: bytes) -> dict[int, tuple[int, int]]:
 
 
 def outline(data: bytes, engine: int = FIRST_ENGINE) -> Outline:
-    """Reads `data` with the encodings that `engine` knows. Raises NotWasm, MalformedModule or ForbiddenImport."""
+    """Read a module's outline for this `engine` version. Raises NotWasm, MalformedModule or ForbiddenImport."""
     where = sections_of(data)
 
     def reader(section: int) -> Reader:
@@ -371,7 +370,7 @@ def _memory_pages(reader: Reader) -> int:
 
 
 def _tables(reader: Reader) -> tuple[int, int]:
-    """The number of tables, and the sum of their minimum sizes."""
+    """Return the number of tables, and the sum of their minimum sizes."""
     count, total = reader.count(), 0
     for _ in range(count):
         has_initialiser = reader.is_extended and reader.data.startswith(bytes([_HAS_INITIALISER]), reader.at)
@@ -386,7 +385,6 @@ def _tables(reader: Reader) -> tuple[int, int]:
 
 
 def _step_over_constant(reader: Reader) -> None:
-    """Move past a constant expression."""
     while (opcode := reader.byte()) != _END:
         operands = _CONSTANT_OPERANDS.get(opcode, 0)
         if opcode == _GC:

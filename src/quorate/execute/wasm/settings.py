@@ -1,8 +1,8 @@
-"""The settings of wasmtime, and the name of the machine code that they lead to.
+"""The settings of wasmtime, and the cache key of the machine code that they produce.
 
 The settings make outcomes repeatable. Fuel and NaN canonicalisation are on, and relaxed SIMD is in its deterministic
-form. Exceptions are on for programs and off for contracts. The second engine adds the other features that wasmtime
-enables by default. Shared memory stays off, so no second thread can exist.
+form. Exceptions are on for programs and off for contracts. The second engine version adds the other features that
+wasmtime enables by default. Shared memory stays off, so no second thread can exist.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ MAX_WASM_STACK_BYTES = 8 * MIB
 STACK_BYTES_MIN = 2 * MAX_WASM_STACK_BYTES
 STACK_BYTES_WANTED = 4 * MAX_WASM_STACK_BYTES
 ADDRESS_SPACE_WIDE_BYTES = 128 << 30
-"""If there is less address space than this, memories get a compact layout. Results are the same, but loads and stores
-are slower. Otherwise each memory takes 4 GiB of address space, and a program can have one for each of its modules."""
+"""With less address space, memories get a compact layout, which gives the same results with slower loads and stores.
+Otherwise each memory takes 4 GiB of address space, and a program can have one for each of its modules."""
 
 SETTINGS: dict[str, Any] = {
     "consume_fuel": True,
@@ -56,37 +56,34 @@ SECOND_FEATURES = {
     "wasm_gc": True,
     "wasm_wide_arithmetic": True,
 }
-"""These switches only decide which modules are valid. They change no machine code, and an engine that has them loads
-the code of one that lacks them."""
+"""These switches only decide which modules are valid. They change no machine code, so an engine with them can load code
+that was compiled without them."""
 COMPONENT_SWITCHES = {"wasm_component_model_async": False, "concurrency_support": False}
-"""WASI 0.2 is synchronous. With concurrency, wasmtime 50 cannot pass a list of handles through its C API. That switch
-is recorded in machine code, so components have an engine of their own, and the code of modules stays valid."""
+"""WASI 0.2 is synchronous, and with concurrency, wasmtime 50 cannot pass a list of handles through its C API. That
+switch is recorded in machine code, so components get a separate engine, and the cached code of modules stays valid."""
 CONTRACT_SETTINGS = {**SETTINGS, "max_wasm_stack": 512 * KIB, "wasm_exceptions": False, "gc_support": False}
 HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
 """These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a
-memory that it has not allocated itself.
-"""
+memory that it has not allocated itself."""
 COMPACT_SETTINGS: dict[str, Any] = {"memory_reservation": 0, "memory_guard_size": 65_536}
 JOINING = (data_segments.SEGMENTS_MIN, data_segments.GAP_BYTES_MAX, data_segments.PADDING_BYTES_MAX)
 
 
 def version_with(rules: Mapping[str, object]) -> str:
-    """The version of wasmtime, and a digest of the settings and of further `rules`."""
+    """Return wasmtime's version, with a digest of the settings and the additional `rules`."""
     seen = {**SETTINGS, "contracts": CONTRACT_SETTINGS, "joining": JOINING, **rules}
     digest = blake3.blake3(json.dumps(seen, sort_keys=True).encode()).hexdigest()[:16]
     return f"wasmtime-{wasmtime_version()}+{digest}"
 
 
 def artefact_kind() -> str:
-    """Names all that machine code depends on. Prices of host calls are not among it, so code outlives their change."""
+    """Return a key for everything that machine code depends on. That excludes the prices of host calls."""
     return f"{version_with(HOST_SETTINGS)} {layout_name()} {platform.machine()}"
 
 
 @cache
 def wasmtime_version() -> str:
-    """The version of wasmtime, from the name of the package's metadata folder. Importing importlib.metadata would
-    double the start-up time of a worker.
-    """
+    """Return wasmtime's version from its dist-info name. importlib.metadata would double a worker's start time."""
     prefix, suffix = "wasmtime-", ".dist-info"
     package = find_spec("wasmtime")
     assert package is not None
@@ -108,14 +105,12 @@ def address_space_is_wide() -> bool:
 
 
 def layout_name() -> str:
-    """The name of the memory layout. Compiled code depends on the layout, so the cache keeps a separate artefact for
-    each."""
+    """Return the name of the memory layout. Compiled code depends on it, so it is part of the cache key."""
     return "wide" if address_space_is_wide() else "compact"
 
 
 def ensure_stack() -> None:
-    """Raises the stack limit if needed. Guests use the stack of the main thread. If it were too small, deep recursion
-    would crash the process."""
+    """Increase the stack limit if needed. Guests use the main thread's stack, and overflowing it would crash."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_STACK)

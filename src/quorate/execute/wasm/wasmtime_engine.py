@@ -1,27 +1,25 @@
-"""The wasmtime engine for programs. Only this file, `contract_wasm/engine.py` and
-`products/services/runtime/machine.py`, which use it, run WebAssembly modules of others. `contracts/` has the engines
-for bytecode contracts.
+"""The wasmtime engine for programs. Untrusted WebAssembly runs only here and in two users of this file,
+`contract_wasm/engine.py` and `products/services/runtime/machine.py`. The engines for bytecode are in `contracts/`.
 
-Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so that
-nothing remains for the next run. `settings` has what makes outcomes repeatable.
+Each worker process has one `WasmtimeEngine`, which runs one guest at a time. Each guest has its own store, so no state
+carries over to the next run. The module `settings` holds the configuration that makes outcomes repeatable.
 
-How a run ends. Votes depend on these rules, so they are part of the engine's behaviour:
+These rules decide how a run ends. Votes depend on them, so they are part of the engine's behaviour:
+- The status is `memory_limit` if the declared minimum exceeds the limit, or if the limit ever refused a growth and the
+  run then trapped with `unreachable` (as allocators and panics do), an out-of-bounds access or an uncaught exception. A
+  program that handles the refusal, or exits by itself, is not affected.
+- A run that returns, exits or reaches `unreachable` is billed the fuel that it used. At any other trap, the exact count
+  is lost in a register. With `bills_crashes_by_use`, `crash_fuel` then finds the bill by repeating the run. Without it,
+  such a trap is billed the whole budget.
+- Thrown values count towards the memory limit. An uncaught one ends the run as `uncaught_exception`.
+- Traps that are new in the second engine version get the closest existing status, and the log's last line names them.
+- All memories and the garbage-collected heap count together. That heap doubles when it grows, and half of it is kept
+  free for copying. Collections cost no fuel, so only the time limit bounds them.
+- Stack overflow depends on the compiler, so it counts as a failure and not as a vote.
 
-* `memory_limit`: the declared minimum is above the limit; or a growth was refused by the limit at any time and the
-  run then trapped with `unreachable` (what allocators and panics do when memory is gone) or out of bounds (using
-  memory that was not given). A program that copes with the refusal, or exits by itself, is not affected.
-* Fuel billed: what was used, when the run returned, exited or met `unreachable` (the engine has an exact figure
-  then). At any other trap wasmtime has the fuel in a register. With `bills_crashes_by_use`, `crash_fuel` finds the
-  bill by repeating the run. Without it, such a trap is billed the whole budget.
-* Thrown values count towards the memory limit. One that nothing catches ends the run as `uncaught_exception`.
-* The traps of the second engine have the nearest of the released statuses, and the last line of the log names them.
-* All memories and the heap of garbage collection count together. That heap doubles when it grows, and half of it is
-  kept free for copying. Collections cost no fuel, so only the time limit bounds them.
-* Stack overflow depends on the compiler, so it is a failure and no vote.
-
-Host facts that shaped this file (each has a test in tests/hostile): wasmtime aborts the process when `max_wasm_stack`
-is above its other stack; bytes that are no module would be read as WAT text; the engine deadlocks in a child forked
-after a parallel compilation; host functions that raise can disturb other threads; a store takes no falsy data.
+This file works around these quirks of wasmtime, each with a test in tests/hostile: it aborts the process if
+`max_wasm_stack` exceeds its async stack; it parses bytes that are no module as WAT text; it deadlocks in a child forked
+after a parallel compilation; host functions that raise can disturb other threads; a store accepts no falsy data.
 """
 
 from __future__ import annotations
@@ -116,26 +114,26 @@ _REMARKS = {
     "correct the program, or update its toolchain",
     OVERSIZED_CALL: "the program passed too much to WASI in one call; write at most 2 MiB at a time",
 }
-"""What the second engine adds to the log. Members vote on the log, so these sentences never change."""
+"""The messages that the second engine version adds to the log. Providers vote on the log, so they must never change."""
 _CAUSES = {"thrown Wasm exception": RunStatus.UNCAUGHT_EXCEPTION, "GC heap out of memory": RunStatus.MEMORY_LIMIT}
-"""Ends without a trap code, by the start of the last line of their message."""
+"""The statuses of errors without a trap code, by the start of the last line of their message."""
 _MEMORY_TRAPS = (RunStatus.UNREACHABLE, RunStatus.OUT_OF_BOUNDS, RunStatus.UNCAUGHT_EXCEPTION)
-# The package checks the type of each operand and lets other threads run, which takes longer than these two functions.
+# Call these two C functions directly. The wasmtime package's type checks and GIL release take longer than they do.
 _library = ctypes.PyDLL(_ffi.dll._name, handle=_ffi.dll._handle)
 _get_fuel, _set_fuel = _library.wasmtime_context_get_fuel, _library.wasmtime_context_set_fuel
 _get_fuel.restype = _set_fuel.restype = ctypes.c_void_p
 
 _NO_FINALIZER = ctypes.CFUNCTYPE(None, ctypes.c_void_p)()
 _CALLBACK = ctypes.CFUNCTYPE(ctypes.c_size_t, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
-"""With the package's type, ctypes would make an object for each pointer."""
+"""The callback type. With the wasmtime package's own type, ctypes would create an object for each pointer."""
 _WORDS_OF_PLACE = 4
 _UNSIGNED = {"i32": "I12x", "i64": "Q8x"}
-"""An operand lies at the start of a place of 16 bytes (wasmtime C API, val.h: wasmtime_val_raw_t)."""
+"""Each operand is at the start of a 16-byte slot (wasmtime C API, val.h: wasmtime_val_raw_t)."""
 
 
 class FuelStore(wasmtime.Store):
-    """A store of wasmtime whose fuel is cheap to reach. Each call of a guest reads it once and sets it once. After an
-    error, the package makes the call again, and raises."""
+    """A wasmtime store with fast access to its fuel, which each host call reads and sets once. If the direct call
+    fails, the base class repeats it in order to raise the error."""
 
     def __init__(self, engine: wasmtime.Engine) -> None:
         super().__init__(engine)
@@ -152,8 +150,7 @@ class FuelStore(wasmtime.Store):
 
 
 class HostFault(Exception):
-    """The run cannot go on because of this machine, not because of the guest. The worker ends, and the run is a
-    failure."""
+    """This machine, and not the guest, has caused the run to fail. The worker exits."""
 
 
 class CompiledProgram(NamedTuple):
@@ -168,13 +165,13 @@ class CompiledProgram(NamedTuple):
 
     @property
     def memory_bytes_min(self) -> int:
-        """The initial size of all of its memories together."""
+        """The initial size of all of the program's memories together."""
         outlines = (self.outline, *(library.outline for _, library in self.libraries))
         return sum(outline.memory_pages_min for outline in outlines) * WASM_PAGE_BYTES
 
     @property
     def body_bytes_max(self) -> int:
-        """The size of its largest function, which bounds the instructions that can run without a loop or a call."""
+        """The size of the largest function, which bounds the instructions that can run without a loop or call."""
         outlines = (self.outline, *(library.outline for _, library in self.libraries))
         return max((end - start for outline in outlines for start, end in outline.bodies), default=0)
 
@@ -186,10 +183,12 @@ Attach: TypeAlias = Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], N
 
 
 class GuestWorld(NamedTuple):
-    """What a command gets beside its task. `enter` takes the place of the call of its entry, and returns the exit
-    code. `attach` runs before either. If the command `has_image`, one of the two must cover all of its memory with
-    that before the guest runs. `on_repeat` is called before a crashed run is repeated. A repeat calls `mounts`,
-    `enter` and `attach` again."""
+    """The mounts and callbacks for running a command.
+
+    `enter` replaces the call of the entry function, and returns the exit code. `attach` runs before the entry. With
+    `has_image`, one of these two must map the image over the whole memory before the guest runs. `on_repeat` is called
+    before a crashed run is repeated. A repeat calls `mounts`, `enter` and `attach` again.
+    """
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
@@ -204,15 +203,14 @@ PLAIN_WORLD = GuestWorld()
 
 
 class _Stop(Exception):
-    """Ends a run between two calls of a guest that takes its input from a buffer."""
+    """Ends a run of the pure profile whose input or output buffer is out of bounds or too large."""
 
     def __init__(self, status: RunStatus) -> None:
         self.status = status
 
 
 def engine_version() -> str:
-    """Names this build: the version of wasmtime, and a digest of our settings. The name in an offer comes from
-    `behaviour` instead."""
+    """Return this build's id: wasmtime's version and a digest of our settings. Offers use `behaviour_of` instead."""
     ours = {
         "prices": PRICES,
         "tables": [TABLES_MAX, TABLE_ELEMENTS_MAX],
@@ -222,9 +220,7 @@ def engine_version() -> str:
 
 
 def wat_to_wasm(text: str) -> bytes:
-    """Translates WebAssembly text to a binary. Use it only for text of the user on the user's own machine. Raises
-    MalformedModule.
-    """
+    """Translate WebAssembly text to binary. Use it only on the local user's own text. Raises MalformedModule."""
     try:
         return bytes(wasmtime.wat2wasm(text))
     except wasmtime.WasmtimeError as fault:
@@ -235,8 +231,8 @@ def wat_to_wasm(text: str) -> bytes:
 
 
 class WasmtimeEngine:
-    """Compiles modules and runs tasks. Not thread-safe: one guest at a time. If it `is_parallel`, its compilations
-    start threads, and the process must never fork."""
+    """Compiles modules and runs tasks, one guest at a time. It is not thread-safe. With `is_parallel`, compilations
+    start threads, so the process must never fork."""
 
     def __init__(self, guard: GuardLimits = GUARD_DEFAULT, *, is_parallel: bool = False) -> None:
         self.guard = guard
@@ -249,13 +245,13 @@ class WasmtimeEngine:
         component_settings = settings.SETTINGS | settings.SECOND_FEATURES | settings.COMPONENT_SWITCHES
         self._components = ComponentRuntime(engine_with(self._creator, component_settings, is_parallel=is_parallel))
         self._is_fuel_stale = False
-        """Whether the last run ended at a trap for which the engine has not stored its fuel."""
+        """Whether the last run ended in a trap before which the engine had not stored its fuel count."""
         self._linker = self._wasi.linker(self._engine)
         atexit.register(self._close)
 
     def _close(self) -> None:
-        """Native code calls back into this object, so it lives until the process ends. The package prints an error if
-        it is freed even later, while Python shuts down."""
+        """Free the native objects at exit. Native code calls back into this object, so it must live until then, but the
+        wasmtime package prints an error if they are freed later, during Python's shutdown."""
         self._linker.close()
         self._engine.close()
         self._components.engine.close()
@@ -271,7 +267,7 @@ class WasmtimeEngine:
         return self._memory
 
     def validate(self, module: bytes) -> Outline:
-        """Checks `module` without compiling it. Raises TooLarge, NotWasm or MalformedModule."""
+        """Check `module` without compiling it. Raises TooLarge, NotWasm or MalformedModule."""
         outline = self.read_outline(module)
         try:
             if outline.is_component:
@@ -283,35 +279,33 @@ class WasmtimeEngine:
         return outline
 
     def read_outline(self, module: bytes) -> Outline:
-        """Return the outline of a module that passes the guard. With a choice of engines, that takes a validation."""
+        """Check the compile limits and return the outline. If two engine versions are allowed, validate too."""
         if self.guard.engine == FIRST_ENGINE:
             return inspect(module, self.guard)
         return admit_module(module, self.guard)
 
     def compile(self, module: bytes, outline: Outline | None = None) -> CompiledProgram:
-        """Compiles a module. This may take long, so the caller must watch the time and kill this process if needed.
-        Pass its `outline` if it was read before. Raises TooLarge, NotWasm or MalformedModule."""
+        """Compile a module. This may take long, so the caller must enforce a timeout by killing this process. Pass
+        `outline` if it was already read. Raises TooLarge, NotWasm or MalformedModule."""
         outline = outline or self.read_outline(module)
         try:
             if outline.is_component:
                 return self._program(outline, self._components.compile(module, outline))
-            # Joining changes the fuel for filling the memory, and the cycles of a contract are fixed.
+            # Joining data segments changes the fuel for filling the memory, and a contract's cost must not change.
             code = module if self.guard.contract else joined(module)
             return self._program(outline, wasmtime.Module(self._engine, code))
         except wasmtime.WasmtimeError as fault:
             raise describe_invalid(fault) from None
 
     def load(self, module: bytes, artefact: bytes) -> CompiledProgram:
-        """Like `compile`, but loads an artefact of this engine. The artefact is native code that nothing checks again,
-        so the caller must have verified it.
-        """
+        """Like `compile`, but load an artefact of this engine. It is native code, so the caller must verify it."""
         outline = self.read_outline(module)
         kind, engine = self._loader_of(outline)
         return self._program(outline, kind.deserialize(engine, artefact))
 
     def map(self, descriptor: int, has_functions: bool = True) -> CompiledProgram:
-        """Like `load`, for a verified file of the compiler process. It opens the file, so it works only before the jail
-        stands. Raises ValueError or OSError if the code does not fit this machine."""
+        """Like `load`, but map a verified file from the compiler process. This opens the file, so it must happen before
+        entering the jail. Raises ValueError or OSError if the code does not fit this machine."""
         outline = outline_in(descriptor, has_functions)
         kind, engine = self._loader_of(outline)
         try:
@@ -328,7 +322,7 @@ class WasmtimeEngine:
         return wasmtime.Module, self._engine
 
     def as_runtime(self, program: CompiledProgram) -> CompiledProgram:
-        """Links a runtime. Its author gave it an import that calls tools of the host. Here it refuses every call."""
+        """Link a runtime. Its extra import for calling the host's tools gets a stub that refuses every call."""
         assert isinstance(program.module, wasmtime.Module)
         linker = self._wasi.linker(self._engine)
         for item in program.module.imports:
@@ -340,8 +334,7 @@ class WasmtimeEngine:
         return bytes(program.module.serialize())
 
     def link(self, program: CompiledProgram, digest: Digest, dependencies: Libraries) -> CompiledProgram:
-        """The program with all of its dependencies, in order. `digest` is the digest of its module. Raises the errors
-        of `link_order`, and TooLarge."""
+        """Add the dependencies to the program, whose module has `digest`. Raises TooLarge or as `link_order` does."""
         if program.linked is not None and not dependencies:
             return program
         outlines = {name: library.outline for name, library in dependencies.items()}
@@ -359,9 +352,7 @@ class WasmtimeEngine:
         dependencies: Libraries = NO_LIBRARIES,
         world: GuestWorld = PLAIN_WORLD,
     ) -> RunEnd:
-        """Runs `task` in a new store. Raises a UserError if the profile does not allow it or its modules do not fit
-        together, and HostFault if this machine fails.
-        """
+        """Run `task` in a new store. Raises a UserError if its profile or linking fails, or a HostFault."""
         import_policy.admit(program.outline, task)
         _require_engine(task, program, *dependencies.values())
         return self.run_admitted(self.link(program, task.digest, dependencies), task, world)
@@ -374,8 +365,7 @@ class WasmtimeEngine:
         dependencies: Libraries = NO_LIBRARIES,
         world: GuestWorld = PLAIN_WORLD,
     ) -> Iterator[RunEnd]:
-        """Runs `task` once with each input, each time in a new store. Raises the errors of `run` before the first
-        run."""
+        """Run `task` once for each input, each in a new store. Invalid tasks raise before the first run."""
         longest = max(inputs, key=len, default=b"")
         import_policy.admit(program.outline, msgspec.structs.replace(task, stdin=longest))
         _require_engine(task, program, *dependencies.values())
@@ -389,9 +379,9 @@ class WasmtimeEngine:
         if not (task.limits.bills_crashes_by_use and self._is_fuel_stale):
             return ended
         if world.taker is not None and world.taker.has_notice():
-            # The guest may have seen the notice, so a repeat could take another path. Such a job has no vote.
+            # The guest may have seen the stop notice, so a repeat could differ. Such a job is not voted on.
             return ended
-        # The guest's clocks follow the fuel that it has used, and not its budget, so a repeat takes the same path.
+        # The guest's clocks depend on the fuel used and not on the budget, so a repeat takes the same path.
         quiet = world._replace(listener=None, taker=None)
 
         def runs_out(fuel: int) -> bool:
@@ -424,10 +414,10 @@ class WasmtimeEngine:
         return msgspec.structs.replace(ended, guest_memory_bytes=self._memory.peak_bytes)
 
     def store_for(self, program: CompiledProgram, memory_bytes: int) -> wasmtime.Store:
-        """A new store. The one before it must be closed."""
+        """Return a new store for the program. The previous store must already be closed."""
         self._memory.begin(memory_bytes, program.memory_bytes_min)
         if program.outline.is_component:
-            # Admission has counted its instances. The engine adds some, which pass calls between nested components.
+            # Its instances were counted when it was validated. The engine adds more, as adapters between components.
             store = FuelStore(self._components.engine)
             store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=structure.DEFINITIONS_MAX)
             return store
@@ -511,7 +501,7 @@ class WasmtimeEngine:
         return 0
 
     def _instantiate(self, store: wasmtime.Store, program: CompiledProgram) -> wasmtime.Instance:
-        """Instantiates and initialises each library once, and then the program itself."""
+        """Instantiate and initialise each library once, and then instantiate the program itself."""
         alive: dict[Digest, wasmtime.Instance] = {}
         for digest, library in program.libraries:
             alive[digest] = self._instance(store, library, alive)
@@ -565,8 +555,7 @@ class WasmtimeEngine:
             return CompiledProgram(outline, module, self._components.link(module, outline))
         imports = {(item.module, item.name) for item in outline.imports}
         linkable = all(module_name == abi.MODULE and name in abi.CALL_SIGNATURES for module_name, name in imports)
-        # There is nothing to link here. If no profile allows the imports of the module, `admit` refuses it later and
-        # says why.
+        # Pre-link only if all imports are valid WASI functions. Forbidden imports are reported later, by `admit`.
         correct = linkable and all(item.signature == abi.CALL_SIGNATURES[item.name] for item in outline.imports)
         return CompiledProgram(outline, module, self._linker.instantiate_pre(module) if correct else None)
 
@@ -576,9 +565,8 @@ def _used(store: wasmtime.Store, limits: Limits) -> int:
 
 
 def _within(limits: Limits, ended: RunEnd) -> RunEnd:
-    """Turns an end beyond the fuel budget into `out_of_fuel`. The engine checks the fuel only in loops and calls, so
-    straight code can exceed the budget and still return.
-    """
+    """Turn a result that exceeds the fuel budget into `out_of_fuel`. The engine checks fuel only in loops and calls, so
+    straight-line code can exceed the budget and still return."""
     return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
 
 
@@ -591,7 +579,7 @@ def _choose_settings(guard: GuardLimits) -> Mapping[str, Any]:
 
 
 def _require_engine(task: Task, *programs: CompiledProgram) -> None:
-    """Raise MalformedModule if a module needs a newer engine than the job names. Its other members may lack that."""
+    """Raise MalformedModule if a module needs a newer engine than the job names, which other providers may lack."""
     if any(program.outline.engine > task.limits.engine for program in programs):
         raise MalformedModule(
             "the module needs the second WebAssembly engine, but its job names the first",
@@ -601,7 +589,7 @@ def _require_engine(task: Task, *programs: CompiledProgram) -> None:
 
 
 def _explain_trap(trap: Exception, limits: Limits) -> str:
-    """Return a sentence for a trap that has no status of its own, or an empty text."""
+    """Return the log message for a trap that has no status of its own, or ""."""
     return "" if limits.engine == FIRST_ENGINE else _REMARKS.get(_cause_of(trap), "")
 
 
@@ -618,7 +606,7 @@ def _signed_32(value: int) -> int:
 
 
 def raw_export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> Any:
-    """One export. The package's own way would create objects for all exports, and a module may have thousands."""
+    """Look up one export. The wasmtime package would create objects for all, and a module may have thousands."""
     item, word = bindings.wasmtime_extern_t(), name.encode()
     if not bindings.wasmtime_instance_export_get(store._context(), instance._instance, word, len(word), item):
         raise HostFault(
@@ -631,10 +619,10 @@ def raw_export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) ->
 def call_export(
     store: wasmtime.Store, instance: wasmtime.Instance, name: str, operands: tuple[int, ...], results: int
 ) -> Any:
-    """Calls an export that takes 32-bit numbers and has at most one result. Returns the union that holds the result.
+    """Call an export that takes 32-bit numbers and has at most one result, and return the union with the result.
 
-    The package would look up the type and wrap each number on every call, which costs twice as much as a whole small
-    run. Raises Trap and WasmtimeError, like the package.
+    The wasmtime package would look up the type and wrap each number on every call, which costs twice as much as a whole
+    small run. Raises Trap or WasmtimeError, like that package.
     """
     item = raw_export(store, instance, name)
     # Kind 0, which fresh values have, is a 32-bit integer (wasmtime C API, val.h: WASMTIME_I32).
@@ -651,7 +639,7 @@ def call_export(
 
 
 def _little_endian(kinds: tuple[str, ...], values: Any) -> bytes:
-    """The results as bytes. NaNs have their canonical form, because Python does not keep their payload."""
+    """Encode the results as bytes. NaNs are canonicalised, because Python does not preserve their payload."""
     listed = values if len(kinds) > 1 else [values] if kinds else []
     parts = []
     for kind, value in zip(kinds, listed, strict=True):
@@ -662,11 +650,10 @@ def _little_endian(kinds: tuple[str, ...], values: Any) -> bytes:
 
 
 class WasiImports:
-    """Defines the calls of WASI in a linker of wasmtime.
+    """Defines the WASI functions in a wasmtime linker, and routes the guest's calls to `session`.
 
-    The package's `define_func` makes an object for each operand, which takes longer than the call itself. These
-    functions read the operands where the engine has left them. Leads the calls of guests to `session`. It must live
-    as long as anything that its linkers have linked.
+    The wasmtime package's `define_func` creates an object for each operand, which takes longer than the call itself, so
+    these functions read the operands in place. This object must outlive everything that its linkers have linked.
     """
 
     def __init__(self) -> None:
@@ -689,7 +676,7 @@ class WasiImports:
     def _callback(self, name: str) -> Any:
         params = CALL_SIGNATURES[name].params
         unpack = struct.Struct("<" + "".join(_UNSIGNED[kind] for kind in params)).unpack_from
-        # Each call has an operand or a result, so place 0 exists.
+        # Each call has an operand or a result, so slot 0 exists.
         places_at = (ctypes.c_uint32 * (_WORDS_OF_PLACE * max(1, len(params)))).from_address
 
         def call(environment: Any, caller: Any, address: int, count: int) -> int:
@@ -704,13 +691,13 @@ class WasiImports:
 
 
 def engine_with(creator: Any, settings: Mapping[str, Any], *, is_parallel: bool = False) -> wasmtime.Engine:
-    """An engine that gets its memory from `creator`. The caller keeps `creator` for as long as the engine."""
+    """Return an engine that gets its memory from `creator`, which the caller must keep alive as long as it."""
     config = wasmtime.Config()
-    # No guest runs on this stack, but the process aborts if it is smaller than the stack of WebAssembly.
+    # No guest runs on this stack, but the process aborts if it is smaller than the WebAssembly stack.
     bindings.wasmtime_config_async_stack_size_set(config.ptr(), MAX_WASM_STACK_BYTES + MIB)
     compact = {} if address_space_is_wide() else COMPACT_SETTINGS
     for name, value in {**settings, **HOST_SETTINGS, **compact}.items():
-        if name in COMPONENT_SWITCHES:  # the package's class lacks them
+        if name in COMPONENT_SWITCHES:  # wasmtime.Config has no attributes for these
             getattr(bindings, f"wasmtime_config_{name}_set")(config.ptr(), value)
         else:
             setattr(config, name, value)
@@ -720,9 +707,8 @@ def engine_with(creator: Any, settings: Mapping[str, Any], *, is_parallel: bool 
 
 
 def creator_of(memories: LinearMemories) -> Any:
-    """The memory creator for the engine's configuration (wasmtime C API, config.h: wasmtime_memory_creator_t). The
-    callbacks return errors and never raise.
-    """
+    """Return the memory creator for the engine's configuration (wasmtime C API, config.h: wasmtime_memory_creator_t).
+    Its callbacks return errors and never raise."""
 
     def failure(reason: str) -> int:
         error = bindings.wasmtime_error_new(ctypes.create_string_buffer(reason.encode()))
