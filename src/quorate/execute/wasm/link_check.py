@@ -56,7 +56,7 @@ def link_order(root: Digest, outline: Outline, dependencies: Mapping[Digest, Out
     Raises MissingDependency, UnusedDependency, DependencyCycle, UnlinkedImport or ForbiddenImport.
     """
     if root in dependencies:
-        raise _cycle((root, root))
+        raise _make_cycle_error((root, root))
     modules = {**dependencies, root: outline}
     order: dict[Digest, None] = {}
     _visit(root, modules, (), order)
@@ -76,14 +76,14 @@ def link_order(root: Digest, outline: Outline, dependencies: Mapping[Digest, Out
 def link_fuel(outline: Outline, dependencies: Iterable[Outline]) -> int:
     """Return the fuel that each run pays for linking these modules."""
     outlines = (outline, *dependencies)
-    ties = sum(len(found.imports) - len(foreign_imports(found)) for found in outlines)
-    return LIBRARY_FUEL * (len(outlines) - 1) + IMPORT_FUEL * ties
+    import_count = sum(len(found.imports) - len(foreign_imports(found)) for found in outlines)
+    return LIBRARY_FUEL * (len(outlines) - 1) + IMPORT_FUEL * import_count
 
 
 def _visit(at: Digest, modules: Mapping[Digest, Outline], path: tuple[Digest, ...], order: dict[Digest, None]) -> None:
     """Add the module `at` to `order`, after all of its dependencies. `path` holds the modules that led to it."""
     if at in path:
-        raise _cycle((*path[path.index(at) :], at))
+        raise _make_cycle_error((*path[path.index(at) :], at))
     if at in order:
         return
     named = {dependency_named(item.module) for item in modules[at].imports} - {None}
@@ -92,20 +92,20 @@ def _visit(at: Digest, modules: Mapping[Digest, Outline], path: tuple[Digest, ..
             raise MissingDependency(
                 f"the WebAssembly module {import_name(needed)} is imported and not among the dependencies of the job",
                 field="dependencies",
-                limit=_listed(set(modules) - {(*path, at)[0]}),
+                limit=_format_given(set(modules) - {(*path, at)[0]}),
                 fix="add the module with this digest as a dependency",
             )
         _visit(needed, modules, (*path, at), order)
     order[at] = None
 
 
-def _listed(given: Iterable[Digest]) -> str:
+def _format_given(given: Iterable[Digest]) -> str:
     """Format the supplied dependencies for an error, so that the user can spot a wrong file."""
     return "given: " + (", ".join(import_name(digest)[:23] for digest in sorted(given)) or "none")
 
 
-def _cycle(way: tuple[Digest, ...]) -> DependencyCycle:
-    shown = " -> ".join(import_name(digest)[:23] for digest in way)
+def _make_cycle_error(path: tuple[Digest, ...]) -> DependencyCycle:
+    shown = " -> ".join(import_name(digest)[:23] for digest in path)
     return DependencyCycle(
         f"a module depends on itself: {shown}", field="dependencies", fix="remove the circular dependency"
     )

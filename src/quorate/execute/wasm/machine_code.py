@@ -53,5 +53,5 @@ def outline_in(descriptor: int, has_functions: bool = True) -> Outline:
             fields = zip(Outline._fields, msgspec.msgpack.decode(encoded, type=list[msgspec.Raw]), strict=False)
             encoded = msgspec.msgpack.encode([() if name in ("functions", "bodies") else raw for name, raw in fields])
         return msgspec.msgpack.decode(encoded, type=Outline)
-    except msgspec.MsgspecError as fault:
-        raise ValueError(f"the machine code has no outline: {fault}") from None
+    except msgspec.MsgspecError as error:
+        raise ValueError(f"the machine code has no outline: {error}") from None

@@ -126,7 +126,7 @@ _get_fuel.restype = _set_fuel.restype = ctypes.c_void_p
 _NO_FINALIZER = ctypes.CFUNCTYPE(None, ctypes.c_void_p)()
 _CALLBACK = ctypes.CFUNCTYPE(ctypes.c_size_t, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
 """The callback type. With the wasmtime package's own type, ctypes would create an object for each pointer."""
-_WORDS_OF_PLACE = 4
+_WORDS_PER_SLOT = 4
 _UNSIGNED = {"i32": "I12x", "i64": "Q8x"}
 """Each operand is at the start of a 16-byte slot (wasmtime C API, val.h: wasmtime_val_raw_t)."""
 
@@ -223,8 +223,8 @@ def wat_to_wasm(text: str) -> bytes:
     """Translate WebAssembly text to binary. Use it only on the local user's own text. Raises MalformedModule."""
     try:
         return bytes(wasmtime.wat2wasm(text))
-    except wasmtime.WasmtimeError as fault:
-        first = str(fault).strip().splitlines()[0]
+    except wasmtime.WasmtimeError as error:
+        first = str(error).strip().splitlines()[0]
         raise MalformedModule(
             f"the text is not a module in the WebAssembly text format: {first}", field="module"
         ) from None
@@ -274,8 +274,8 @@ class WasmtimeEngine:
                 self._components.validate(module, outline)
             elif self.guard.engine == FIRST_ENGINE:
                 wasmtime.Module.validate(self._engine, module)
-        except wasmtime.WasmtimeError as fault:
-            raise describe_invalid(fault) from None
+        except wasmtime.WasmtimeError as error:
+            raise describe_invalid(error) from None
         return outline
 
     def read_outline(self, module: bytes) -> Outline:
@@ -294,8 +294,8 @@ class WasmtimeEngine:
             # Joining data segments changes the fuel for filling the memory, and a contract's cost must not change.
             code = module if self.guard.contract else joined(module)
             return self._program(outline, wasmtime.Module(self._engine, code))
-        except wasmtime.WasmtimeError as fault:
-            raise describe_invalid(fault) from None
+        except wasmtime.WasmtimeError as error:
+            raise describe_invalid(error) from None
 
     def load(self, module: bytes, artefact: bytes) -> CompiledProgram:
         """Like `compile`, but load an artefact of this engine. It is native code, so the caller must verify it."""
@@ -311,8 +311,8 @@ class WasmtimeEngine:
         try:
             with executable_path(descriptor) as path:
                 module = kind.deserialize_file(engine, path)
-        except wasmtime.WasmtimeError as fault:
-            raise ValueError(f"the machine code cannot be used: {str(fault)[:200]}") from None
+        except wasmtime.WasmtimeError as error:
+            raise ValueError(f"the machine code cannot be used: {str(error)[:200]}") from None
         return self._program(outline, module)
 
     def _loader_of(self, outline: Outline) -> tuple[type[wasmtime.Module | Component], wasmtime.Engine]:
@@ -403,9 +403,9 @@ class WasmtimeEngine:
         try:
             store.set_fuel(limits.fuel + FUEL_RESERVE - program.link_fuel)
             if task.profile == COMMAND:
-                ended = self._command(store, program, task, world)
+                ended = self._run_command(store, program, task, world)
             else:
-                ended = self._pure(store, program, task)
+                ended = self._run_pure(store, program, task)
         finally:
             self._wasi.session = None
             store.close()
@@ -425,7 +425,7 @@ class WasmtimeEngine:
         store.set_limits(table_elements=TABLE_ELEMENTS_MAX, instances=parts, tables=TABLES_MAX, memories=MEMORIES_MAX)
         return store
 
-    def _pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
+    def _run_pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> RunEnd:
         try:
             output = self._call_pure(store, program, task)
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
@@ -434,8 +434,10 @@ class WasmtimeEngine:
                 return msgspec.structs.replace(ended, log=f"quorate: {remark}\n".encode()[: task.limits.log_bytes])
             return ended
         except _Stop as stop:
-            return _within(task.limits, RunEnd(self._blame_memory(stop.status), _used(store, task.limits)))
-        return _within(task.limits, RunEnd(RunStatus.SUCCESS, _used(store, task.limits), output))
+            return _enforce_fuel(
+                task.limits, RunEnd(self._blame_memory(stop.status), _count_used_fuel(store, task.limits))
+            )
+        return _enforce_fuel(task.limits, RunEnd(RunStatus.SUCCESS, _count_used_fuel(store, task.limits), output))
 
     def _call_pure(self, store: wasmtime.Store, program: CompiledProgram, task: Task) -> bytes:
         instance = self._instantiate(store, program)
@@ -459,14 +461,14 @@ class WasmtimeEngine:
             raise _Stop(RunStatus.OUT_OF_BOUNDS)
         return output
 
-    def _command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
+    def _run_command(self, store: wasmtime.Store, program: CompiledProgram, task: Task, world: GuestWorld) -> RunEnd:
         session_type = ComponentSession if program.outline.is_component else WasiSession
         session = session_type(task, store, self._memory, world.mounts, world.listener)
         session.taker = world.taker
         try:
             code = self._enter(store, program, session, world)
             status = RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS
-            ended = _within(task.limits, RunEnd(status, _used(store, task.limits), exit_code=code))
+            ended = _enforce_fuel(task.limits, RunEnd(status, _count_used_fuel(store, task.limits), exit_code=code))
         except (wasmtime.Trap, wasmtime.WasmtimeError) as trap:
             ended = session.ending or self._trapped(store, trap, task.limits)
             if session.ending is None:
@@ -502,22 +504,22 @@ class WasmtimeEngine:
 
     def _instantiate(self, store: wasmtime.Store, program: CompiledProgram) -> wasmtime.Instance:
         """Instantiate and initialise each library once, and then instantiate the program itself."""
-        alive: dict[Digest, wasmtime.Instance] = {}
+        instances: dict[Digest, wasmtime.Instance] = {}
         for digest, library in program.libraries:
-            alive[digest] = self._instance(store, library, alive)
+            instances[digest] = self._instance(store, library, instances)
             if library.outline.function_named("_initialize") == import_policy.NOTHING:
-                call_export(store, alive[digest], "_initialize", (), 0)
+                call_export(store, instances[digest], "_initialize", (), 0)
         kind, index = program.outline.exports.get("memory", ("", 0))
         if kind == "memory":  # a start function may call the host before the export can be looked up
             self._memory.memories_after_own = program.outline.memories - 1 - index
-        instance = self._instance(store, program, alive)
+        instance = self._instance(store, program, instances)
         if self._memory.count > 1 and kind == "memory":
             data = bindings.wasmtime_memory_data(store._context(), raw_export(store, instance, "memory").of.memory)
             self._memory.choose(ctypes.addressof(data.contents))
         return instance
 
     def _instance(
-        self, store: wasmtime.Store, program: CompiledProgram, alive: Mapping[Digest, wasmtime.Instance]
+        self, store: wasmtime.Store, program: CompiledProgram, instances: Mapping[Digest, wasmtime.Instance]
     ) -> wasmtime.Instance:
         if isinstance(program.linked, wasmtime.InstancePre):
             return program.linked.instantiate(store)
@@ -528,7 +530,7 @@ class WasmtimeEngine:
             if digest is None:
                 imports.append(self._linker.get(store, item.module, item.name))
             else:
-                imports.append(wasmtime.Func._from_raw(raw_export(store, alive[digest], item.name).of.func))
+                imports.append(wasmtime.Func._from_raw(raw_export(store, instances[digest], item.name).of.func))
         return wasmtime.Instance(store, program.module, imports)
 
     def _trapped(self, store: wasmtime.Store, trap: Exception, limits: Limits) -> RunEnd:
@@ -537,14 +539,14 @@ class WasmtimeEngine:
         if status is None:
             raise HostFault(f"the engine stopped with an unknown trap: {cause[:200]}")
         if status is RunStatus.UNREACHABLE:
-            used = _used(store, limits)
+            used = _count_used_fuel(store, limits)
         elif status is RunStatus.OUT_OF_FUEL or not limits.bills_crashes_by_use:
             used = limits.fuel
         else:
-            used = min(_used(store, limits), limits.fuel)
+            used = min(_count_used_fuel(store, limits), limits.fuel)
             # A stack overflows at a call, where the engine has just stored its fuel.
             self._is_fuel_stale = status is not RunStatus.NATIVE_STACK_OVERFLOW
-        return _within(limits, RunEnd(self._blame_memory(status), used))
+        return _enforce_fuel(limits, RunEnd(self._blame_memory(status), used))
 
     def _blame_memory(self, status: RunStatus) -> RunStatus:
         return RunStatus.MEMORY_LIMIT if self._memory.refused and status in _MEMORY_TRAPS else status
@@ -560,11 +562,11 @@ class WasmtimeEngine:
         return CompiledProgram(outline, module, self._linker.instantiate_pre(module) if correct else None)
 
 
-def _used(store: wasmtime.Store, limits: Limits) -> int:
+def _count_used_fuel(store: wasmtime.Store, limits: Limits) -> int:
     return limits.fuel + FUEL_RESERVE - store.get_fuel()
 
 
-def _within(limits: Limits, ended: RunEnd) -> RunEnd:
+def _enforce_fuel(limits: Limits, ended: RunEnd) -> RunEnd:
     """Turn a result that exceeds the fuel budget into `out_of_fuel`. The engine checks fuel only in loops and calls, so
     straight-line code can exceed the budget and still return."""
     return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
@@ -607,8 +609,8 @@ def _signed_32(value: int) -> int:
 
 def raw_export(store: wasmtime.Store, instance: wasmtime.Instance, name: str) -> Any:
     """Look up one export. The wasmtime package would create objects for all, and a module may have thousands."""
-    item, word = bindings.wasmtime_extern_t(), name.encode()
-    if not bindings.wasmtime_instance_export_get(store._context(), instance._instance, word, len(word), item):
+    item, encoded = bindings.wasmtime_extern_t(), name.encode()
+    if not bindings.wasmtime_instance_export_get(store._context(), instance._instance, encoded, len(encoded), item):
         raise HostFault(
             f"the WebAssembly engine does not find {name[:80]!r} among the exports of the running module, which is an "
             "internal error"
@@ -677,7 +679,7 @@ class WasiImports:
         params = CALL_SIGNATURES[name].params
         unpack = struct.Struct("<" + "".join(_UNSIGNED[kind] for kind in params)).unpack_from
         # Each call has an operand or a result, so slot 0 exists.
-        places_at = (ctypes.c_uint32 * (_WORDS_OF_PLACE * max(1, len(params)))).from_address
+        places_at = (ctypes.c_uint32 * (_WORDS_PER_SLOT * max(1, len(params)))).from_address
 
         def call(environment: Any, caller: Any, address: int, count: int) -> int:
             places = places_at(address)
