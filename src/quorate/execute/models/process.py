@@ -1,6 +1,6 @@
-"""The process in which one model is loaded and run, again and again. Its standard input is a socket to its parent.
+"""The process that loads one model and runs it repeatedly. Its standard input is a socket to its parent.
 
-It loads its libraries, and then locks itself in. So a model, its input and its tokenizer are read only inside the jail.
+It imports its libraries and then jails itself, so a model, its input and its tokenizer are read only inside the jail.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The self-test for models: a known model runs in the jail.
+"""The self-test for models, which runs a known model in the jail.
 
-It takes half a second, which is as long as the rest of a provider's start. So a pass is noted in the user's cache. The
-note holds until the machine restarts, or one of the packages changes.
+It takes half a second, as long as the rest of a provider's startup. So a pass is recorded in a file (`note`) in the
+user's cache, and stays valid until the machine restarts or one of the packages changes.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ SQUARE = bytes.fromhex(
     "08093a450a110a01780a017812017922064d61744d756c12067371756172655a130a0178120e0a0c080112080a0208020a020802"
     "62130a0179120e0a0c080112080a0208020a02080242040a001011"
 )
-"""y = MatMul(x, x), for 2 x 2 numbers."""
+"""An ONNX model that computes y = MatMul(x, x) for a 2 x 2 matrix."""
 
 
 async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
-    """Like `lack_of_models`, for providers that may start together."""
+    """Run `lack_of_models` under a lock, so that providers that start together test only once."""
     try:
         require_packages()
     except QuorateError as fault:
@@ -40,7 +40,7 @@ async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
 
 
 def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
-    """Why this machine cannot run models, or an empty text. It blocks. Without a `note` the test always runs."""
+    """Return why this machine cannot run models, or "" if it can. This blocks. Without `note`, no cache is used."""
     own = (path for pattern in TESTED_FILES for path in Path(__file__).parents[1].glob(pattern))
     try:
         require_packages()

@@ -11,7 +11,7 @@ from quorate.model.runs.tensors import Tensor
 
 
 class ModelPort(msgspec.Struct, frozen=True):
-    """An input or an output. An axis of any length has its name, or `?`. `shape` is None if the model states none."""
+    """An input or output of a model. In `shape`, a variable-length axis is a name or `?`. None allows any shape."""
 
     name: str
     dtype: str
@@ -28,7 +28,7 @@ class ModelPort(msgspec.Struct, frozen=True):
 
 
 class ModelOutline(msgspec.Struct, frozen=True):
-    """`metadata` is what the model's author has noted in it. A model that `is_random` draws random numbers."""
+    """A model's inputs and outputs, its author's `metadata`, and whether it may draw random numbers."""
 
     inputs: tuple[ModelPort, ...]
     outputs: tuple[ModelPort, ...]
@@ -36,7 +36,7 @@ class ModelOutline(msgspec.Struct, frozen=True):
     is_random: bool
 
     def require_inputs(self, tensors: Sequence[Tensor]) -> None:
-        """Raises WrongTensor unless these are exactly the inputs of the model."""
+        """Raise WrongTensor unless `tensors` match the model's inputs in names, types and shapes."""
         given = {tensor.name: tensor for tensor in tensors}
         if given.keys() != {port.name for port in self.inputs}:
             limit = ", ".join(port.name for port in self.inputs)[:200] or "none"

@@ -1,4 +1,4 @@
-"""The task of a model, and the messages between a worker and the process that has started it."""
+"""The task of a model, and the messages between its worker and the worker's parent process."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from quorate.execute.models.signature import ModelOutline
 
 MODEL = "model"
 RUNS_MODELS = "model:pure"
-"""The capability in an offer."""
+"""The capability that a provider offers if it can run models."""
 InputForm: TypeAlias = Literal["tensors", "text", "file"]
 
 
 class ModelTask(Task, frozen=True, kw_only=True):
-    """`module` is the ONNX file. `stdin` and the output are `Tensors`."""
+    """A run of a model. `module` is the ONNX file. `stdin` and the output are encoded `Tensors`."""
 
 
 class LoadModel(Frame, frozen=True):
-    """It follows the setup. A worker has one model in its life."""
+    """The first request after the setup. A worker loads only one model in its lifetime."""
 
     model: bytes
 
@@ -29,7 +29,7 @@ class ModelLoaded(Frame, frozen=True):
 
 
 class ReadInput(Frame, frozen=True):
-    """Only a client asks this. A `file` is a .npy, a .npz or a text. `tokenizer` is a tokenizer.json, or empty."""
+    """A client's request to convert input to tensors. A `file` is .npy, .npz or text; `tokenizer` is JSON or empty."""
 
     given: bytes
     form: InputForm
@@ -37,7 +37,7 @@ class ReadInput(Frame, frozen=True):
 
 
 class InputRead(Frame, frozen=True):
-    """`tensors` fit the model. `is_cut` says that the end of a text is left out."""
+    """The response to `ReadInput`: tensors that fit the model, and whether a text was truncated."""
 
     tensors: bytes
     is_cut: bool = False

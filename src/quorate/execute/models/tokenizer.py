@@ -12,29 +12,28 @@ from quorate.errors import NotAModel, WrongTensor
 from quorate.execute.models.signature import ModelPort
 
 _FIELDS = {"input_ids": "ids", "attention_mask": "attention_mask", "token_type_ids": "type_ids"}
-"""The usual names of inputs, and where a tokenizer has them. A model with one input gets the ids under any name."""
+"""Maps usual input names to fields of a tokenizer's output. A model's only input gets the ids, whatever its name."""
 
 
 class Tokens(NamedTuple):
-    """`is_cut` says that the tokenizer has left out the end of the text."""
+    """The input arrays for a text, and whether the tokenizer has truncated the text."""
 
     arrays: dict[str, Any]
     is_cut: bool
 
 
 class TextReader:
-    """`description` is the content of a tokenizer.json. Raises NotAModel."""
+    """A tokenizer, built from the content of a tokenizer.json. Raises NotAModel if that is invalid."""
 
     def __init__(self, description: str) -> None:
         try:
             self._settings = tokenizers.Tokenizer.from_str(description)
             self.tokenizer = self._settings.compile()
-        except Exception as fault:  # it raises no narrower class
+        except Exception as fault:  # the library raises no more specific type
             raise NotAModel(f"the tokenizer cannot be read: {str(fault)[:200]}", field="tokenizer") from None
 
     def tokens(self, text: str, inputs: Sequence[ModelPort]) -> Tokens:
-        """One row for each input. It is as long as the text, unless the model has a fixed length. Raises
-        WrongTensor."""
+        """Return one row for each input, padded or truncated if the model has a fixed length. Raise WrongTensor."""
         fields = [_FIELDS.get(port.name, "ids" if len(inputs) == 1 else "") for port in inputs]
         if "ids" not in fields or not all(fields):
             limit = f"a model that takes {', '.join(_FIELDS)}"

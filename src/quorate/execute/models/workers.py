@@ -1,4 +1,4 @@
-"""The warm worker that has a model."""
+"""The long-lived worker that keeps one model loaded."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PACKAGES = ("numpy", "onnx", "onnxruntime", "tokenizers")
 
 
 def require_packages() -> None:
-    """Raises MissingExtra. It imports none of them."""
+    """Raise MissingExtra if one of PACKAGES is not installed. This imports none of them."""
     for package in PACKAGES:
         if find_spec(package) is None:
             raise MissingExtra(package, "models")
@@ -31,7 +31,7 @@ class ModelWorker(WarmWorker):
     outline: ModelOutline | None = None
 
     def loaded(self, model: bytes) -> ModelOutline:
-        """Loads the model, unless the worker has it. Raises UnsupportedMachine, and the errors of `ask`."""
+        """Load the model if necessary, and return its outline. Raise UnsupportedMachine or the errors of `ask`."""
         if self.outline is None:
             self.lock_in()
             self.outline = self.ask(LoadModel(model), ModelLoaded, LOAD_S).outline

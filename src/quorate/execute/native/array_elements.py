@@ -1,4 +1,4 @@
-"""Says what one element of an array is given, and where its results go. Results depend on all of this."""
+"""Defines the input of one element of an array job, and where its output goes. Any change here changes job results."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from quorate.model.runs.step_array import PLACEHOLDER, StepArray
 
 PRINTED_FILE = "printed-output.txt"
 SEED_VARIABLE = "SLURM_ARRAY_TASK_ID"
-"""Scripts that were written for a cluster read their number there."""
+"""Scripts that were written for a Slurm cluster read their element's number from this variable."""
 
 
 def named_seed(seed: int) -> bytes:
-    """The seed of `--seed`. It depends on no file, so a reader who reruns with it draws the author's numbers."""
+    """Return the random seed for `--seed`. It depends on no file, so a rerun draws the author's random numbers."""
     return digest("job seed", str(seed).encode())
 
 
@@ -34,12 +34,12 @@ def specialise(task: Task, array: StepArray, index: int) -> Task:
 
 
 def move_path(path: str, folder: str) -> str:
-    """Return the path in the job's result of a file that a step has written. Only an element has a `folder`."""
+    """Return the path in the job's result for a step's output file. `folder` is empty except for array elements."""
     return f"{folder}/{path[1:] if path.startswith(OUTSIDE) else path}" if folder else path
 
 
 def move_outputs(outputs: Mapping[str, bytes | LargeFile], printed: bytes, folder: str) -> dict[str, bytes | LargeFile]:
-    """Return the files that a step adds to the job's result. What an element has `printed` is one of them."""
+    """Return the files that a step adds to the job's result, including an array element's `printed` output."""
     moved: dict[str, bytes | LargeFile] = {f"{folder}/{PRINTED_FILE}": printed} if folder and printed else {}
     for path, content in outputs.items():
         place = move_path(path, folder)

@@ -1,8 +1,8 @@
-"""Compiles the modules of one package with the Python that a job brings.
+"""Compiles the modules of one package to .pyc files, with the Python interpreter that a job supplies.
 
-Only that Python can write its bytecode, and it is a stranger's program. So its jail sees the root, the package `python`
-and the package to compile, and can write to none of them. It prints the .pyc files, and this module decides their paths
-and bounds their sizes. The jail is pinned like a job, so every provider gets the same bytes.
+Only that interpreter can write its bytecode, and it is untrusted. So its jail has only read access to the root, the
+package `python` and the package to compile. It prints the .pyc files, and this module chooses their paths and limits
+their sizes. The jail uses the determinism shim like a job, so every provider gets the same bytes.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ for path, name, bytes_max in zip(words[::3], words[1::3], words[2::3]):
     code = code if len(code) <= int(bytes_max) else b""
     sys.stdout.buffer.write(len(code).to_bytes({LENGTH_BYTES}, "little") + code)
 """
-"""It runs on Python 3.6 to 3.14. From 3.7 on, the header says that the source need not be checked (PEP 552)."""
+"""The compiling script, for Python 3.6 to 3.14. From 3.7 on, its .pyc header turns off the source check (PEP 552)."""
 
 
 class Source(NamedTuple):
@@ -75,7 +75,7 @@ def list_sources(tree: Path, python: str) -> list[Source]:
 
 
 def _walk(tree: str, folder: str, tops: tuple[str, ...]) -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """Yield the regular files below the folders `tops`, with their paths in the tree."""
+    """Yield the regular files below the directories `tops`, with their paths in the tree."""
     for entry in os.scandir(f"{tree}/{folder}"):
         path = folder + entry.name
         if entry.is_file(follow_symlinks=False) and path.startswith(tops):
@@ -85,12 +85,12 @@ def _walk(tree: str, folder: str, tops: tuple[str, ...]) -> Iterator[tuple[str, 
 
 
 def room_for(sources: list[Source]) -> int:
-    """Return the most that the bytecode of these modules and its folders can take."""
+    """Return the maximum disk space that the bytecode of these modules and its directories can take."""
     return _count_folders(sources) * BLOCK_BYTES + sum(BLOCK_BYTES + bytecode_bytes_max(size) for _, size in sources)
 
 
 class Compiler(NamedTuple):
-    """`interpreter` is the tree of the conda package `python`, whose minor version is `python`."""
+    """Compiles with a job's Python. `interpreter` is its unpacked conda package, and `python` its version (3.x)."""
 
     supervisors: JailSupervisors
     root: Path
@@ -98,8 +98,8 @@ class Compiler(NamedTuple):
     python: str
 
     async def compile(self, tree: Path, sources: list[Source], target: Path) -> int:
-        """Write the .pyc files of the sources in `tree` below `target`, and return the bytes that they take. Raises
-        InvalidField if the interpreter misbehaves, and WorldError if this machine fails."""
+        """Write the .pyc files of the sources in `tree` below `target`, and return their disk usage. Raise InvalidField
+        if the interpreter misbehaves, and WorldError if this machine fails."""
         target.mkdir()
         size_bytes = _count_folders(sources) * BLOCK_BYTES
         for batch in _split(sources):

@@ -1,5 +1,5 @@
-"""Turns the task of a script into the command of its jail. Results depend on all of this, so a change must apply only
-to the open edition. `tests/unit/execute/test_edition_recipe.py` pins the command from edition 2 on."""
+"""Converts a script's task into the command for its jail. Results depend on all of this, so a change may apply only to
+the unreleased edition. `tests/unit/execute/test_edition_recipe.py` checks the command from edition 2 on."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from quorate.model.serialization.codec import decode
 PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"
 DATA = "/dev/job/data"
-"""Where the files of data sets are mounted. The working folder has links to them, because the starter moves it."""
+"""Where data set files are mounted. The working directory has only links to them, because the starter moves it."""
 OUTPUT_LIMIT = "/dev/job/output-limit"
-"""This file tells the shim that the job has large inputs, and how large one may be to be updated in place
-(`determinism/c/inputs.c`)."""
+"""A file that exists if the job has large inputs. It gives the determinism shim the maximum size of an input that may
+be updated in place (`determinism/c/inputs.c`)."""
 DISK_CLOCK_MS_MAX = 2**32 * 1000
-"""The times of a later job would not fit on a disk (`sandbox/disk_tree.py`)."""
+"""The latest start time whose file timestamps fit on a disk (`sandbox/disk_tree.py`)."""
 LINKS = {"/bin": "usr/bin", "/lib": "usr/lib", "/lib64": "usr/lib64"}
 ENVIRONMENT = ("HOME=/tmp", "LANG=C.UTF-8", "PATH=/usr/bin", "PYTHONDONTWRITEBYTECODE=1")
 LOCAL_PATH = "PATH=/usr/local/bin:/usr/bin"
-"""From edition 2 on, the programs of the job's conda packages come first."""
+"""From edition 2 on, the programs of the job's conda packages come first in PATH."""
 ACCOUNTS = {"/etc/passwd": b"job:x:1000:1000::/tmp:/bin/sh\n", "/etc/group": b"job:x:1000:\n"}
 
 
 def checked_lock(task: Task) -> WheelLock | EnvironmentLock:
-    """Return the packages of the task, once its lock and settings are known to fit its edition, so that nothing is
-    fetched for a job that cannot start. Raises a UserError or MalformedBytes."""
+    """Return the task's lock after checking that it and the settings fit the edition, so that nothing is fetched for a
+    job that cannot start. Raise a UserError or MalformedBytes."""
     edition = require_edition(task.entry)
     if not edition.has_starter:
         return decode(task.module, WheelLock)
@@ -55,8 +55,8 @@ def large_input_paths(task: Task) -> list[str]:
 
 
 def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: bytes = b"") -> JailCommand:
-    """`mounts` bring interpreter, packages and data sets. `starter_image` is that of the task's edition. Raises a
-    UserError if the settings of the job are invalid."""
+    """Build the jail command. `mounts` supply the interpreter, packages and data sets, and `starter_image` the start-up
+    code of the task's edition. Raise a UserError if the job's settings are invalid."""
     workspace = task.workspace
     data = {f"{FOLDER}/{path}": f"{DATA}/{path}" for path in large_input_paths(task)}
     command = JailCommand(
@@ -85,13 +85,13 @@ def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
 
 
 def _disk_folder(task: Task, started_ms: int) -> str:
-    """A limit for the files that the user has named can only be enforced in memory."""
+    """Return the directory for the job's files, or "" for memory, the only place that enforces `disk_bytes`."""
     is_wanted = task.keeps_files_on_disk and task.limits.output_bytes > OUTPUT_BYTES_MAX and not task.limits.disk_bytes
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
 
 
 def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
-    """An update needs a copy. SQLite asks for one only to read, and that copy must not use up the job's memory."""
+    """Return the OUTPUT_LIMIT file. Updating an input copies it, as does a read by SQLite, so copies are capped."""
     limits = task.limits
     room_bytes = min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes) // 4
     size_bytes = limits.output_bytes if is_on_disk else min(limits.output_bytes, room_bytes)
@@ -103,7 +103,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
     settings = settings_of(workspace)
     variables = {entry.partition("=")[0] for entry in workspace.environment}
     starter = edition_starter(edition.load_starter(), settings, variables)
-    reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # a folder of that name would be in the way too
+    reserved = (f"{SETTINGS_FILE}/", f"{starter.path}/")  # also drop directories with these names
     own_files = (file for file in workspace.files if not f"{file.path}/".startswith(reserved))
     started_ms = settings.clock_ms or task.started_ms
     disk_folder = _disk_folder(task, started_ms)
@@ -118,7 +118,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
         | _files_for_inputs(task, is_on_disk=bool(disk_folder))
         | {IMAGE: starter_image},
         disk_folder=disk_folder,
-        # A project usually contains its earlier results, and a reader must see which of them the run has computed.
+        # Projects usually contain earlier results, so return rewritten files even if unchanged to show what has run.
         returns_rewritten=True,
         is_observed=task.is_observed,
     )

@@ -1,7 +1,7 @@
-"""Writes the data sets of a native job into plain files, for as long as it runs. The folder also has an
-empty file for each local file, which is mounted there.
+"""Writes the data sets of a native job to a directory of plain files while the job runs. The directory also has an
+empty mount point for each local file.
 
-Compiled libraries read and map files through the kernel, so blocks cannot be opened on demand as for WebAssembly.
+Compiled libraries read and map files through the kernel, so blocks cannot be decrypted on demand as for WebAssembly.
 """
 
 from __future__ import annotations
@@ -34,14 +34,14 @@ from quorate.model.job_parts.dataset import DataSet, block_count
 from quorate.model.runs.large_files import LocalFile
 
 LINGER_S = 1.0
-"""The next element of an array finds the files still there."""
+"""How long the files are kept after a run, so that the next element of an array can reuse them."""
 DATE_S = 1_000_000_000
 
 _Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
 
 
 class OpenedData:
-    """Each folder is locked by its process, so that others can tell what a crash has left."""
+    """The decrypted data sets in use. Each directory is locked, so that `sweep` can recognize leftovers of a crash."""
 
     def __init__(self, folder: Path, *, is_traced: bool = False) -> None:
         self._owner = os.geteuid() or (0 if is_traced else NOBODY)
@@ -60,8 +60,8 @@ class OpenedData:
 
     @contextlib.asynccontextmanager
     async def folder_of(self, task: Task) -> AsyncIterator[Path]:
-        """Raises TooLarge, or what the task's source of blocks raises. After the block it raises a WorldError if files
-        were deleted meanwhile: their dates are old, so a cleaner of the cache folder takes them."""
+        """Yield the directory with the task's data. Raise TooLarge or the errors of `task.blocks`. On exit, raise a
+        WorldError if files were deleted meanwhile, as a cache cleaner may do because of their old timestamps."""
         sets = task.workspace.data, task.local_files
         if sets not in self._copies:
             self._copies[sets] = _PlainCopy(self._folder, self._owner)
@@ -78,8 +78,8 @@ class OpenedData:
 
     @contextlib.asynccontextmanager
     async def local_tree_of(self, task: Task) -> AsyncIterator[int | None]:
-        """Inside `folder_of`, yield that folder as a detached tree with the local files, if the task has any. Raises
-        InvalidField before or after the block if one of them has changed. The tracer needs no tree."""
+        """Inside `folder_of`, yield the descriptor of a detached mount of that directory with the local files. Yield
+        None without local files or under the tracer. Raise InvalidField on entry or exit if a file has changed."""
         if not task.local_files:
             yield None
             return
@@ -121,7 +121,7 @@ class _PlainCopy:
         parent.mkdir(exist_ok=True)
         parent.chmod(0o711)
         lock = None
-        while lock is None:  # another provider may sweep at this moment
+        while lock is None:  # another provider's `sweep` may delete the new directory
             self.folder = Path(tempfile.mkdtemp(mark_of_machine(parent), dir=parent))
             lock = locked(self.folder, fcntl.LOCK_EX)
         self._lock = lock
@@ -154,7 +154,7 @@ class _PlainCopy:
             self._is_whole = True
 
     async def add_copies(self, files: list[LocalFile]) -> None:
-        """Copy the local files that cannot be mounted. Raises TooLarge."""
+        """Copy the local files that cannot be mounted. Raise TooLarge if the disk has no room."""
         async with self._filling:
             missing = [file for file in files if file not in self._copied]
             if missing and not self._has_room(sum(file.size_bytes for file in missing)):
@@ -193,7 +193,7 @@ class _PlainCopy:
         for file in task.workspace.data[place].files:
             path = self.folder / file.path
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.unlink(missing_ok=True)  # a file of an earlier filling is read-only
+            path.unlink(missing_ok=True)  # a file left by an earlier `fill` is read-only
             with path.open("wb") as target:
                 while left := file.size_bytes - target.tell():
                     if not block:
@@ -203,7 +203,7 @@ class _PlainCopy:
                     block = block[left:]
 
     def _hand_over(self) -> None:
-        """Modes and dates must not tell one provider from another."""
+        """Normalize modes and timestamps, so that they are the same at every provider, and set the owner."""
         for path in self.folder.rglob("*"):
             path.chmod(0o755 if path.is_dir() else 0o444)
             os.utime(path, (DATE_S, DATE_S))

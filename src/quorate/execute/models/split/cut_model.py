@@ -1,4 +1,4 @@
-"""A model that is cut in three: what its head sends for an input, and what the inversion test recovers from that."""
+"""A model split into head, middle and tail: computes what is sent to the provider, and tests what that reveals."""
 
 from __future__ import annotations
 
@@ -21,12 +21,13 @@ from quorate.execute.models.split.worker_messages import CutPlaces, Recovery, Ta
 from quorate.model.job_parts.model_split import BOTTLENECK_VALUES_MAX, RECOVERED_PERCENT_MAX
 
 BUCKET = 32
-"""Texts are padded to a multiple of so many tokens. That hides their length from the network, not from a provider."""
+"""Texts are padded to a multiple of this many tokens, which hides their length from the network but not a provider."""
 ANSWERS_COMPARED = 24
 
 
 class CutModel:
-    """If noise of some `deviation` is to be added, the first cut is a bottleneck. Raises BadCut or WideBottleneck."""
+    """A model cut at two places. Noise (a nonzero `deviation`) requires that the first cut is a bottleneck: a tensor of
+    at most BOTTLENECK_VALUES_MAX values. Raises BadCut or WideBottleneck."""
 
     def __init__(self, model: Any, samples: Samples, places: CutPlaces | None, deviation: float) -> None:
         self._samples, self._are_own, self._deviation = samples.rows, samples.are_own, deviation
@@ -48,7 +49,7 @@ class CutModel:
         self._head = ModelSession(self.parts.head)
 
     def _usual_places(self) -> CutPlaces:
-        """One layer at each end. With noise, the head ends at the first bottleneck."""
+        """Return the default cuts: one layer from each end. With noise, the head ends at the first bottleneck."""
         ends, last = self.crossings.ends, self.crossings.layers - 1
         if last < 2:
             said = f"the model has {last + 1} layers, and each of three parts needs one"
@@ -61,13 +62,13 @@ class CutModel:
 
     @property
     def narrow(self) -> str:
-        """Where the layers on shares end."""
+        """Return the name of the first bottleneck tensor, at which the layers that run on secret shares end."""
         return next(filter(self._is_narrow, self.crossings.depths))
 
-    # What is sent
+    # The data that is sent to the provider
 
     def outgoing(self, given: NamedArrays, narrow: NamedArrays) -> tuple[dict[str, Any], TailNeeds]:
-        """The input of the middle, before any noise."""
+        """Return the middle's input before noise, and the tail's needs. `narrow` is the result from shares, if any."""
         for name in () if self.is_text else self.crossings.inputs:
             if (shape := given[name].shape)[1:] != (tested := self._samples[0][name].shape)[1:]:
                 said = f"{name} is {list(shape)}, and the cut was tested with {list(tested)}"
@@ -105,7 +106,7 @@ class CutModel:
 
     @cached_property
     def _bears_padding(self) -> bool:
-        """Whether the middle ignores rows that its mask leaves out. Only a trial can tell."""
+        """Return whether the middle ignores masked padding rows, which only a trial run can show."""
         if self._has_word_rows(self.first) and not set(self.crossings.masks).isdisjoint(self.parts.sent):
             sample = max(self._samples, key=lambda text: -text[self._texts.ids].size % BUCKET)
             plain = self._unpadded(sample, self._head.run(sample))
@@ -122,7 +123,7 @@ class CutModel:
         middle, tail = self._later
         return next(iter(tail.run(tail_input(middle.run(sent), needs)).values()))
 
-    # What can be recovered
+    # The inversion test
 
     def _seen(self, given: NamedArrays) -> Any:
         found = np.nan_to_num(self._head.run(given)[self.first])
@@ -137,8 +138,8 @@ class CutModel:
         return inversion.on_all_words(self._texts, self._seen)
 
     def recovery(self) -> Recovery:
-        """Without noise, a low figure counts only for the user's own arrays, at a cut that is smaller than they are.
-        Elsewhere it says more about the attack than about the cut."""
+        """Run the inversion test. Without noise, a low score is trusted only for arrays that the user supplied, at a
+        cut smaller than the input. Otherwise it mostly reflects a weak attack, so full recovery is reported."""
         percent = self._attack.percent(self._deviation)
         room = min(inversion.VALUES_MAX, sum(self._samples[0][name].size for name in self.crossings.inputs))
         is_weak = not self._deviation and (self.is_text or self._are_own or prod(self.shape) >= room)
@@ -147,14 +148,14 @@ class CutModel:
         )
 
     def _hiding_deviation(self) -> float:
-        """About the least noise under which the attack finds no more than is allowed."""
+        """Return roughly the smallest noise that keeps the attack at or below RECOVERED_PERCENT_MAX."""
         spread = float(self._attack.learnt.std(0).mean())
         sizes = [spread * (1 << power) / 4 for power in range(10)]
         return next((size for size in sizes if self._attack.percent(size) <= RECOVERED_PERCENT_MAX), sizes[-1])
 
     def percent_kept(self) -> int:
-        """How much of the variance of the model's first output is left under noise. At 0, one answer for all inputs
-        would be as good."""
+        """Return the percentage of the variance of the model's first output that survives the noise. At 0, a constant
+        output would be just as good."""
         dice, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
         clean, noisy = list[Any](), list[Any]()
         for sample in self._samples[:ANSWERS_COMPARED]:

@@ -1,7 +1,6 @@
-"""Finds the tensors of a model that every path from its input to its output crosses, and counts its layers.
+"""Finds the tensors that every path from a model's input to its output crosses, and counts the model's layers.
 
-A mask is a side input: it may pass a cut. So may the shape of a tensor. Everything else that depends on the input has
-to go through the one tensor of the cut.
+Masks and tensor shapes may bypass a cut. Everything else that depends on the input must pass through the cut's tensor.
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ PRODUCTS = ("MatMul", "Gemm", "Conv", "ConvTranspose", "Einsum", "MatMulInteger"
 
 
 def reads(node: Any) -> Iterator[str]:
-    """The tensors that a node reads. The branches of `If` and `Loop` name them without listing them."""
+    """Yield the tensors that a node reads, including those that the subgraphs of `If` and `Loop` use implicitly."""
     yield from filter(None, node.input)
     for attribute in node.attribute:
         for graph in (attribute.g, *attribute.graphs):
@@ -25,8 +24,9 @@ def reads(node: Any) -> Iterator[str]:
 
 
 class Crossings:
-    """`depths` has each such tensor, in order, with the number of layers before it. `ends[k]` is the last one at depth
-    k. A layer is a stretch between two of them that multiplies by weights; attention counts with what follows it."""
+    """The tensors at which a model can be cut. `depths` maps each, in order, to the number of layers before it, and
+    `ends[k]` is the last one at depth k. A layer is a section between two such tensors that multiplies by weights. An
+    attention block counts as one layer together with the section after it."""
 
     def __init__(self, graph: Any) -> None:
         weights = {tensor.name for tensor in graph.initializer}
@@ -40,7 +40,7 @@ class Crossings:
         self.ends = {depth: name for name, depth in self.depths.items()}
 
     def after(self, names: Iterable[str]) -> set[str]:
-        """These tensors, and all whose values depend on them."""
+        """Return these tensors and all tensors whose values depend on them."""
         found = set(names)
         for node in self.nodes:
             if node.op_type not in OF_SHAPE and not found.isdisjoint(reads(node)):
@@ -48,7 +48,7 @@ class Crossings:
         return found
 
     def _crossed(self) -> Iterator[tuple[str, int]]:
-        """Walks through the nodes in order. Where only one tensor is still needed, every path crosses it."""
+        """Yield (name, depth) wherever only one tensor is live between nodes, because every path crosses it."""
         path, last_read = list[Any](), dict.fromkeys(self.outputs, -1)
         for node in reversed(self.nodes):
             if any(name in last_read and name in self.carrying for name in node.output):
@@ -71,7 +71,7 @@ class Crossings:
                 yield from ((name, self.layers) for name in live if name not in self.outputs)
 
     def named(self, place: int | str) -> str:
-        """The tensor at a depth, or the one of this name. Raises BadCut."""
+        """Return the name of the cut tensor for a depth or a name. Raise BadCut if the model cannot be cut there."""
         depths = [depth for depth in self.ends if depth < self.layers]
         fix = (
             f"cut at depth {', '.join(map(str, depths))}"

@@ -16,12 +16,12 @@ from quorate.execute.models.split.cut_points import OF_SHAPE, PRODUCTS, Crossing
 from quorate.execute.models.split.worker_messages import FirstLayers, LayerStep
 
 SMALL_VALUES = 64
-"""Types are inferred without the weights above this size, which would only be copied."""
+"""Weights with more values than this are omitted during type inference, which would only copy them."""
 
 
 class ModelParts(NamedTuple):
-    """The head runs on the model's inputs. `work` has the multiply-adds of each part for one sample. `sent` names
-    the inputs of the middle, and `held` those of the tail that do not come from it."""
+    """The three parts as ONNX files, and in `work` the multiply-adds of each for one sample. `sent` names the inputs of
+    the middle, and `held` the inputs of the tail that stay at the client."""
 
     head: bytes
     middle: bytes
@@ -37,7 +37,7 @@ class _Stretch(NamedTuple):
 
 
 class Cutter:
-    """`shapes` has those of the crossings and of the products, for `sample`."""
+    """Builds the parts of a model. `shapes` holds the shapes of cut points and product tensors, for `sample`."""
 
     def __init__(self, model: Any, crossings: Crossings, sample: NamedArrays) -> None:
         self.model, self.crossings = model, crossings
@@ -47,7 +47,7 @@ class Cutter:
         self.shapes = _shapes(model, list(dict.fromkeys(filter(None, names))), sample)
 
     def parts(self, first: str, second: str) -> ModelParts:
-        """Raises BadCut."""
+        """Split the model at the tensors `first` and `second`. Raise BadCut if that is impossible."""
         found, order = self.crossings, list(self.crossings.depths)
         if order.index(first) >= order.index(second):
             raise BadCut(
@@ -77,7 +77,7 @@ class Cutter:
         return self._model(self._stretch([start], [end]), [end])
 
     def steps_to(self, end: str) -> FirstLayers:
-        """The nodes from the inputs to `end`, as plain data. Of their attributes it has the single numbers."""
+        """Return the nodes from the inputs to `end` as plain data, with only their scalar numeric attributes."""
         steps, weights = [], {tensor.name: tensor for tensor in self.model.graph.initializer}
         for node in self._stretch(self.crossings.inputs, [end]).nodes:
             given = {one.name: onnx.helper.get_attribute_value(one) for one in node.attribute}
@@ -89,7 +89,7 @@ class Cutter:
         )
 
     def _stretch(self, starts: Sequence[str], ends: Sequence[str]) -> _Stretch:
-        """The nodes that make `ends` from `starts`, and the inputs that they need."""
+        """Return the nodes that compute `ends` from `starts`, and the inputs that they need."""
         found = self.crossings
         earlier = found.carrying - found.after(starts)
         needed, nodes, sides = set(ends), [], []
@@ -110,7 +110,7 @@ class Cutter:
         return _Stretch(nodes[::-1], [*starts, *sides, *(name for name in found.masks if name in needed)])
 
     def _model(self, part: _Stretch, outputs: Sequence[str], metadata: Sequence[Any] = ()) -> bytes:
-        """Nothing else is copied: descriptions, labels and a tokenizer would tell a provider about the ends."""
+        """Serialize a part. Descriptions, labels and tokenizer are omitted, as they would reveal head and tail."""
         used = {name for node in part.nodes for name in reads(node)}
         ports = ([self._port(name) for name in names] for names in (part.inputs, outputs))
         made = onnx.ModelProto(
@@ -137,7 +137,7 @@ class Cutter:
         return onnx.helper.make_tensor_value_info(name, self._types[name], shape)
 
     def _multiply_adds(self, node: Any) -> int:
-        """Of matrix products and convolutions. The other operators need far fewer."""
+        """Return the multiply-adds of a matrix product or convolution. Other operators are cheap, and count as 0."""
         if not node.op_type.startswith(("MatMul", "Gemm", "Conv")):
             return 0
         left, right, made = (self.shapes[name] for name in (*node.input[:2], node.output[0]))
@@ -146,7 +146,7 @@ class Cutter:
         return prod(left) * made[-1] if node.op_type == "Gemm" else prod(made) * left[-1]
 
     def word_table(self) -> Any:
-        """The largest weights in which the input looks up rows, or None."""
+        """Return the token embedding table (the largest weight matrix indexed by the input), or None."""
         carrying = self.crossings.carrying
         names = {
             node.input[0] for node in self.crossings.nodes if node.op_type == "Gather" and node.input[1] in carrying
@@ -168,7 +168,7 @@ def _types(model: Any) -> dict[str, int]:
 
 
 def _shapes(model: Any, names: Sequence[str], sample: NamedArrays) -> dict[str, tuple[int, ...]]:
-    """The model is run, because many exported models compute their shapes."""
+    """Return the shapes of tensors by running the model, because many exported models compute their shapes."""
     if not names:
         return {}
     make = onnx.helper.make_node

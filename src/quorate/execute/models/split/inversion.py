@@ -1,7 +1,7 @@
-"""The inversion test: it plays a provider that knows the whole model, and tries to recover inputs from what is sent.
+"""The inversion test, which simulates a provider that knows the whole model and tries to recover inputs from a cut.
 
-The attack is a linear regression. It learns from half of the samples and from inputs that it makes up, and is scored on
-the other half. What it finds, a provider can find. What it misses, a better attack may still find.
+The attack is a linear regression. It trains on half of the samples and on synthetic inputs, and is scored on the other
+half. The score is a lower bound: a provider can recover at least as much, and a better attack may recover more.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ import numpy.random
 from quorate.execute.models.numpy_arrays import NamedArrays
 
 Seen = Callable[[NamedArrays], Any]
-"""The activations at the cut, for one input."""
+"""A function that returns the activations at the cut for one input."""
 VALUES_MAX = 1024
-"""The regression uses at most so many values of a cut, and of an array."""
+"""The maximum number of values of a cut, or of an input array, that the regression uses."""
 WORDS_LEARNT, WORDS_SCORED, TEXTS_LEARNT, BAG_WORDS_MAX = 4096, 512, 1024, 4096
 
 
 class Attack(NamedTuple):
-    """`learnt` and `scored` are activations, and `answers` is what the first stand for. `score` tells which share of
-    the truth its guesses for the second are."""
+    """The data of one attack: training activations (`learnt`), their targets (`answers`) and test activations
+    (`scored`). `score` takes the predictions for `scored`, and returns the fraction of the input that they recover."""
 
     learnt: Any
     answers: Any
@@ -34,7 +34,7 @@ class Attack(NamedTuple):
     score: Callable[[Any], float]
 
     def percent(self, deviation: float = 0) -> int:
-        """What is recovered under Gaussian noise of this size, rounded up. The attack knows the noise."""
+        """Return the percentage recovered under Gaussian noise, rounded up. The attack knows the noise level."""
         mean, middle = self.learnt.mean(0), self.answers.mean(0)
         given = (self.learnt - mean).astype(np.float64)
         gram = given.T @ given
@@ -46,7 +46,8 @@ class Attack(NamedTuple):
 
 
 class TextSamples(NamedTuple):
-    """`ids` names the input with the tokens. The tokenizer adds the `marks` to every text, so they do not count."""
+    """Tokenized samples. `ids` names the token input. `marks` are the special tokens in every text, which are
+    ignored."""
 
     samples: Sequence[NamedArrays]
     ids: str
@@ -59,7 +60,7 @@ class TextSamples(NamedTuple):
         return text[self.ids].ravel()[self.places(text)].astype(np.int64)
 
     def made_up(self, count: int, words: Any) -> list[NamedArrays]:
-        """Texts as long as the samples, of words that are drawn from `words`."""
+        """Return texts with the lengths of the samples, made of tokens drawn at random from `words`."""
         dice, texts = np.random.default_rng(0), list[NamedArrays]()
         for number in range(count):
             like = self.samples[number % len(self.samples)]
@@ -70,7 +71,7 @@ class TextSamples(NamedTuple):
 
 
 def on_each_word(texts: TextSamples, seen: Seen, table: Any) -> Attack:
-    """For a cut with a row for each token. It guesses the token's row in `table`, and takes the nearest of them all."""
+    """Attack a cut with one row per token: predict each token's embedding, and choose the nearest row of `table`."""
 
     def rows(some: Sequence[NamedArrays], most: int) -> tuple[Any, Any]:
         some = some[: 1 + int(np.searchsorted(np.cumsum([len(texts.words(text)) for text in some]), most))]
@@ -90,8 +91,8 @@ def on_each_word(texts: TextSamples, seen: Seen, table: Any) -> Attack:
 
 
 def on_all_words(texts: TextSamples, seen: Seen) -> Attack:
-    """For a cut with one row for a whole text. It guesses which words of the samples the text has. Only what it finds
-    beyond a blind guess of the most frequent words counts."""
+    """Attack a cut with one row per text: predict which words of the samples each text contains. Only the gain over a
+    blind guess of the most frequent words counts."""
     used = np.concatenate([texts.words(text) for text in texts.samples])
     words, counts = np.unique(used, return_counts=True)
     words = words[np.argsort(-counts, kind="stable")[:BAG_WORDS_MAX]]
@@ -108,8 +109,8 @@ def on_all_words(texts: TextSamples, seen: Seen) -> Attack:
 
 
 def on_arrays(samples: Sequence[NamedArrays], seen: Seen, inputs: Sequence[str]) -> Attack:
-    """It guesses the numbers, and also their spectrum, from which a sound can be understood. The score is the share of
-    the variance that it explains, for the better of the two."""
+    """Attack a cut of arrays: predict their values, and also their spectrum, which suffices to understand speech. The
+    score is the fraction of the variance explained, for the better of the two."""
     dice = np.random.default_rng(0)
     known = list(samples[::2])
     others = samples[1::2]
@@ -142,7 +143,7 @@ def on_arrays(samples: Sequence[NamedArrays], seen: Seen, inputs: Sequence[str])
 
 
 def explained(errors: Any, blind_errors: Any) -> float:
-    """1 for no errors, and 0 for those of a blind guess. If all samples are equal, a blind guess has them all."""
+    """Return the explained variance: 1 without errors, 0 for a blind guess's errors, and 1 if that guess is exact."""
     blind = float(np.square(blind_errors).sum())
     return 1 - float(np.square(errors).sum()) / blind if blind else 1.0
 

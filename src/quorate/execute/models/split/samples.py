@@ -1,6 +1,6 @@
-"""The samples of the inversion test: the user's, or our own.
+"""The sample inputs for the inversion test, either supplied by the user or built in.
 
-Ours never depend on the input of a job, because the figure is public.
+Built-in samples never depend on a job's input, because the test's score is public.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ SAMPLES_MIN, SAMPLES_MAX, OWN_ARRAYS = 16, 2000, 64
 
 
 class Samples(NamedTuple):
-    """`marks` are the tokens of an empty text, or None for arrays."""
+    """Sample inputs. `marks` are the tokens of an empty text (None for arrays), and `are_own` means built-in."""
 
     rows: Sequence[NamedArrays]
     marks: Any
@@ -30,7 +30,7 @@ class Samples(NamedTuple):
 
 
 def samples_of(order: CutModelAt, outline: ModelOutline) -> Samples:
-    """A text has one sample in each line."""
+    """Parse the user's samples, or use built-in ones. A text file has one sample per line."""
     given, ports = order.samples, outline.inputs
     tokenizer = outline.metadata.get("tokenizer") or order.tokenizer.decode(errors="replace")
     try:
@@ -48,7 +48,7 @@ def samples_of(order: CutModelAt, outline: ModelOutline) -> Samples:
 
 
 def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:
-    """Random fields, some smooth and some rough, like pictures and sounds."""
+    """Return built-in samples: random fields, some smooth and some rough, that resemble pictures and sounds."""
     dice, made = np.random.default_rng(0), {}
     for port in ports:
         shape = _one(port)
@@ -69,7 +69,7 @@ def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:
 
 
 def rows_of(arrays: Mapping[str, Any], ports: Sequence[ModelPort]) -> list[NamedArrays]:
-    """Each array has one sample in each row."""
+    """Split arrays with one sample per row into a list of model inputs."""
     columns = {}
     for port in ports:
         array = arrays.get(port.name, np.zeros(0))
@@ -94,7 +94,7 @@ def enough(samples: Sequence[Any]) -> Sequence[Any]:
 
 
 def _one(port: ModelPort) -> tuple[int, ...] | None:
-    """The shape of one sample, if the model fixes it. A first axis of any length counts rows."""
+    """Return the shape of one sample, or None if it is not fixed. A variable first axis is taken as batch size 1."""
     if not port.shape:
         return None
     shape = (1 if isinstance(port.shape[0], str) else port.shape[0], *port.shape[1:])

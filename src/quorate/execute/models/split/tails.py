@@ -1,4 +1,4 @@
-"""Makes the input of a tail from what the middle has returned."""
+"""Builds the input of a split model's last part (the tail) from the output of its middle part."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from quorate.execute.models.split.worker_messages import TailNeeds
 
 
 def tail_input(returned: NamedArrays, needs: TailNeeds) -> dict[str, Any]:
-    """The tensor of the cut comes first. Whether the arrays fit is for the tail to say."""
+    """Strip padding from the first array, the cut's tensor, and add the side inputs. The tail checks the shapes."""
     given = dict(returned)
     for name in list(given)[: bool(needs.length)]:
         given[name] = given[name][:, : needs.length] if given[name].ndim > 1 else given[name]

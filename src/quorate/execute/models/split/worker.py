@@ -1,4 +1,4 @@
-"""Answers the orders of a split, inside the jail."""
+"""Handles a client's requests to split a model, inside the jail."""
 
 from __future__ import annotations
 

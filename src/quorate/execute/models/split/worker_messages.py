@@ -1,4 +1,4 @@
-"""The messages between a client and the worker that has cut its model."""
+"""The messages between a client and the worker that splits its model into head, middle and tail."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ PIECE_BYTES = 32 * MIB
 
 
 class CutModelAt(Frame, frozen=True):
-    """It comes before the others. `samples` is the user's file; if it is empty, the test takes `own_texts` or arrays
-    of its own. `deviation` is that of the noise of a bottleneck, or 0."""
+    """The first request: cut the model. `samples` is the user's file for the inversion test; if it is empty, the test
+    uses `own_texts` or built-in arrays. `deviation` is the standard deviation of the noise at the cut, or 0."""
 
     model: bytes
     places: CutPlaces | None
@@ -26,8 +26,8 @@ class CutModelAt(Frame, frozen=True):
 
 
 class ModelCut(Frame, frozen=True):
-    """`names` and `depths` are those of the two places. `shape` is that of the first, and `work` has the multiply-adds
-    of head, middle and tail, both for one sample."""
+    """The response to `CutModelAt`. `names` and `depths` identify the two cuts. For one sample, `shape` is the shape of
+    the first cut, and `work` holds the multiply-adds of head, middle and tail."""
 
     names: tuple[str, str]
     depths: tuple[int, int]
@@ -51,14 +51,14 @@ class TryInversion(Frame, frozen=True):
 
 
 class Recovery(Frame, frozen=True):
-    """What the inversion test found. With 0 `samples` it was too weak, and the input counts as readable."""
+    """The inversion test's result. If `samples` is 0, the test was too weak, and the input counts as readable."""
 
     percent: int
     samples: int
 
 
 class TryNoise(Frame, frozen=True):
-    """With the noise of the bottleneck, or else with noise that defeats the attack."""
+    """A request to measure accuracy under the configured noise, or else under enough noise to defeat the attack."""
 
 
 class NoiseTried(Frame, frozen=True):
@@ -66,21 +66,21 @@ class NoiseTried(Frame, frozen=True):
 
 
 class RunHead(Frame, frozen=True):
-    """`narrow` is empty, or the output of the first layers if they ran on shares."""
+    """A request to run the head. `narrow` is the output of the first layers if they ran on secret shares, or empty."""
 
     tensors: bytes
     narrow: bytes
 
 
 class TailNeeds(msgspec.Struct, frozen=True):
-    """`sides` are the tail's inputs that no provider returns. If `length` is not 0, the rows beyond it are padding."""
+    """The tail's inputs that stay at the client (`sides`). If `length` is not 0, the rows beyond it are padding."""
 
     sides: bytes
     length: int
 
 
 class HeadRan(Frame, frozen=True):
-    """`sent` is the input of the middle, without any noise."""
+    """The response to `RunHead`. `sent` is the input of the middle, before any noise is added."""
 
     sent: bytes
     needs: TailNeeds
@@ -98,7 +98,7 @@ class LayerStep(msgspec.Struct, frozen=True):
 
 
 class FirstLayers(Frame, frozen=True):
-    """The last step makes the first tensor that is narrow enough for a bottleneck."""
+    """The layers to run on secret shares. They end at the first tensor that is small enough to protect with noise."""
 
     steps: tuple[LayerStep, ...]
     weights: bytes
