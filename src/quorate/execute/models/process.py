@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.execute.models.onnxruntime_session import ModelSession
 
 
-def _ran(session: ModelSession, order: RunModel) -> WarmWorkerEnded:
+def _run_model(session: ModelSession, order: RunModel) -> WarmWorkerEnded:
     from quorate.execute.models.numpy_arrays import arrays_of, packed_arrays
 
     try:
@@ -31,8 +31,8 @@ def _ran(session: ModelSession, order: RunModel) -> WarmWorkerEnded:
         output = packed_arrays(session.run(arrays_of(given)))
     except TooLarge:
         return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT)
-    except (WrongTensor, MalformedBytes) as fault:
-        log = f"quorate: the program cannot use its input: {fault.message}\n"
+    except (WrongTensor, MalformedBytes) as error:
+        log = f"quorate: the program cannot use its input: {error.message}\n"
         return WarmWorkerEnded(RunStatus.NONZERO_EXIT, log=log.encode())
     if len(output) > order.output_bytes:
         return WarmWorkerEnded(RunStatus.OUTPUT_LIMIT)
@@ -47,8 +47,8 @@ def _serve(parent: ToParent) -> None:
         from quorate.execute.models.split.worker import Splitter
 
         parent.send(frames.WorkerReady(locked_in(setup), VERSION, ""))
-    except (ImportError, QuorateError) as fault:
-        return parent.send(frames.Unfit(str(fault)))
+    except (ImportError, QuorateError) as error:
+        return parent.send(frames.Unfit(str(error)))
     billed_ns = time.process_time_ns()
     splitter = Splitter()
     while True:
@@ -62,13 +62,13 @@ def _serve(parent: ToParent) -> None:
             elif not isinstance(order, RunModel):
                 parent.send(splitter.answer(order))
             else:
-                ended = _ran(session, order)
+                ended = _run_model(session, order)
                 before_ns = billed_ns
                 billed_ns = time.process_time_ns()
                 parent.send(ended.measured(billed_ns - before_ns))
                 del ended
-        except UserError as fault:
-            parent.send(frames.refusal_of(0, fault, fault.field))
+        except UserError as error:
+            parent.send(frames.refusal_of(0, error, error.field))
         del order
 
 

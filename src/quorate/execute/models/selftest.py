@@ -33,8 +33,8 @@ async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
     """Run `lack_of_models` under a lock, so that providers that start together test only once."""
     try:
         require_packages()
-    except QuorateError as fault:
-        return str(fault)
+    except QuorateError as error:
+        return str(error)
     async with selftest_cache.turn_at(note):
         return await asyncio.to_thread(lack_of_models, settings, note)
 
@@ -47,12 +47,12 @@ def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
         tested = selftest_cache.circumstances(PACKAGES, own, settings.minimum)
         if note and selftest_cache.has_passed(note, tested):
             return ""
-        lack = _probed(settings)
-    except (QuorateError, OSError) as fault:
-        return str(fault)
-    if note and not lack:
+        problem = _probed(settings)
+    except (QuorateError, OSError) as error:
+        return str(error)
+    if note and not problem:
         selftest_cache.note_pass(note, tested)
-    return lack
+    return problem
 
 
 def _probed(settings: PoolSettings) -> str:

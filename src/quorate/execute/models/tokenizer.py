@@ -29,8 +29,8 @@ class TextReader:
         try:
             self._settings = tokenizers.Tokenizer.from_str(description)
             self.tokenizer = self._settings.compile()
-        except Exception as fault:  # the library raises no more specific type
-            raise NotAModel(f"the tokenizer cannot be read: {str(fault)[:200]}", field="tokenizer") from None
+        except Exception as error:  # the library raises no more specific type
+            raise NotAModel(f"the tokenizer cannot be read: {str(error)[:200]}", field="tokenizer") from None
 
     def tokens(self, text: str, inputs: Sequence[ModelPort]) -> Tokens:
         """Return one row for each input, padded or truncated if the model has a fixed length. Raise WrongTensor."""
@@ -40,8 +40,8 @@ class TextReader:
             raise WrongTensor("this model takes no text", field="input", limit=limit, fix="pass a .npy or .npz file")
         try:
             encoding, is_cut = self._encoding(text, (inputs[0].shape or ("?",))[-1])
-        except Exception as fault:
-            raise WrongTensor(f"the tokenizer fails on the input: {str(fault)[:200]}", field="input") from None
+        except Exception as error:
+            raise WrongTensor(f"the tokenizer fails on the input: {str(error)[:200]}", field="input") from None
         arrays = {}
         for port, field in zip(inputs, fields, strict=True):
             row = np.array(getattr(encoding, field)).astype(port.dtype)

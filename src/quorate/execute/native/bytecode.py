@@ -128,8 +128,8 @@ class Compiler(NamedTuple):
                 f"compiling a Python package to bytecode timed out ({ended.status})", field="runtime", fix="try again"
             )
         if ended.status is not RunStatus.SUCCESS:
-            said = "".join(filter(str.isprintable, ended.log[-120:].decode(errors="replace")))
-            raise InvalidField(f"it ended as {ended.status} ({said})" if said else f"it ended as {ended.status}")
+            detail = "".join(filter(str.isprintable, ended.log[-120:].decode(errors="replace")))
+            raise InvalidField(f"it ended as {ended.status} ({detail})" if detail else f"it ended as {ended.status}")
         return ended.output
 
     def _write(self, batch: list[Source], output: bytes, target: Path) -> int:

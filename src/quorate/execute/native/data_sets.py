@@ -147,8 +147,8 @@ class _PlainCopy:
                     field="data",
                     fix="use fewer or smaller data sets",
                 )
-            for place in range(len(task.workspace.data)):
-                await self._write(task, place)
+            for index in range(len(task.workspace.data)):
+                await self._write(task, index)
             await asyncio.to_thread(self._make_mount_points, task.local_files)
             await asyncio.to_thread(self._hand_over)
             self._is_whole = True
@@ -158,11 +158,11 @@ class _PlainCopy:
         async with self._filling:
             missing = [file for file in files if file not in self._copied]
             if missing and not self._has_room(sum(file.size_bytes for file in missing)):
-                said = (
+                message = (
                     f"{missing[0].source} cannot be mounted, and {self.folder.parent} has too little free space for a "
                     "copy"
                 )
-                raise TooLarge(said, field="files", fix="free some space, or let all users read the file")
+                raise TooLarge(message, field="files", fix="free some space, or let all users read the file")
             for file in missing:
                 await asyncio.to_thread(self._copy, file)
                 self._copied.add(file)
@@ -187,17 +187,17 @@ class _PlainCopy:
         shutil.copyfile(file.source, path)
         path.chmod(0o444)
 
-    async def _write(self, task: Task, place: int) -> None:
+    async def _write(self, task: Task, index: int) -> None:
         assert task.blocks is not None
         block, number = memoryview(b""), 0
-        for file in task.workspace.data[place].files:
+        for file in task.workspace.data[index].files:
             path = self.folder / file.path
             path.parent.mkdir(parents=True, exist_ok=True)
             path.unlink(missing_ok=True)  # a file left by an earlier `fill` is read-only
             with path.open("wb") as target:
                 while left := file.size_bytes - target.tell():
                     if not block:
-                        block = memoryview(await task.blocks(place, number))
+                        block = memoryview(await task.blocks(index, number))
                         number += block_count(len(block))
                     await asyncio.to_thread(target.write, block[:left])
                     block = block[left:]

@@ -35,25 +35,27 @@ class CutModel:
         self.cutter = Cutter(model, found, samples.rows[0])
         self.is_text = samples.marks is not None
         self._texts = inversion.TextSamples(samples.rows, found.inputs[0], samples.marks)
-        self.first, self.second = map(found.named, places or self._usual_places())
+        self.first, self.second = map(found.named, places or self._default_cuts())
         self.parts = self.cutter.parts(self.first, self.second)
         self.shape = self.cutter.shapes[self.first]
         if deviation and not (self._is_narrow(self.first) and self.parts.sent == [self.first]):
-            said = (
+            message = (
                 "noise cannot protect this cut, because a side input bypasses it"
                 if self._is_narrow(self.first)
                 else f"the cut has {prod(self.shape)} values, which is too many to protect with noise"
             )
             fix = "cut at a bottleneck, or omit epsilon: noise that hides more values makes a model useless"
-            raise WideBottleneck(said, field="epsilon", limit=f"{BOTTLENECK_VALUES_MAX} values, and no more", fix=fix)
+            raise WideBottleneck(
+                message, field="epsilon", limit=f"{BOTTLENECK_VALUES_MAX} values, and no more", fix=fix
+            )
         self._head = ModelSession(self.parts.head)
 
-    def _usual_places(self) -> CutPlaces:
+    def _default_cuts(self) -> CutPlaces:
         """Return the default cuts: one layer from each end. With noise, the head ends at the first bottleneck."""
         ends, last = self.crossings.ends, self.crossings.layers - 1
         if last < 2:
-            said = f"the model has {last + 1} layers, and each of three parts needs one"
-            raise BadCut(said, field="cut", fix="specify two tensors with --cut, or run the whole model")
+            message = f"the model has {last + 1} layers, and each of three parts needs one"
+            raise BadCut(message, field="cut", fix="specify two tensors with --cut, or run the whole model")
         narrow = (depth for depth in ends if depth < last and self._deviation and self._is_narrow(ends[depth]))
         return next(narrow, 1), last
 
@@ -71,10 +73,10 @@ class CutModel:
         """Return the middle's input before noise, and the tail's needs. `narrow` is the result from shares, if any."""
         for name in () if self.is_text else self.crossings.inputs:
             if (shape := given[name].shape)[1:] != (tested := self._samples[0][name].shape)[1:]:
-                said = f"{name} is {list(shape)}, and the cut was tested with {list(tested)}"
-                raise WrongTensor(said, field="input", fix="pass samples that have the shape of this input")
+                message = f"{name} is {list(shape)}, and the cut was tested with {list(tested)}"
+                raise WrongTensor(message, field="input", fix="pass samples that have the shape of this input")
         sent, needs = self._unpadded(given, self._after_shares(narrow) if narrow else self._head.run(given))
-        return self._padded(sent, needs) if self._bears_padding else (sent, needs)
+        return self._padded(sent, needs) if self._allows_padding else (sent, needs)
 
     def _after_shares(self, narrow: NamedArrays) -> dict[str, Any]:
         if self.parts.held:
@@ -105,7 +107,7 @@ class CutModel:
         return self.is_text and len(shape) > len(ids) and shape[: len(ids)] == ids
 
     @cached_property
-    def _bears_padding(self) -> bool:
+    def _allows_padding(self) -> bool:
         """Return whether the middle ignores masked padding rows, which only a trial run can show."""
         if self._has_word_rows(self.first) and not set(self.crossings.masks).isdisjoint(self.parts.sent):
             sample = max(self._samples, key=lambda text: -text[self._texts.ids].size % BUCKET)
@@ -156,11 +158,11 @@ class CutModel:
     def percent_kept(self) -> int:
         """Return the percentage of the variance of the model's first output that survives the noise. At 0, a constant
         output would be just as good."""
-        dice, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
+        rng, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
         clean, noisy = list[Any](), list[Any]()
         for sample in self._samples[:ANSWERS_COMPARED]:
             (sent, needs), seen = self._unpadded(sample, self._head.run(sample)), self._seen(sample)
-            blurred = (seen + deviation * dice.standard_normal(seen.shape)).astype(seen.dtype)
+            blurred = (seen + deviation * rng.standard_normal(seen.shape)).astype(seen.dtype)
             for answers, given in ((clean, sent), (noisy, sent | {self.first: blurred})):
                 answer = self._answer(given, needs)
                 answers.append(answer.reshape(-1, clean[0].shape[1] if clean else answer.shape[-1]).astype(np.float64))

@@ -56,18 +56,18 @@ class Crossings:
                 path.append(node)
         live = set(self.inputs) & last_read.keys()
         self.layers = 0
-        weighs = False
+        has_weights = False
         attends = False
         is_open = False
         for left, node in reversed(list(enumerate(path))):
             if node.op_type in PRODUCTS:
                 mixes = sum(name in self.carrying for name in node.input) > 1
-                weighs, attends = weighs or not mixes, attends or mixes
+                has_weights, attends = has_weights or not mixes, attends or mixes
             live = {name for name in (*live, *node.output) if last_read.get(name, left) < left}
             if len(live) == 1 or not left:
-                if weighs:
+                if has_weights:
                     self.layers, is_open = self.layers + (not is_open), attends
-                weighs = attends = False
+                has_weights = attends = False
                 yield from ((name, self.layers) for name in live if name not in self.outputs)
 
     def named(self, place: int | str) -> str:
@@ -79,15 +79,19 @@ class Crossings:
             else "run the whole model, because it cannot be cut anywhere"
         )
         if isinstance(place, int) and place not in depths:
-            said = f"the model has {self.layers} layers, and both ends must keep a part: it has no cut at depth {place}"
-            raise BadCut(said, field="cut", fix=fix)
+            message = (
+                f"the model has {self.layers} layers, and both ends must keep a part: it has no cut at depth {place}"
+            )
+            raise BadCut(message, field="cut", fix=fix)
         if isinstance(place, int):
             return self.ends[place]
         if place in self.depths:
             return place
-        why = "does not separate the graph: another path goes around it" if place in self.carrying else "is no tensor"
+        reason = (
+            "does not separate the graph: another path goes around it" if place in self.carrying else "is no tensor"
+        )
         if place in (*self.inputs, *self.outputs):
-            why = "is an input or output of the model, which the provider must not get"
-        elif why == "is no tensor":
-            why += " that depends on the input"
-        raise BadCut(f"{place[:80]!r} {why}", field="cut", fix=fix)
+            reason = "is an input or output of the model, which the provider must not get"
+        elif reason == "is no tensor":
+            reason += " that depends on the input"
+        raise BadCut(f"{place[:80]!r} {reason}", field="cut", fix=fix)

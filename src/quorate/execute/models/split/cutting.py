@@ -80,7 +80,7 @@ class Cutter:
         """Return the nodes from the inputs to `end` as plain data, with only their scalar numeric attributes."""
         steps, weights = [], {tensor.name: tensor for tensor in self.model.graph.initializer}
         for node in self._stretch(self.crossings.inputs, [end]).nodes:
-            given = {one.name: onnx.helper.get_attribute_value(one) for one in node.attribute}
+            given = {item.name: onnx.helper.get_attribute_value(item) for item in node.attribute}
             numbers = {name: value for name, value in given.items() if isinstance(value, int | float)}
             steps.append(LayerStep(node.op_type, tuple(filter(None, node.input)), node.output[0], numbers))
         used = [name for step in steps for name in step.inputs if name in weights]
@@ -159,11 +159,11 @@ def _types(model: Any) -> dict[str, int]:
     graph, make = model.graph, onnx.helper.make_tensor_value_info
     small = [tensor for tensor in graph.initializer if prod(tensor.dims) <= SMALL_VALUES]
     known = {value.name for value in (*graph.input, *small)}
-    large = [make(one.name, one.data_type, one.dims) for one in graph.initializer if one.name not in known]
+    large = [make(item.name, item.data_type, item.dims) for item in graph.initializer if item.name not in known]
     light = onnx.helper.make_graph(graph.node, "light", [*graph.input, *large], graph.output, small)
     made = onnx.helper.make_model(light, opset_imports=model.opset_import, functions=model.functions)
     return {
-        one.name: one.type.tensor_type.elem_type for one in onnx.shape_inference.infer_shapes(made).graph.value_info
+        item.name: item.type.tensor_type.elem_type for item in onnx.shape_inference.infer_shapes(made).graph.value_info
     }
 
 

@@ -61,11 +61,11 @@ class TextSamples(NamedTuple):
 
     def made_up(self, count: int, words: Any) -> list[NamedArrays]:
         """Return texts with the lengths of the samples, made of tokens drawn at random from `words`."""
-        dice, texts = np.random.default_rng(0), list[NamedArrays]()
+        rng, texts = np.random.default_rng(0), list[NamedArrays]()
         for number in range(count):
             like = self.samples[number % len(self.samples)]
             ids = like[self.ids].copy()
-            ids.ravel()[self.places(like)] = dice.choice(words, len(self.words(like)))
+            ids.ravel()[self.places(like)] = rng.choice(words, len(self.words(like)))
             texts.append({**like, self.ids: ids})
         return texts
 
@@ -104,42 +104,42 @@ def on_all_words(texts: TextSamples, seen: Seen) -> Attack:
         return float(found / max(1, truth.sum()))
 
     blind = recall([bags.mean(0)] * len(truth))
-    learnt, scored = (np.array([_some(seen(text)) for text in some]) for some in (known, others))
+    learnt, scored = (np.array([_subsample(seen(text)) for text in some]) for some in (known, others))
     return Attack(learnt, bags.astype(np.float32), scored, lambda guesses: (recall(guesses) - blind) / (1.001 - blind))
 
 
 def on_arrays(samples: Sequence[NamedArrays], seen: Seen, inputs: Sequence[str]) -> Attack:
     """Attack a cut of arrays: predict their values, and also their spectrum, which suffices to understand speech. The
     score is the fraction of the variance explained, for the better of the two."""
-    dice = np.random.default_rng(0)
+    rng = np.random.default_rng(0)
     known = list(samples[::2])
     others = samples[1::2]
 
     def varied(array: Any) -> Any:
-        moved = np.roll(array, dice.integers(array.shape[-1]), -1)
-        return moved + (dice.uniform(0, 0.5) * array.std() * dice.standard_normal(array.shape)).astype(array.dtype)
+        moved = np.roll(array, rng.integers(array.shape[-1]), -1)
+        return moved + (rng.uniform(0, 0.5) * array.std() * rng.standard_normal(array.shape)).astype(array.dtype)
 
     def answer(sample: NamedArrays) -> Any:
         spectra = [np.abs(np.fft.rfft(sample[name].astype(np.float32))).ravel() for name in inputs]
         numbers = [sample[name].ravel() for name in inputs]
-        return np.concatenate([_some(np.concatenate(numbers)), _some(np.concatenate(spectra))])
+        return np.concatenate([_subsample(np.concatenate(numbers)), _subsample(np.concatenate(spectra))])
 
     learnt, answers = [], []
-    for number in range(max(512, len(known), 4 * len(_some(seen(known[0]))))):
+    for number in range(max(512, len(known), 4 * len(_subsample(seen(known[0]))))):
         like = known[number % len(known)]
         floats = [name for name in inputs if like[name].dtype.kind == "f" and number >= len(known)]
         sample = {**like, **{name: varied(like[name]) for name in floats}}
-        learnt.append(_some(seen(sample)))
+        learnt.append(_subsample(seen(sample)))
         answers.append(answer(sample))
     truth = np.array([answer(sample) for sample in others])
     blind = truth - np.mean(answers[: len(known)], 0)
-    numbers = len(_some(np.concatenate([known[0][name].ravel() for name in inputs])))
+    numbers = len(_subsample(np.concatenate([known[0][name].ravel() for name in inputs])))
 
     def score(guesses: Any) -> float:
         halves = (np.s_[:, :numbers], np.s_[:, numbers:])
         return max(explained((truth - guesses)[half], blind[half]) for half in halves)
 
-    return Attack(np.array(learnt), np.array(answers), np.array([_some(seen(one)) for one in others]), score)
+    return Attack(np.array(learnt), np.array(answers), np.array([_subsample(seen(item)) for item in others]), score)
 
 
 def explained(errors: Any, blind_errors: Any) -> float:
@@ -148,6 +148,6 @@ def explained(errors: Any, blind_errors: Any) -> float:
     return 1 - float(np.square(errors).sum()) / blind if blind else 1.0
 
 
-def _some(array: Any) -> Any:
+def _subsample(array: Any) -> Any:
     flat = np.nan_to_num(array.ravel().astype(np.float32))
     return flat if flat.size <= VALUES_MAX else flat[np.linspace(0, flat.size - 1, VALUES_MAX).astype(int)]

@@ -42,16 +42,16 @@ def samples_of(order: CutModelAt, outline: ModelOutline) -> Samples:
         reader = TextReader(tokenizer)
         rows = [reader.tokens(line, ports).arrays for line in enough(lines)]
         return Samples(rows, reader.tokens("", ports).arrays[ports[0].name].ravel(), not given)
-    except UserError as fault:
-        fault.field = "samples" if fault.field == "input" else fault.field
+    except UserError as error:
+        error.field = "samples" if error.field == "input" else error.field
         raise
 
 
 def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:
     """Return built-in samples: random fields, some smooth and some rough, that resemble pictures and sounds."""
-    dice, made = np.random.default_rng(0), {}
+    rng, made = np.random.default_rng(0), {}
     for port in ports:
-        shape = _one(port)
+        shape = _sample_shape(port)
         if shape is None or not port.dtype.startswith("float"):
             fix = "pass real inputs: --samples FILE.npy, with one in each row"
             raise InvalidField(
@@ -60,10 +60,10 @@ def own_arrays(ports: Sequence[ModelPort]) -> dict[str, Any]:
                 field="samples",
                 fix=fix,
             )
-        rough = smooth = dice.standard_normal((OWN_ARRAYS, *shape), np.float32)
+        rough = smooth = rng.standard_normal((OWN_ARRAYS, *shape), np.float32)
         for axis in range(-min(2, len(shape)), 0):
             smooth = smooth.cumsum(axis) / shape[axis] ** 0.5
-        share = dice.uniform(size=(OWN_ARRAYS, *[1] * len(shape)))
+        share = rng.uniform(size=(OWN_ARRAYS, *[1] * len(shape)))
         made[port.name] = share * rough + (1 - share) * smooth
     return made
 
@@ -73,10 +73,10 @@ def rows_of(arrays: Mapping[str, Any], ports: Sequence[ModelPort]) -> list[Named
     columns = {}
     for port in ports:
         array = arrays.get(port.name, np.zeros(0))
-        shape = _one(port) or (1, *array.shape[1:])
+        shape = _sample_shape(port) or (1, *array.shape[1:])
         if not array.ndim or not array.size or prod(array.shape[1:]) != prod(shape) or not port.fits(shape):
-            said = f"the samples for {port.name} have the shape {list(array.shape)}, which does not fit the model"
-            raise InvalidField(said, field="samples", limit=f"rows of {port}", fix="put one input into each row")
+            message = f"the samples for {port.name} have the shape {list(array.shape)}, which does not fit the model"
+            raise InvalidField(message, field="samples", limit=f"rows of {port}", fix="put one input into each row")
         columns[port.name] = array.astype(port.dtype).reshape(-1, *shape)
     return [dict(zip(columns, row, strict=True)) for row in enough(list(zip(*columns.values(), strict=False)))]
 
@@ -93,7 +93,7 @@ def enough(samples: Sequence[Any]) -> Sequence[Any]:
     return samples[:SAMPLES_MAX]
 
 
-def _one(port: ModelPort) -> tuple[int, ...] | None:
+def _sample_shape(port: ModelPort) -> tuple[int, ...] | None:
     """Return the shape of one sample, or None if it is not fixed. A variable first axis is taken as batch size 1."""
     if not port.shape:
         return None
