@@ -1,4 +1,4 @@
-"""Notes the jobs of a `map` until it has ended, so that the same `map` after Ctrl-C or a kill finds them again."""
+"""Records the jobs of an unfinished `map`, so that the same `map` can resume them after Ctrl-C or a kill."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ KEPT_S = 7 * 24 * 3_600
 
 
 class JournalEntry(msgspec.Struct, frozen=True):
-    """`part` is a digest of code, files and calls. Its job has the client key `key`, and so many `chunks`: 0 if each
-    call is an element. It `is_shrunk` if low credits have cut its fuel. With `--each`, a part is one file,
-    and `element` is its place in the job."""
+    """One submitted job. `part` is a digest of its code, files and calls, and `key` is its idempotency key. `chunks`
+    counts its groups of calls, and is 0 if each call is an array element. `is_shrunk` is set if a low balance reduced
+    its fuel. With `--each`, a part is one file, and `element` is that file's index in the job."""
 
     part: str
     key: str
@@ -38,10 +38,10 @@ _Entry = TypeVar("_Entry", bound=_OfPart)
 
 
 class Journal(Generic[_Entry]):
-    """A file with a line for each entry. `earlier` has the last entry of each part that an earlier run has written.
+    """An append-only file with one line per entry. `earlier` has the last entry of each part from earlier runs.
 
-    Journals in the same directory are removed if nobody has written to them for `kept_s`. Unless the journal
-    `is_shared`, it reads as empty while another process writes to it: an equal map keeps its jobs to itself.
+    Opening it deletes the journals in its directory that are unchanged for `kept_s`. Unless `is_shared` is set, it
+    reads as empty while another process writes to it, so that two equal maps running at once do not share jobs.
     """
 
     def __init__(self, path: Path, entry_type: type[_Entry], kept_s: int, *, is_shared: bool = False) -> None:
@@ -54,7 +54,7 @@ class Journal(Generic[_Entry]):
                 if other.stat().st_mtime < time.time() - kept_s:
                     other.unlink()
         for line in self._read_lines(is_shared=is_shared):
-            with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # a kill may cut a line
+            with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):  # a kill may truncate a line
                 entry = msgspec.json.decode(line, type=entry_type)
                 self.earlier[entry.part] = entry
 
@@ -69,7 +69,7 @@ class Journal(Generic[_Entry]):
 
     @contextlib.contextmanager
     def writing(self) -> Iterator[None]:
-        """Entries reach the disk only within this."""
+        """Open the file for appending. Entries that are added outside this context are buffered until it is entered."""
         import fcntl
 
         try:
@@ -99,7 +99,7 @@ class Journal(Generic[_Entry]):
 
 
 class MapJournal(Journal[JournalEntry]):
-    """The jobs that were submitted."""
+    """The journal of the jobs that a map has submitted."""
 
     def __init__(self, path: Path, *, is_shared: bool = False) -> None:
         super().__init__(path, JournalEntry, KEPT_S, is_shared=is_shared)

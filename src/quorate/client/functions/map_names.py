@@ -1,8 +1,8 @@
-"""Names the journal of a `map` and its parts, so that an unfinished map finds its jobs again, also after an upgrade.
+"""Names the journal and the parts of a `map`, so that an unfinished map finds its jobs again, even after an upgrade.
 
-The names cover what the user has given, and none of Quorate's own code. Those of release 0.3.0 also covered the text of
-its starter, its package `quorate` for jobs, and all of its options. `release_0_3_0.json.xz` keeps these, so that such
-names can still be computed. That file must never change.
+A name is a digest of the user's code and data, without Quorate's own code. In release 0.3.0 it also covered the starter
+(the job's startup script), the package `quorate` inside jobs, and all options. `release_0_3_0.json.xz` stores these, so
+that the old names can still be computed. That file must never change.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ class _ReleasedStarter(msgspec.Struct):
 
 
 class _Release(msgspec.Struct):
-    """`guest` has the files of the package `quorate` in a job, and `options` the fields of `FunctionOptions`."""
+    """Data of release 0.3.0: `guest` has the job's `quorate` package, and `options` the `FunctionOptions` fields."""
 
     webassembly: _ReleasedStarter
     native: _ReleasedStarter
@@ -72,8 +72,8 @@ def released_part_names(program: Digest, workspace: Workspace, places: Sequence[
 
 
 def released_workspaces(workspace: Workspace) -> Iterator[Workspace]:
-    """Yield the workspace with the starter and the package `quorate` of release 0.3.0, once for each form of that
-    starter. A draft whose lane is still open has neither, and stays as it is."""
+    """Yield the workspace with the starter and the package `quorate` of release 0.3.0, once for each compressed form of
+    that starter. A workspace whose runtime is not chosen yet has neither, and is yielded unchanged."""
     files = {file.path: file.content for file in workspace.files if not file.path.startswith(GUEST_PACKAGE)}
     if STARTER not in files:
         yield workspace
@@ -98,21 +98,21 @@ def _released_journal_names(given: RunInput, calls: Sequence[bytes], options: Fu
 
 
 def _chosen_options(options: FunctionOptions) -> dict[str, str]:
-    """Options at their defaults are left out, so that a later release can add more."""
+    """Return the options that differ from their defaults, so that new options in later releases change no name."""
     defaults = msgspec.structs.asdict(FunctionOptions())
     given = sorted(msgspec.structs.asdict(options).items())
     return {name: ascii(value) for name, value in given if value != defaults[name]}
 
 
 def _without_own_code(workspace: Workspace) -> Workspace:
-    """The settings of the starter stay, because seed, time zone and folders can change a result."""
+    """Remove Quorate's own code, but keep its settings, because seed, time zone and directories affect results."""
     files = []
     for file in workspace.files:
         if file.path == STARTER:
             settings = starter_settings(file.content)
             kept = [(name, settings[name]) for name in _RELEASED_SETTINGS if name not in _SETTINGS_OF_THE_RELEASE]
             files.append(RunFile(STARTER, ascii(kept).encode()))
-        elif file.path == SETTINGS_FILE:  # its seed may be fresh; the user's own is in the name of the journal
+        elif file.path == SETTINGS_FILE:  # the seed may be random; a user's seed is in the journal's name
             unseeded = msgspec.structs.replace(decode(file.content, RunSettings), seed=bytes(32))
             files.append(RunFile(SETTINGS_FILE, encode(unseeded)))
         elif not file.path.startswith(GUEST_PACKAGE):
@@ -122,7 +122,7 @@ def _without_own_code(workspace: Workspace) -> Workspace:
 
 @cache
 def _compressed_forms(packed: str) -> tuple[str, ...]:
-    """Release 0.3.0 used the zlib of the user's machine. Another one, such as zlib-ng, writes other bytes."""
+    """Return `packed` as stored and as the local zlib compresses it, because release 0.3.0 used the local zlib."""
     local = base64.b64encode(zlib.compress(zlib.decompress(base64.b64decode(packed)))).decode()
     return tuple(dict.fromkeys((packed, local)))
 

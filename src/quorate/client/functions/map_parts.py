@@ -1,8 +1,8 @@
-"""Runs the calls of a function in parts. A part is one job with a cohort of its own, and its elements may be chunks.
+"""Runs the calls of a `map` in parts. A part is one job, whose array elements are calls or chunks (groups of calls).
 
-Nobody knows beforehand what a call costs. So a part has a chunk for each slot of a provider, which is the fewest that
-keep it busy, and each cohort gets two parts: one runs while the other is sent or voted on. The providers of a local
-network share their cores, so fewer chunks may keep them busy.
+The cost of a call is unknown in advance, so a part has one chunk for each slot of a provider, the fewest that keep it
+busy. Each cohort gets two parts: one runs while the other is sent or voted on. The providers of a local network share
+their cores, so they may need fewer chunks.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ PART_CALLS = 2_048
 CHUNKS_MAX = 256
 FEW_CALLS = 50
 SPLIT_INTO = 8
-"""So many chunks replace one that has died whole."""
+"""A chunk that failed without any result is retried as this many chunks."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -61,7 +61,7 @@ OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
 
 
 def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
-    """What one job can hold stays one job, unless the user has `asked` for parts."""
+    """Split the call indexes into parts. Calls that fit into one job stay together unless parts were `asked` for."""
     calls = len(places)
     most = ELEMENTS_MAX if asked or calls <= ELEMENTS_MAX else PART_CALLS
     count = min(calls, max(asked or 1, -(-calls // most)))
@@ -69,8 +69,8 @@ def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
 
 
 class MapParts(PartWindow[StartedCalls, CallRuns]):
-    """Gives the runs of each part to `on_runs`, and appends each job to `jobs`. `lost` has the error of each call whose
-    job gave no result. Between two steps it holds no connection, thread or lock."""
+    """Runs a map's parts, passes their results to `on_runs`, and appends their job ids to `jobs`. `lost` has the error
+    of each call whose job gave no result. Between steps it holds no connection, thread or lock."""
 
     def __init__(
         self, calls: PackedCalls, places: Sequence[int], options: FunctionOptions, jobs: list[str], on_runs: OnRuns
@@ -97,15 +97,15 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return self._drafts.options
 
     def begin(self) -> None:
-        """A single job that nobody waits for is in no journal: the program may have meant to leave it behind."""
+        """Submit the first parts. A lone job that is not awaited is not journaled, as it may be left on purpose."""
         if self.options.here:
             return
         with connect(self.options.home) as compute:
             if self._calls.is_map:
-                with contextlib.suppress(errors.UserError):  # a token may lack the scope
+                with contextlib.suppress(errors.UserError):  # the API token may not allow this query
                     self._observe_providers(compute)
             is_noted = self.has_parts or self._calls.is_awaited
-            if self._calls.is_map and os.name == "posix":  # client keys need its locks
+            if self._calls.is_map and os.name == "posix":  # idempotency keys need POSIX file locks
                 sources = self._drafts.sources()
                 self._open_journal(compute, sources)
                 is_noted = is_noted or not fits_one_job(sources, self._calls.inputs)
@@ -119,7 +119,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             self._shared_cores = os.cpu_count() or 0
 
     def _open_journal(self, compute: Quorate, sources: bytes) -> None:
-        """Only a job that can still give a result is taken up, and binds the map to its lane."""
+        """Find the journal's jobs that can still give a result. The map resumes them and keeps their runtime."""
         keyring = keyring_of(home_folder(self.options.home or ""))
         self._journal = MapJournal(find_journal(keyring.folder / "maps", sources, self._calls.inputs, self.options))
         for entry in self._journal.earlier.values():
@@ -128,7 +128,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
                 self._drafts.is_native = entry.is_native
 
     def step(self, timeout_s: float | None, began_s: float) -> None:
-        """Waits until one more part has ended, and starts the next ones."""
+        """Wait until one more part has ended, and start the next ones."""
         if self.options.here:
             self._step_here()
             return
@@ -144,7 +144,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             self._start_some(compute)
 
     def finish(self) -> None:
-        """The same map runs anew after this, unless only some of its parts were lost."""
+        """Delete the journal, so that the same map runs afresh. Keep it if some parts were lost and others ended."""
         if self._journal and not (self.lost and self.ended_calls):
             self._journal.remove()
 
@@ -171,7 +171,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
     # Starting ---------------------------------------------------------------------------------------------------------
 
     def _next(self, compute: Quorate | None) -> tuple[Part, EmptyDraft, list[bytes]]:
-        """The first waiting part. It is halved until a job has room for its arguments."""
+        """Return the first waiting part with its draft and calls, halving it until its arguments fit into a job."""
         slots = min(CHUNKS_MAX, median_high(self._slots or [slots_default()]))
         while True:
             part = self._waiting[0]
@@ -194,8 +194,8 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             self.has_parts = True
 
     def _fit_shared_cores(self, compute: Quorate | None, part: Part, empty: EmptyDraft) -> EmptyDraft:
-        """Return a draft with fewer chunks if its cohort would run more of them than it has cores. Each would pay for
-        a start, which takes as long as over 100 small calls."""
+        """Return a draft with fewer chunks if the cohort would run more chunks than there are cores. Each chunk has a
+        startup cost, which takes longer than 100 small calls."""
         if not self._shared_cores or empty.quote is None or empty.quote.error:
             return empty
         # In these cases a program could notice the change: in the limits of a call, or in the state that calls share.
@@ -204,7 +204,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         chunks = -(-self._shared_cores // max(1, empty.quote.replicas))
         if chunks >= empty.chunks or part.chunks_min > CHUNKS_MIN:
             return empty
-        with contextlib.suppress(errors.UserError):  # a network's caps hold for each chunk, so a larger one may not fit
+        with contextlib.suppress(errors.UserError):  # a larger chunk may exceed the network's caps
             fewer = self._drafts.empty(compute, len(part.places), chunks, self._budget_share())
             keeps_fuel = fewer.draft.limits.fuel >= empty.draft.limits.fuel * empty.chunks // chunks
             if fewer.chunks and (self.options.limits.fuel or keeps_fuel):
@@ -212,13 +212,13 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return empty
 
     def _budget_share(self) -> int | None:
-        """What is paid and what is held never exceed the user's budget."""
+        """Return the next part's budget, such that paid and held credits together stay within the user's budget."""
         if self.options.budget is None:
             return None
         return max(1, (self.options.budget - self._sum_bound_micro()) // len(self._waiting))
 
     def _start(self, compute: Quorate) -> StartedCalls | None:
-        """None if the part should wait for the credits that others hold."""
+        """Submit or resume the next part. Return None if it should wait for credits that running parts hold."""
         part, empty, calls = self._next(compute)
         draft, quote, chunks = empty
         assert quote is not None
@@ -238,7 +238,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return StartedCalls(part, draft, job, options=self.options, chunks=chunks)
 
     def _name_in_journal(self, empty: EmptyDraft, part: Part) -> str:
-        """A job that release 0.3.0 has sent is noted under another name."""
+        """Return the part's name in the journal, which is the old name if release 0.3.0 submitted its job."""
         program, workspace = empty.code
         name = name_part(program, workspace, part.places, part.chunks_min)
         if name in self._resumable or not self._resumable:
@@ -285,11 +285,11 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
 
     def _keep(self, started: StartedCalls, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
-        """Returns what has to run again."""
+        """Pass the part's results to `on_runs`, and return the parts that must run again."""
         if started.resumed and started.resumed.is_shrunk:  # the user may have more credits now
             runs = {place: run for place, run in runs.items() if run.element.status != "out_of_fuel"}
         record = RunRecord(started.draft.origin, [run.element for run in runs.values()])
-        if started.options != self.options and record.unsent():  # another part has asked for files meanwhile
+        if started.options != self.options and record.unsent():  # another part has added files meanwhile
             return [started.part]
         try:
             record.require_complete(started.draft.on_unsent)
@@ -309,7 +309,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
 
 
 def _runs(started: StartedCalls, elements: Sequence[Element], logs: Sequence[bytes]) -> tuple[dict[int, CallRun], int]:
-    """The runs of the calls that were reached, in order, and how many chunks have died whole."""
+    """Return the runs of the calls that were executed, by index, and the number of chunks without any result."""
     places, chunks = started.part.places, started.chunks
     if not len(elements) == len(logs) == (chunks or len(places)):
         raise errors.MalformedBytes(

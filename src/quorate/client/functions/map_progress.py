@@ -1,4 +1,4 @@
-"""Shows on standard error how far a `map` is."""
+"""Shows the progress of a `map` on standard error."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ TERMINAL_S, LOG_S = 1.0, 10.0
 
 
 class MapProgress:
-    """A terminal has one line that changes. A log or a notebook gets a line now and then, if the map has parts."""
+    """Updates one line on a terminal. Elsewhere it prints a line periodically, and only if the map has parts."""
 
     def __init__(self, name: str, calls: int, *, has_parts: bool, unit: str = "calls") -> None:
         self._unit = unit

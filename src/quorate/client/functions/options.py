@@ -1,4 +1,4 @@
-"""The options of `@quorate.job`. They mean what the options of `quorate run` mean."""
+"""The options of `@quorate.job`, which have the same meaning as those of `quorate run`."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
     receipts: str | None = None
 
     def changed(self, options: Mapping[str, object]) -> FunctionOptions:
-        """Raises InvalidField for an option that does not exist or has another type."""
+        """Return a copy with these options changed. Raises InvalidField for an unknown option or a wrong type."""
         types, checked = {field.name: field.type for field in msgspec.structs.fields(self)}, {}
         for name, value in options.items():
             if name not in types:

@@ -1,4 +1,4 @@
-"""Reads how one call of a function ended. Providers made these bytes, so they are data and nothing else."""
+"""Decodes the outcome of one function call. The bytes come from untrusted providers, so they are never executed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _MORE_MEMORY = "increase memory_mib=, or work in parts"
 MORE_OUTPUT_HERE = (
     "write less, or make a single call with memory_mib=8192: above 4096, its files may fill the free disk space"
 )
-"""Only such a limit, or a large input, gives a function the edition of the native runtime that has large results."""
+"""A function gets the native edition that supports large results only with such a limit, or with a large input."""
 _LIMITS = {
     "out_of_fuel": ("ran out of fuel", "increase fuel= or hours="),
     "wall_clock": ("ran out of time", "increase hours="),
@@ -29,7 +29,7 @@ _LIMITS = {
 }
 _NATIVE_LIMITS = _LIMITS | {"out_of_fuel": ("used up its processor time", "increase hours= or budget=")}
 _NOT_MIRRORED = (StopIteration, StopAsyncIteration, SyntaxError, UnicodeError, BaseExceptionGroup)
-"""These would end a loop of the caller in silence, or need more than a message."""
+"""Never used as a base of FunctionFailed: they would silently end the caller's loop, or need more than a message."""
 _CONTROL = re.compile(rf"{CONTROLS}|[\ud800-\udfff]")  # surrogates cannot be printed
 
 
@@ -48,7 +48,7 @@ class FunctionFailed(JobFailed):
 
 
 class FunctionEnd(NamedTuple):
-    """The value or the error of a call, the text of its two streams, and its files."""
+    """The outcome of a call: its value or error, its standard output and standard error, and its files."""
 
     value: Any
     error: FunctionFailed | None
@@ -117,10 +117,10 @@ def _raised(name: str, told: object, is_native: bool) -> FunctionFailed:
 
 @cache
 def _also(family: type[Exception]) -> type[FunctionFailed]:
-    """So `except KeyError` works around a job as it does around the plain function."""
+    """Return a FunctionFailed class that also inherits from `family`, so that `except KeyError` works for a job."""
     return type(FunctionFailed.__name__, (FunctionFailed, family), {"__module__": "quorate"})
 
 
 def _harmless(text: str) -> str:
-    """Without the characters with which text gives orders to a terminal."""
+    """Replace terminal control characters and surrogates with U+FFFD."""
     return _CONTROL.sub("\ufffd", text)

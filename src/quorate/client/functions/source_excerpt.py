@@ -1,7 +1,7 @@
-"""Cuts out of a module what one function needs. Nothing else of the module travels, or runs again in the job.
+"""Extracts the source that one function needs from its module. The rest of the module is neither sent nor run.
 
-Each name that the function uses is looked up in the running program. A plain value travels as it is now. For anything
-else, the statement that made it travels, on its own line number, and its names are looked up in turn.
+Each name that the function uses is looked up in the running program. A plain value is sent as it is now. For any other
+value, the statement that created it is sent, on its original line number, and its names are looked up in turn.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _STATELESS = (type, re.Pattern, logging.Logger)
 
 
 class FunctionSource(NamedTuple):
-    """The source around a function: the name of its file, its text, and the folder that its imports start from."""
+    """The source around a function: its file's name and text, and the root directory of its imports."""
 
     name: str
     text: str
@@ -38,7 +38,7 @@ class FunctionSource(NamedTuple):
 
 
 def origin_of(function: Callable[..., object]) -> FunctionSource:
-    """Reads the source now, because the file may be edited while the program runs."""
+    """Read the function's source now, because the file may be edited while the program runs."""
     inner = inspect.unwrap(function)
     name = getattr(inner, "__qualname__", type(inner).__name__)
     waits = inspect.iscoroutinefunction(inner) or inspect.isgeneratorfunction(inner)
@@ -74,9 +74,11 @@ def excerpt_of(
     classes: Mapping[str, type] | None = None,
     further: Sequence[Any] = (),
 ) -> Excerpt:
-    """Leaves `decorator` out, and takes the `classes` of the arguments along, by the names with which they travel.
-    `further` has functions, classes and modules that the job needs although the function does not name them.
-    Raises InvalidField for a name whose value can neither travel nor be made again."""
+    """Return the source and values that `function` needs, without `decorator`. Also include the arguments' `classes`
+    (by serialized name), and `further` functions, classes and modules that the function does not name.
+
+    Raises InvalidField for a name whose value can be neither sent nor recreated.
+    """
     described: list[str] = []
     while True:
         try:
@@ -86,7 +88,7 @@ def excerpt_of(
 
 
 class _NotMadeAgain(Exception):
-    """No statement makes the instance with this name as it is now. So it travels by its attributes."""
+    """No statement recreates the named instance in its current state, so its attributes must be sent instead."""
 
 
 class _Cutter:
@@ -113,7 +115,7 @@ class _Cutter:
                 fix="define the function in a file",
             )
         node: Any = self._maker(named, self._function)
-        # Our decorator, its options and the decorators above it do their work at the client.
+        # Drop our decorator and the decorators above it, because they apply only at the client.
         ours = [place for place, above in enumerate(node.decorator_list) if self._meaning(above) is decorator]
         del node.decorator_list[: max(ours, default=-1) + 1]
         self._seen[name] = self._function
@@ -130,7 +132,7 @@ class _Cutter:
         )
 
     def _include_further(self, value: Any) -> str:
-        """Take the statement that defines the value, or return the lines that import or define it."""
+        """Include the statement that defines the value, or return the lines that import or define it."""
         names = self._function.__globals__
         module = value.__name__ if inspect.ismodule(value) else value.__module__
         if inspect.isfunction(value) and value.__globals__ is names and names.get(value.__name__) is not value:
@@ -144,11 +146,11 @@ class _Cutter:
         return ""
 
     def _copy_function(self, function: Any) -> str:
-        """Return the definition of a lambda or an inner function under a new name. Its defaults travel as values."""
+        """Return a renamed definition of a lambda or an inner function. Its defaults are sent separately as values."""
         code = function.__code__
         nodes = [each for each in ast.walk(self._tree) if isinstance(each, ast.Lambda | ast.FunctionDef)]
         nodes = [each for each in nodes if getattr(each, "name", "<lambda>") == code.co_name]
-        if Path(code.co_filename).name == self._origin.name:  # the cells of a notebook count their own lines
+        if Path(code.co_filename).name == self._origin.name:  # not for a notebook, whose cells each start at line 1
             nodes = [each for each in nodes if _place(each)[0] == code.co_firstlineno]
         if len(nodes) != 1:
             raise InvalidField(f"the definition of {code.co_name} was not found", field=self._function.__name__)
@@ -170,7 +172,7 @@ class _Cutter:
         return text
 
     def _include_class(self, name: str, kind: type, node: ast.stmt) -> str:
-        """Takes the statement that makes the class of an argument, or returns the line that imports its module."""
+        """Include the statement that defines an argument's class, or return the line that imports its module."""
         module, _, path = name.partition(":")
         outer, *inner = path.split(".")
         if module:
@@ -215,7 +217,7 @@ class _Cutter:
         return self._function.__globals__.get(node.id) if isinstance(node, ast.Name) else None
 
     def _maker(self, candidates: Iterable[ast.stmt], value: object) -> ast.stmt:
-        """The statement that made `value`: the one on the line of its code, or else the last."""
+        """Return the statement that created `value`: the candidate on the first line of its code, or else the last."""
         code = getattr(_unwrapped(value), "__code__", None)
         line = code.co_firstlineno if code and Path(code.co_filename).name == self._origin.name else 0
         return max(candidates, key=lambda node: (_place(node)[0] == line, _place(node)))
@@ -235,7 +237,7 @@ class _Cutter:
                 self._need(name, module[name], self._module)
 
     def _around(self, node: ast.AST) -> list[ast.stmt]:
-        """The statements of the functions that contain `node`."""
+        """Return the statements of the functions that enclose `node`."""
         outer = (each for each in ast.walk(self._tree) if isinstance(each, _Definition) and each is not node)
         return [found for each in outer if node in ast.walk(each) for found in _statements(each)]
 
@@ -276,7 +278,7 @@ class _Cutter:
         self._take(maker, value)
 
     def _refuse_shared_objects(self) -> None:
-        """A model that this program has trained would be untrained in the job, and nobody would notice."""
+        """Reject objects that unsent code may have changed: a trained model would silently be recreated untrained."""
         travels = {node for statement in self._taken for node in ast.walk(statement)}
         for node in ast.walk(self._tree):
             if isinstance(node, ast.Name) and node.id in self._made_again and node not in travels:
@@ -294,7 +296,7 @@ def _unwrapped(value: object) -> object:
 
 
 def _enclosed(value: object) -> dict[str, object]:
-    """The variables of enclosing functions that a function uses."""
+    """Return the closure variables of a function, by name."""
     function, found = _unwrapped(value), {}
     if inspect.isfunction(function):
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
@@ -304,7 +306,7 @@ def _enclosed(value: object) -> dict[str, object]:
 
 
 def _statements(scope: ast.AST) -> Iterator[ast.stmt]:
-    """The statements of a scope, also those under `if` and the like. A `try` around imports counts as one."""
+    """Yield a scope's definitions, imports and assignments, including nested ones. A `try` of imports is one item."""
     for node in ast.iter_child_nodes(scope):
         tries_imports = isinstance(node, ast.Try) and all(isinstance(each, _Import) for each in node.body)
         if isinstance(node, _Definition | _Import | ast.Assign | ast.AnnAssign) or tries_imports:
@@ -335,7 +337,7 @@ def _narrowed(node: ast.Import | ast.ImportFrom, name: str) -> ast.stmt:
 
 
 def _names_used(node: ast.stmt) -> set[str]:
-    """The names that a statement takes from outside itself."""
+    """Return the names that a statement uses from outer scopes."""
     try:
         top = symtable.symtable(ast.unparse(node), "function", "exec")
     except SyntaxError as fault:
@@ -359,14 +361,14 @@ def _place(node: ast.stmt | ast.expr) -> tuple[int, int]:
 
 
 def _laid_out(statements: list[ast.stmt], text: str) -> str:
-    """The statements, each on the line that it has in `text` if there is room, so that tracebacks are true."""
+    """Join the statements, each on its original line number in `text` if possible, so that tracebacks are correct."""
     source = text.split("\n")
     lines = list[str]()
     open_block = 0
     for node in statements:
         first, indent = _place(node)
         if isinstance(node, _Definition | ast.Try):
-            # Text in triple quotes would change if the lines were moved to the left.
+            # Keep the indentation under `if True:`, because dedenting would change triple-quoted strings.
             head = ["if True:"] if indent not in (0, open_block) else []
             piece = head + source[first - 1 : node.end_lineno]
             first = first - len(head)

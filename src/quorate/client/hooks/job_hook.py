@@ -1,4 +1,4 @@
-"""`JobHook`: the steps at which a product takes part in a job. `products.py` says which hook applies to which job."""
+"""`JobHook`: the points at which a product can act on a job. `products.py` selects the hook for each job."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.privacy.tier import JobKeys, SealedJob
 
 ATTEMPTS = 3
 OnSubmitted = Callable[[str, tuple[str, ...]], None]
-"""Hears of each attempt: its job and its operators."""
+"""A callback that gets the job id and the operators of each attempt."""
 
 
 class RunsJobs(Protocol):
@@ -24,19 +24,19 @@ class RunsJobs(Protocol):
 
 
 class JobHook(Protocol):
-    """The methods are in the order of a job. `prepare` and the two that save may be called in a worker thread."""
+    """The methods are listed in calling order. `prepare`, `save_sealed` and `save_draw` may run in a worker thread."""
 
     async def run(self, client: RunsJobs, draft: Draft, attempts: int, submitted: OnSubmitted | None) -> Result:
-        """Stands in for the one submission and wait of `Client.run`."""
+        """Submit the job and wait for its result, in place of the single attempt that `Client.run` makes."""
 
     def prepare(self, draft: Draft) -> Draft:
-        """The draft as it is quoted and sealed."""
+        """Return the draft in the form that is quoted and sealed."""
 
     def save_sealed(self, draft: Draft, sealed: SealedJob) -> None:
-        """Saves what `finish` will need, before the job is sent."""
+        """Save what `finish` will need, before the job is sent."""
 
     def save_draw(self, job: JobId, drawn: Drawn) -> None:
-        """Gets a draw that has been verified. If this raises, no key is wrapped."""
+        """Record a verified draw. If this raises, no key is wrapped."""
 
     async def finish(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
-        """Opens the result, perhaps in another process than the one that submitted the job."""
+        """Decrypt the result. This may run in another process than the one that submitted the job."""

@@ -1,4 +1,4 @@
-"""`SecureSum`: a sum over several owners on secret shares, as other products see it. `products.py` opens one."""
+"""`SecureSum`: the interface through which other products use a sum on secret shares. `products.py` opens one."""
 
 from __future__ import annotations
 
@@ -10,9 +10,8 @@ from typing import Protocol
 class SecureSum(Protocol):
     """A verified proposal that lists this user as an owner, and reveals only the sum of one vector from each owner.
 
-    `proposal` is its id, and `recipient` the id of the only party that learns the sum. `owners` has the start of
-    each owner's key by name, and `least` of them must take part.
-    `lines` describes the proposal for a person, by subject.
+    `proposal` is its id, and `recipient` the id of the only party that learns the sum. `owners` maps names to key
+    prefixes, and at least `least` owners must take part. `lines` describes the proposal for display, by topic.
     """
 
     proposal: str
@@ -23,10 +22,10 @@ class SecureSum(Protocol):
     lines: dict[str, str]
 
     def check(self, numbers: Sequence[Decimal]) -> None:
-        """Raises the error for which `contribute` would reject these numbers. It writes nothing."""
+        """Raise the error that `contribute` would raise for these numbers, without writing anything."""
 
     def contribute(self, numbers: Sequence[Decimal]) -> None:
-        """Writes encrypted shares of exactly these numbers into the proposal. A repeat writes the same shares."""
+        """Write encrypted shares of exactly these numbers into the proposal. A second call writes the same shares."""
 
     async def release_keys(self, wait_s: float, waiting: Callable[[], None]) -> str:
-        """Verifies the proposer's job, and gives it the keys. Returns its id, or "" if none appears in time."""
+        """Verify the proposer's job, and give it the keys. Return its id, or "" if no job appears in time."""

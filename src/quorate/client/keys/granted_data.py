@@ -1,4 +1,4 @@
-"""Wraps a data set's key and its list of files for another person, and opens what was granted so."""
+"""Encrypts a data set's key and file list for the recipient of a grant, and decrypts them for that recipient."""
 
 from __future__ import annotations
 
@@ -32,10 +32,7 @@ def wrapped_data(data: DataSet, parties: Parties, recipient: NodeId, public: byt
 
 
 def opened_data(order: GrantOrder, name: str, identity: Identity) -> DataSet:
-    """Verify a grant and return its data set.
-
-    Raises unless the owner has signed exactly this set, in the grant whose id begins with `name`.
-    """
+    """Return a grant's data set. Raises unless its owner signed exactly this set, in a grant with id prefix `name`."""
     grant = order.grant
     key = grant_key(identity)
     named = value_digest(order.grant)

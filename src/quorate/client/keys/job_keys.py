@@ -1,4 +1,4 @@
-"""Finds the keys of a private job: in memory, in an old key file, by a vault, or in a grant (docs/spec/keys.md)."""
+"""Finds a private job's keys in memory, an old key file, a vault or a grant (docs/spec/keys.md)."""
 
 from __future__ import annotations
 
@@ -49,10 +49,9 @@ class KeyFinder:
         return keys
 
     async def unless_public(self, job: JobId) -> JobKeys | None:
-        """Return the keys of a job, or None if it is public.
+        """Return the keys of a job, or None if it is public. Raises MissingKey, or WrongKey for a damaged file.
 
-        That is read from the job itself, because otherwise a node could pass off any bytes as its result. Raises
-        MissingKey, or WrongKey for a damaged file.
+        The job's own bytes decide whether it is public. Otherwise a node could pass off any plaintext as its result.
         """
         if job in self._recent:
             return self._recent[job]
@@ -78,24 +77,21 @@ class KeyFinder:
         return found
 
     def is_proved(self, job: JobId) -> bool:
-        """Return whether the job demands a proof of its run.
-
-        Call it right after `unless_public`, which has read the job. The node is not asked, because it could name a
-        weaker method to get past the check.
-        """
+        """Return whether the job demands a proof of its run. Call this right after `unless_public` has read the job.
+        The node is not asked, because it could report a weaker method to bypass the check."""
         return job in self._proved
 
     async def can_wrap(self, job: JobId) -> bool:
         """Return whether this client can wrap the job's input key by itself.
 
-        Shares are wrapped only on the machine that dealt them, because only it can detect a second draw. With several
-        owners, the proposer's key alone would spoil the job.
+        Secret shares are wrapped only on the machine that created them, because only it can detect a second draw. A job
+        with several data owners needs all their keys, and would fail with only the proposer's.
         """
         try:
             keys = await self.of(job)
             if keys.job.parts:
                 self.keyring.plan(job)
-        except (MissingKey, UnknownJob):  # the second for somebody who may only watch it
+        except (MissingKey, UnknownJob):  # UnknownJob: a grant covers only the job's status
             return False
         return bool(keys.input_secret) and not has_owners(keys.job.core)
 
@@ -128,7 +124,7 @@ def grantee_of(identity: Identity, network: Digest) -> Grantee:
 
 
 def wrapped_for(keys: JobKeys, recipient: NodeId, public: bytes) -> bytes:
-    """Wrap a job's keys for a grant. They open and check the result and the log, but not the input."""
+    """Wrap the keys that decrypt and verify a job's result and log, for a grant. They do not decrypt the input."""
     return wrap(public, keys.result_seed + keys.out_key, grant_info(keys.job, recipient, public))
 
 

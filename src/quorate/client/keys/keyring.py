@@ -1,25 +1,25 @@
-"""The client's own files: its identity, and the vault that opens its private jobs. They never leave this folder.
+"""The client's own files: its identity, and the vault that opens its private jobs. They never leave this directory.
 
     client/identity.key            signs and pays for jobs
-    client/vault.key               gives the keys of jobs; after a rotation also vault-2.key, and so on
+    client/vault.key               derives the keys of jobs; after a rotation also vault-2.key, and so on
     client/as/<purpose>/           a pseudonym, with the same files
-    client/jobs/<job>.key          the secrets of a job from before there were vaults
+    client/jobs/<job>.key          the secrets of a job from before vaults existed
     client/names/<job>             the name of the job's program, which the node never lists or shows
-    client/runs/<job>              how many runs of an array have failed, and how many it has
-    client/plans/<job>             the plan of a job on shares, and the steps that finish its result
-    client/places/<job>            who got which of its shares, by a draw that the client has checked
-    client/maps/<digest>           the client keys of the jobs of a `map` that has not ended
-    client/models/<job>            the labels of a model, and the input of a job that this client will run again
-    client/shunned/<operator>      the job in which this operator gave a wrong share; delete the file to forgive it
-    client/proposals/<id>.<step>   what this user has done about a proposal of several owners; each step once
+    client/runs/<job>              the numbers of failed runs and of all runs of an array
+    client/plans/<job>             the plan of a job on secret shares, and the steps that finish its result
+    client/places/<job>            which member got which share, according to a verified draw
+    client/maps/<digest>           the client keys (idempotency keys) of the jobs of an unfinished `map`
+    client/models/<job>            the labels of a model, and the input of a job that this client will spot-check
+    client/shunned/<operator>      the job in which this operator gave a wrong share; delete it to lift the ban
+    client/proposals/<id>.<step>   this user's data for each step of a proposal of several owners, written once
     client/data/<name>.key         the key of one data set, the names of its files and the digests of its chunks
-    client/submitted/<digest>.ref  the job that was submitted under a client key of the user
+    client/submitted/<digest>.ref  the job that was submitted under a client key
 
-`models/split_files.py` lists the files of split models, `tickets/wallet.py` those of tickets, and
-`recovery/steps.py` those of a recovery, which alone replaces identity.key.
+`models/split_files.py` lists the files of split models, `tickets/wallet.py` those of tickets, and `recovery/steps.py`
+those of a key recovery, which is the only operation that replaces identity.key.
 
-The vault is on disk before anything that it has sealed is sent. No file is ever overwritten, but the key of a
-data set goes when its name gets other content, and the input of a model goes once it has been checked.
+The vault is on disk before anything that it has sealed is sent. Files are never overwritten, with two exceptions: a
+data set's key is replaced when its content changes, and a model's input is removed once it has been checked.
 """
 
 from __future__ import annotations
@@ -60,10 +60,10 @@ from quorate.model.units import KIB, MIB, Bytes32, Digest, Hash, Job32, JobId, N
 from quorate.privacy.tier import JobKeys
 
 SHARED_MARK = "shared"
-"""This file beside the keys says that holders have shares of them. It has the digest of the recovery key."""
+"""This file marks keys whose recovery shares were given to other people. It holds the digest of the recovery key."""
 POLICIES_FILE = "policies.jsonl"
 USER = "client"
-"""The folder whose keys are used by default."""
+"""The directory whose keys are used by default."""
 DATA_KEYS_BYTES_MAX = 32 * MIB
 KEPT_BYTES_MAX = 256 * MIB
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
@@ -74,8 +74,8 @@ SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
 
 
 class JobKeyFile(Value, frozen=True, tag="job_keys"):
-    """The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the
-    content key and the salt, `result_key` a seal key file."""
+    """The key file of a job from before vaults existed. `body` is the signed job, `input_secret` is the content key and
+    the salt, and `result_key` is a serialized `SealKey`."""
 
     size_max = 64 * KIB
 
@@ -89,7 +89,7 @@ class JobKeyFile(Value, frozen=True, tag="job_keys"):
 
 
 def pseudonym_folder(purpose: str) -> str:
-    """Return the folder of a pseudonym under QUORATE_HOME."""
+    """Return the directory of a pseudonym, relative to QUORATE_HOME."""
     if not re.fullmatch(r"[a-z0-9][a-z0-9_-]{0,47}", purpose):
         limit = "1 to 48 of a-z, 0-9, `_` or `-`"
         raise InvalidField(
@@ -102,14 +102,14 @@ def pseudonym_folder(purpose: str) -> str:
 
 
 def owner_folder(folder: Path) -> Path:
-    """Return the folder of the user who owns a pseudonym, a ticket or a note. A user's folder is returned as is."""
+    """Return the directory of the user who owns a pseudonym, ticket or note. A user's own is returned unchanged."""
     while folder.parent.name in (PSEUDONYMS, "tickets", "notes") and (folder.parents[1] / "identity.key").exists():
         folder = folder.parents[1]
     return folder
 
 
 def keyring_of(home: Path, user: str = USER) -> Keyring:
-    """Return the keyring in the folder `user`. For the default user, QUORATE_AS may select a pseudonym instead."""
+    """Return the keyring in the directory `user`. For the default user, QUORATE_AS may select a pseudonym instead."""
     if user != USER or not (purpose := os.environ.get(AS_VARIABLE)):
         return Keyring(home / user)
     return pseudonym_keyring(home, purpose)
@@ -125,10 +125,8 @@ def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
 
 
 class DataKeys(msgspec.Struct, frozen=True):
-    """A data set as its owner knows it.
-
-    `fingerprint` identifies the only content that its key may seal. `source` is where it was read.
-    """
+    """A data set with its key. `fingerprint` identifies the only content that the key may seal; `source` is its
+    path."""
 
     data: DataSet
     fingerprint: Hash
@@ -155,11 +153,8 @@ class KeptPlan(msgspec.Struct, frozen=True):
 
 
 class KeptModel(msgspec.Struct, frozen=True):
-    """The client's record of a model job.
-
-    `tensors` are the input of a job that this client will run again. After the check, `passed`, the digest of the
-    confirmed output, replaces them.
-    """
+    """The client's record of a model job. `tensors` is the input of a job that this client will spot-check. After the
+    check it is replaced by `passed`, the digest of the confirmed output."""
 
     terms: ModelTerms
     digest: Digest
@@ -169,7 +164,7 @@ class KeptModel(msgspec.Struct, frozen=True):
 
 
 class KeptPlaces(msgspec.Struct, frozen=True):
-    """The members of a session and their operators, in the order of their places."""
+    """The members of a job on secret shares and their operators, in the order of the shares that they get."""
 
     agreement: Hash
     members: tuple[Node, ...]
@@ -180,13 +175,13 @@ _Kept = TypeVar("_Kept", KeptModel, KeptPlan, KeptPlaces)
 
 
 class Keyring:
-    """Reads and writes a user's keys and job records, by default in the folder `client` under QUORATE_HOME."""
+    """Reads and writes a user's keys and job records, by default in the directory `client` under QUORATE_HOME."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def identity(self) -> Identity:
-        """Return the user's identity. Raises MissingKey if this folder has none."""
+        """Return the user's identity. Raises MissingKey if this directory has none."""
         return Identity.from_bytes(read_secret(self._folder / "identity.key"))
 
     @property
@@ -194,7 +189,7 @@ class Keyring:
         return self._folder
 
     def begin(self, identity: Identity, vault: Vault) -> None:
-        """Write the keys of a new folder. A vault that an interrupted attempt has left is kept."""
+        """Write the keys of a new keyring. A vault left by an interrupted attempt is kept."""
         if not self.vault_files():
             write_secret(self._folder / "vault.key", vault.to_bytes())
         write_secret(self._folder / "identity.key", identity.to_bytes())
@@ -209,7 +204,7 @@ class Keyring:
         return (Vault.from_bytes(read_secret(path), str(path)) for path in self.vault_files().values())
 
     def vault(self, draw: RandomBytes) -> Vault:
-        """Return the vault that seals new jobs, and create it if the folder has none."""
+        """Return the vault that seals new jobs, and create it if there is none."""
         if newest := next(self.vaults(), None):
             return newest
         with contextlib.suppress(PolicyRefused):  # another process was faster
@@ -222,7 +217,7 @@ class Keyring:
         return self._add_vault(Vault.generate(draw))
 
     def add_vaults(self, vaults: Iterable[Vault]) -> None:
-        """Add the vaults that the folder lacks, in the given order."""
+        """Add the vaults that this keyring lacks, in the given order."""
         known = {vault.to_bytes() for vault in self.vaults()}
         for vault in vaults:
             if vault.to_bytes() not in known:
@@ -250,10 +245,7 @@ class Keyring:
         return keys
 
     def note_contract(self, contract: Digest, name: str = "") -> None:
-        """Record a contract's id and name, and ignore a failure to write them.
-
-        The contract is already on the ledger, so an error must not keep its id from the user.
-        """
+        """Record a contract's id and name. Write errors are ignored, so the user still gets the deployed id."""
         with contextlib.suppress(WorldError, PolicyRefused):
             write_secret(self._folder / "contracts" / contract.hex(), contract)
             if name:
@@ -322,7 +314,7 @@ class Keyring:
         write_secret(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
 
     def replace_model(self, job: JobId, kept: KeptModel) -> None:
-        with contextlib.suppress(WorldError):  # the job is then checked once more
+        with contextlib.suppress(WorldError):  # at worst, the job is checked again
             replace_file(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept))
 
     def has_model(self, job: JobId) -> bool:
@@ -332,10 +324,7 @@ class Keyring:
         return self._kept("models", job, KeptModel)
 
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
-        """Save the members that were drawn for a job.
-
-        Raises PolicyRefused for a different, second draw, in which a member could get a second share.
-        """
+        """Save a job's drawn members. Raises PolicyRefused for a second draw, which could give one two shares."""
         try:
             write_secret(self._folder / "places" / job.hex(), msgspec.msgpack.encode(kept))
         except PolicyRefused:
@@ -393,31 +382,25 @@ class Keyring:
     def shun(self, operator: str, job: JobId) -> None:
         """Record that `operator` gave a wrong share in `job`."""
         if is_name(operator):
-            with contextlib.suppress(PolicyRefused):  # it is shunned already
+            with contextlib.suppress(PolicyRefused):  # already recorded
                 write_secret(self._folder / "shunned" / operator, f"{job.hex()}\n".encode())
 
     def shunned(self) -> set[str]:
         return {path.name for path in (self._folder / "shunned").glob("*") if is_name(path.name)}
 
     def drop(self, job: JobId) -> None:
-        """Delete the files of a job that was refused before anyone took it."""
+        """Delete the files of a job that was refused at submission."""
         for folder in ("names", "origins", "legs", "plans", "models", "splits"):
             (self._folder / folder / job.hex()).unlink(missing_ok=True)
 
     def claim(self, key: str) -> ProcessLock:
-        """Lock `key`, so that no other process of this user submits under it.
-
-        The lock ends when it is released or this process dies. Raises WorldError while another process holds it.
-        """
+        """Lock the client key `key` until it is released or this process exits. Raises WorldError if it is held."""
         folder = self._folder / "locks"
         make_private_folder(folder)
         return ProcessLock(folder / self._reference(key).stem)
 
     def submitted(self, key: str, fingerprint: Digest) -> JobId | None:
-        """Return the job that was submitted under `key`, or None.
-
-        Raises IdempotencyConflict if `key` was used for another draft (R14).
-        """
+        """Return the job submitted under `key`, or None. Raises IdempotencyConflict for a different draft (R14)."""
         found = self._noted_under(key)
         if found and found.fingerprint != fingerprint:
             raise IdempotencyConflict(
@@ -443,7 +426,7 @@ class Keyring:
             ) from None
 
     def remember(self, key: str, job: JobId, fingerprint: Digest) -> None:
-        """Record that `key` stands for `job`. Raises IdempotencyConflict if another process took the key meanwhile."""
+        """Record `job` under `key`. Raises IdempotencyConflict if another process took the key meanwhile."""
         try:
             write_secret(self._reference(key), encode(Submitted(job=job, fingerprint=fingerprint)))
         except PolicyRefused:
@@ -458,16 +441,13 @@ class Keyring:
         self._reference(key).unlink(missing_ok=True)
 
     def doubt(self, key: str, job: JobId) -> None:
-        """Free a client key whose job the node does not have.
-
-        The job stays noted, because it may still be on its way.
-        """
+        """Free a client key whose job the node does not have, but keep a record, as the job may still be in transit."""
         make_private_folder(folder := self._reference(key).with_suffix(".doubted"))
         self._reference(key).replace(folder / job.hex())
         sync_folder(folder)
 
     def doubted(self, key: str, fingerprint: Digest) -> list[JobId]:
-        """Return the jobs of this draft that `doubt` has noted."""
+        """Return the jobs of this draft that `doubt` has recorded."""
         folder = self._reference(key).with_suffix(".doubted")
         found = (decode(read_secret(path), Submitted) for path in sorted(folder.glob("*")))
         return [one.job for one in found if one.fingerprint == fingerprint]
@@ -504,8 +484,8 @@ class Keyring:
         write_secret(self._data_path(name), msgspec.msgpack.encode(keys), DATA_KEYS_BYTES_MAX)
 
     def touch_data(self, name: str) -> None:
-        """Note that the data set was used now."""
-        with contextlib.suppress(OSError):  # it then only seems older
+        """Record that the data set was used now."""
+        with contextlib.suppress(OSError):  # at worst, the set looks older
             os.utime(self._data_path(name))
 
     def data_used_s(self, name: str) -> float:
