@@ -75,8 +75,8 @@ class Journal(Generic[_Entry]):
         try:
             make_private_folder(self._path.parent)
             descriptor = os.open(self._path, os.O_RDWR | os.O_APPEND | os.O_CREAT, FILE_MODE)
-        except OSError as fault:
-            raise world_error(fault, self._path, "write") from None
+        except OSError as error:
+            raise world_error(error, self._path, "write") from None
         with open(descriptor, "ab", buffering=0) as self._file:
             fcntl.flock(descriptor, fcntl.LOCK_SH)
             self.add()
@@ -88,8 +88,8 @@ class Journal(Generic[_Entry]):
             return
         try:
             self._file.write(b"".join(b"\n" + msgspec.json.encode(entry) for entry in self._unwritten))
-        except OSError as fault:
-            raise world_error(fault, self._path, "write") from None
+        except OSError as error:
+            raise world_error(error, self._path, "write") from None
         self._unwritten.clear()
 
     def remove(self) -> None:

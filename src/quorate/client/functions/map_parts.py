@@ -63,8 +63,8 @@ OnRuns = Callable[[dict[int, CallRun], RunRecord, Draft], None]
 def parts_of(places: Sequence[int], asked: int | None) -> list[Part]:
     """Split the call indexes into parts. Calls that fit into one job stay together unless parts were `asked` for."""
     calls = len(places)
-    most = ELEMENTS_MAX if asked or calls <= ELEMENTS_MAX else PART_CALLS
-    count = min(calls, max(asked or 1, -(-calls // most)))
+    calls_max = ELEMENTS_MAX if asked or calls <= ELEMENTS_MAX else PART_CALLS
+    count = min(calls, max(asked or 1, -(-calls // calls_max)))
     return [Part(places[calls * at // count : calls * (at + 1) // count]) for at in range(count)]
 
 
@@ -89,7 +89,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         self._resumable: dict[str, tuple[JournalEntry, str]] = {}
         self._has_resumed = False
         self._journal: MapJournal | None = None
-        self._receipts = _made_folder(options.receipts) if options.receipts else None
+        self._receipts = _make_folder(options.receipts) if options.receipts else None
         self._waits_for_payment = bool(self._receipts)
 
     @property
@@ -104,12 +104,12 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             if self._calls.is_map:
                 with contextlib.suppress(errors.UserError):  # the API token may not allow this query
                     self._observe_providers(compute)
-            is_noted = self.has_parts or self._calls.is_awaited
+            is_journaled = self.has_parts or self._calls.is_awaited
             if self._calls.is_map and os.name == "posix":  # idempotency keys need POSIX file locks
                 sources = self._drafts.sources()
                 self._open_journal(compute, sources)
-                is_noted = is_noted or not fits_one_job(sources, self._calls.inputs)
-            with self._journaled() if is_noted else contextlib.nullcontext():
+                is_journaled = is_journaled or not fits_one_job(sources, self._calls.inputs)
+            with self._journaled() if is_journaled else contextlib.nullcontext():
                 self._start_some(compute)
 
     def _observe_providers(self, compute: Quorate) -> None:
@@ -137,9 +137,9 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             while self.running and not self._look(compute):
                 if timeout_s is not None and time.monotonic() - began_s >= timeout_s:
                     view = compute.status(self.running[0].job)
-                    said = f"timed out waiting for job {view.job[:16]}, which is still {view.doing}"
+                    message = f"timed out waiting for job {view.job[:16]}, which is still {view.doing}"
                     raise errors.WorldError(
-                        said, field="timeout", limit=f"{timeout_s} s", fix="wait again, or increase the timeout"
+                        message, field="timeout", limit=f"{timeout_s} s", fix="wait again, or increase the timeout"
                     )
             self._start_some(compute)
 
@@ -181,12 +181,14 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
             self._drafts.is_native = empty.is_native
             empty = self._fit_shared_cores(compute, part, empty)
             if len(self._places) > 1 and not empty.has_room([largest := self._calls.inputs[self._largest]]):
-                said = (
+                message = (
                     f"the call is too large for a job: its arguments have {len(largest):,} bytes, and code and files "
                     f"{len(empty.draft.input):,}"
                 )
                 field, limit = f"{self._calls.name}, call {self._largest}", f"{INPUT_BYTES_MAX:,} bytes"
-                raise errors.TooLarge(said, field=field, limit=limit, fix="split the arguments, or put them into data=")
+                raise errors.TooLarge(
+                    message, field=field, limit=limit, fix="split the arguments, or put them into data="
+                )
             if len(calls) == 1 or empty.has_room(calls):
                 return part, empty, calls
             first, self._waiting[0] = parts_of(part.places, 2)
@@ -262,18 +264,18 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         finally:
             self._progress.clear()
         started = StartedCalls(part, empty.draft, options=self.options, chunks=empty.chunks)
-        again = self._keep(started, *_runs(started, ran.elements, ran.logs))
+        again = self._store_runs(started, *_read_runs(started, ran.elements, ran.logs))
         self._waiting.popleft()
         self._waiting.extendleft(again)
 
     # Ending -----------------------------------------------------------------------------------------------------------
 
     def _read(self, compute: Quorate, started: StartedCalls, result: Result) -> CallRuns:
-        return _runs(started, result.elements(), compute.element_logs(started.job))
+        return _read_runs(started, result.elements(), compute.element_logs(started.job))
 
     def _accept(self, compute: Quorate, started: StartedCalls, runs: CallRuns) -> list[Part]:
         self._report(compute, started)
-        return self._keep(started, *runs)
+        return self._store_runs(started, *runs)
 
     def _report(self, compute: Quorate, started: StartedCalls) -> None:
         origin = started.draft.origin
@@ -284,7 +286,7 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
 
             replace_file(self._receipts / f"{started.job[:16]}.json", to_json(compute.receipt(started.job)))
 
-    def _keep(self, started: StartedCalls, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
+    def _store_runs(self, started: StartedCalls, runs: dict[int, CallRun], dead_chunks: int) -> list[Part]:
         """Pass the part's results to `on_runs`, and return the parts that must run again."""
         if started.resumed and started.resumed.is_shrunk:  # the user may have more credits now
             runs = {place: run for place, run in runs.items() if run.element.status != "out_of_fuel"}
@@ -308,7 +310,9 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return [Part(rest, max(CHUNKS_MIN, SPLIT_INTO * dead_chunks))] if rest else []
 
 
-def _runs(started: StartedCalls, elements: Sequence[Element], logs: Sequence[bytes]) -> tuple[dict[int, CallRun], int]:
+def _read_runs(
+    started: StartedCalls, elements: Sequence[Element], logs: Sequence[bytes]
+) -> tuple[dict[int, CallRun], int]:
     """Return the runs of the calls that were executed, by index, and the number of chunks without any result."""
     places, chunks = started.part.places, started.chunks
     if not len(elements) == len(logs) == (chunks or len(places)):
@@ -326,10 +330,10 @@ def _runs(started: StartedCalls, elements: Sequence[Element], logs: Sequence[byt
     return {place: runs[place] for place in sorted(runs)}, sum(place not in runs for place in places[:chunks])
 
 
-def _made_folder(name: str) -> Path:
+def _make_folder(name: str) -> Path:
     folder = Path(name).absolute()
     try:
         folder.mkdir(parents=True, exist_ok=True)
-    except OSError as fault:
-        raise world_error(fault, folder, "create") from None
+    except OSError as error:
+        raise world_error(error, folder, "create") from None
     return folder

@@ -118,9 +118,9 @@ class FunctionOptions(msgspec.Struct, frozen=True, kw_only=True):
                 )
             try:
                 checked[name] = msgspec.convert(msgspec.to_builtins(value, enc_hook=os.fspath), types[name])
-            except (TypeError, msgspec.ValidationError) as fault:
+            except (TypeError, msgspec.ValidationError) as error:
                 fix = 'write it like quorate.job(files=["sales.csv"], memory_mib=512)'
-                raise InvalidField(str(fault).replace("`array`", "a list"), field=name, fix=fix) from None
+                raise InvalidField(str(error).replace("`array`", "a list"), field=name, fix=fix) from None
         for name in ("out", "receipts"):
             require_local(checked.get(name), name)
         return msgspec.structs.replace(self, **checked)

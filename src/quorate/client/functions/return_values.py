@@ -65,50 +65,50 @@ def end_of_call(
     *,
     is_native: bool = False,
 ) -> FunctionEnd:
-    files, logged = dict(element.files), _harmless(log.decode(errors="replace"))
+    files, logged = dict(element.files), _sanitize(log.decode(errors="replace"))
     returned, raised = files.pop(RETURNED, None), files.pop(RAISED, None)
     value, error = None, None
     try:
         if element.ok and returned is not None:
             value = unpack(returned, class_named)
         elif raised:
-            error = _raised(name, unpack(raised), is_native)
+            error = _rebuild_error(name, unpack(raised), is_native)
             logged = logged.removesuffix(error.trace)
         else:
-            ended = f"ended without a value ({_harmless(element.status).replace('_', ' ')})"
+            ended = f"ended without a value ({_sanitize(element.status).replace('_', ' ')})"
             what, fix = (_NATIVE_LIMITS if is_native else _LIMITS).get(
                 element.status, (ended, advice_for(log, is_native=is_native))
             )
             error = FunctionFailed(what, field=name, fix=fix)
-    except ImportError as fault:
-        fix = f"run pip install {fault.name}, or return lists and dicts"
+    except ImportError as cause:
+        fix = f"run pip install {cause.name}, or return lists and dicts"
         error = FunctionFailed(
-            f"the function's result needs {fault.name}, which is not installed here", field=name, fix=fix
+            f"the function's result needs {cause.name}, which is not installed here", field=name, fix=fix
         )
-    except UnknownClass as fault:
-        what = f"the function's result has the class {str(fault).lstrip(':').replace(':', '.')[:80]!a}"
+    except UnknownClass as cause:
+        what = f"the function's result has the class {str(cause).lstrip(':').replace(':', '.')[:80]!a}"
         fix = "define or import that class at the top of the function's file"
         error = FunctionFailed(f"{what}, which your module does not know", field=name, fix=fix)
-    except ValueError as fault:
+    except ValueError as cause:
         error = FunctionFailed(
-            f"the function's result cannot be decoded: {fault}",
+            f"the function's result cannot be decoded: {cause}",
             field=name,
             fix="check the receipt to see which providers agreed on it",
         )
-    return FunctionEnd(value, error, _harmless(element.written.decode(errors="replace")), logged, files)
+    return FunctionEnd(value, error, _sanitize(element.written.decode(errors="replace")), logged, files)
 
 
-def _raised(name: str, told: object, is_native: bool) -> FunctionFailed:
-    if type(told) is not list or not all(type(text) is str for text in told):
+def _rebuild_error(name: str, report: object, is_native: bool) -> FunctionFailed:
+    if type(report) is not list or not all(type(text) is str for text in report):
         raise ValueError("the reported exception is malformed")
-    message, trace, *families = map(_harmless, told)
+    message, trace, *families = map(_sanitize, report)
     known = (vars(builtins).get(family) for family in families)
     errors = (kind for kind in known if isinstance(kind, type) and issubclass(kind, Exception))
     family: type = next((kind for kind in errors if not issubclass(kind, _NOT_MIRRORED)), Exception)
     fix = _MORE_MEMORY if family is MemoryError else advice_for(trace.encode(), is_native=is_native)
     if family is FileNotFoundError:
         fix = fix or "list the file in files= or dirs= of @quorate.job"
-    error = _also(family)(message[:1000], field=name, fix=fix)
+    error = _make_error_class(family)(message[:1000], field=name, fix=fix)
     error.trace = trace
     if trace.count("\n") > 1:
         error.add_note(f"In the job:\n{trace.rstrip()}")
@@ -116,11 +116,11 @@ def _raised(name: str, told: object, is_native: bool) -> FunctionFailed:
 
 
 @cache
-def _also(family: type[Exception]) -> type[FunctionFailed]:
+def _make_error_class(family: type[Exception]) -> type[FunctionFailed]:
     """Return a FunctionFailed class that also inherits from `family`, so that `except KeyError` works for a job."""
     return type(FunctionFailed.__name__, (FunctionFailed, family), {"__module__": "quorate"})
 
 
-def _harmless(text: str) -> str:
+def _sanitize(text: str) -> str:
     """Replace terminal control characters and surrogates with U+FFFD."""
     return _CONTROL.sub("\ufffd", text)

@@ -83,11 +83,11 @@ def excerpt_of(
     while True:
         try:
             return _Cutter(inspect.unwrap(function), origin, described).cut(decorator, classes or {}, further)
-        except _NotMadeAgain as instance:
+        except _CannotRecreate as instance:
             described.append(instance.args[0])
 
 
-class _NotMadeAgain(Exception):
+class _CannotRecreate(Exception):
     """No statement recreates the named instance in its current state, so its attributes must be sent instead."""
 
 
@@ -114,9 +114,9 @@ class _Cutter:
                 field="function",
                 fix="define the function in a file",
             )
-        node: Any = self._maker(named, self._function)
+        node: Any = self._find_definition(named, self._function)
         # Drop our decorator and the decorators above it, because they apply only at the client.
-        ours = [place for place, above in enumerate(node.decorator_list) if self._meaning(above) is decorator]
+        ours = [place for place, above in enumerate(node.decorator_list) if self._resolve(above) is decorator]
         del node.decorator_list[: max(ours, default=-1) + 1]
         self._seen[name] = self._function
         self._take(node, self._function)
@@ -124,7 +124,7 @@ class _Cutter:
         imports += [self._include_further(value) for value in further]
         self._refuse_shared_objects()
         future = [each for each in self._module if isinstance(each, ast.ImportFrom) and each.module == "__future__"]
-        text = _laid_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
+        text = _lay_out([*future, *sorted(self._taken, key=_place)], self._origin.text)
         objects = {name: value for name, value in self._seen.items() if name not in self._values}
         settings = list(self._settings())
         return Excerpt(
@@ -179,7 +179,9 @@ class _Cutter:
             is_there = hasattr(sys.modules.get(module), outer)
         else:
             names = self._function.__globals__
-            scope = self._module if outer in names and "<locals>" not in kind.__qualname__ else self._around(node)
+            scope = (
+                self._module if outer in names and "<locals>" not in kind.__qualname__ else self._enclosing_scope(node)
+            )
             if is_there := any(outer in _names_bound(each) for each in scope):
                 self._need(outer, self._seen.get(outer, names.get(outer) if inner else kind), scope)
         if not is_there:
@@ -209,14 +211,14 @@ class _Cutter:
         module = value.__name__ if inspect.ismodule(value) else getattr(value, "__module__", "builtins")
         return module == self._function.__globals__.get("__name__") or module in list_own_modules()
 
-    def _meaning(self, node: ast.expr) -> object:
+    def _resolve(self, node: ast.expr) -> object:
         if isinstance(node, ast.Call):
-            return self._meaning(node.func)
+            return self._resolve(node.func)
         if isinstance(node, ast.Attribute):
-            return getattr(self._meaning(node.value), node.attr, None)
+            return getattr(self._resolve(node.value), node.attr, None)
         return self._function.__globals__.get(node.id) if isinstance(node, ast.Name) else None
 
-    def _maker(self, candidates: Iterable[ast.stmt], value: object) -> ast.stmt:
+    def _find_definition(self, candidates: Iterable[ast.stmt], value: object) -> ast.stmt:
         """Return the statement that created `value`: the candidate on the first line of its code, or else the last."""
         code = getattr(_unwrapped(value), "__code__", None)
         line = code.co_firstlineno if code and Path(code.co_filename).name == self._origin.name else 0
@@ -232,11 +234,11 @@ class _Cutter:
         enclosed, module = _enclosed(value), self._function.__globals__
         for name in sorted(_names_used(node)):
             if name in enclosed:
-                self._need(name, enclosed[name], self._around(original))
+                self._need(name, enclosed[name], self._enclosing_scope(original))
             elif name in module and name not in ("__file__", "__name__", "__builtins__"):
                 self._need(name, module[name], self._module)
 
-    def _around(self, node: ast.AST) -> list[ast.stmt]:
+    def _enclosing_scope(self, node: ast.AST) -> list[ast.stmt]:
         """Return the statements of the functions that enclose `node`."""
         outer = (each for each in ast.walk(self._tree) if isinstance(each, _Definition) and each is not node)
         return [found for each in outer if node in ast.walk(each) for found in _statements(each)]
@@ -253,42 +255,42 @@ class _Cutter:
         self._seen[name] = value
         try:
             pack(value, name)
-        except NoPlainValue as fault:
-            self._make_again(name, value, scope, fault)
+        except NoPlainValue as error:
+            self._recreate(name, value, scope, error)
         else:
             self._values[name] = value
 
-    def _make_again(self, name: str, value: object, scope: list[ast.stmt], fault: NoPlainValue) -> None:
+    def _recreate(self, name: str, value: object, scope: list[ast.stmt], error: NoPlainValue) -> None:
         if name in self._described:
             return
         makers = [node for node in scope if name in _names_bound(node)]
         makers = makers or [node for node in scope if "*" in _names_bound(node)]
         if not makers:
-            raise self._refusal(name, fault, "")
-        maker = self._maker(makers, value)
+            raise self._refusal(name, error, "")
+        maker = self._find_definition(makers, value)
         if isinstance(maker, _Import):  # `import a.b` and `import a.c` both add to `a`
             self._imported.append(name)
             self._taken += [_narrowed(node, name) for node in makers if isinstance(node, _Import)]
             return
         if not isinstance(maker, _Definition | ast.Try):
             if len({ast.dump(node) for node in makers}) > 1:
-                raise self._refusal(name, fault, ", and is assigned more than once")
+                raise self._refusal(name, error, ", and is assigned more than once")
             if not (isinstance(value, _STATELESS) or inspect.isroutine(value)):
-                self._made_again[name] = fault
+                self._made_again[name] = error
         self._take(maker, value)
 
     def _refuse_shared_objects(self) -> None:
         """Reject objects that unsent code may have changed: a trained model would silently be recreated untrained."""
-        travels = {node for statement in self._taken for node in ast.walk(statement)}
+        sent = {node for statement in self._taken for node in ast.walk(statement)}
         for node in ast.walk(self._tree):
-            if isinstance(node, ast.Name) and node.id in self._made_again and node not in travels:
+            if isinstance(node, ast.Name) and node.id in self._made_again and node not in sent:
                 raise self._refusal(node.id, self._made_again[node.id], f", and line {node.lineno} may change it")
 
-    def _refusal(self, name: str, fault: NoPlainValue, why: str) -> Exception:
+    def _refusal(self, name: str, error: NoPlainValue, why: str) -> Exception:
         if ObjectGraph(self._function.__globals__).node_of(self._seen[name]).kind == "instance":
-            return _NotMadeAgain(name)
+            return _CannotRecreate(name)
         fix = "create it inside the function, or pass plain values as arguments"
-        return InvalidField(f"{fault}{why}", field=self._function.__name__, fix=fix)
+        return InvalidField(f"{error}{why}", field=self._function.__name__, fix=fix)
 
 
 def _unwrapped(value: object) -> object:
@@ -340,9 +342,9 @@ def _names_used(node: ast.stmt) -> set[str]:
     """Return the names that a statement uses from outer scopes."""
     try:
         top = symtable.symtable(ast.unparse(node), "function", "exec")
-    except SyntaxError as fault:
+    except SyntaxError as error:
         raise InvalidField(
-            fault.msg,
+            error.msg,
             field="function",
             fix="return the value instead, because a job cannot change its caller's variables",
         ) from None
@@ -360,7 +362,7 @@ def _place(node: ast.stmt | ast.expr) -> tuple[int, int]:
     return min(each.lineno for each in (node, *getattr(node, "decorator_list", ()))), node.col_offset
 
 
-def _laid_out(statements: list[ast.stmt], text: str) -> str:
+def _lay_out(statements: list[ast.stmt], text: str) -> str:
     """Join the statements, each on its original line number in `text` if possible, so that tracebacks are correct."""
     source = text.split("\n")
     lines = list[str]()

@@ -397,11 +397,11 @@ class Keyring:
         """Lock the client key `key` until it is released or this process exits. Raises WorldError if it is held."""
         folder = self._folder / "locks"
         make_private_folder(folder)
-        return ProcessLock(folder / self._reference(key).stem)
+        return ProcessLock(folder / self._submitted_path(key).stem)
 
     def submitted(self, key: str, fingerprint: Digest) -> JobId | None:
         """Return the job submitted under `key`, or None. Raises IdempotencyConflict for a different draft (R14)."""
-        found = self._noted_under(key)
+        found = self._read_submitted(key)
         if found and found.fingerprint != fingerprint:
             raise IdempotencyConflict(
                 "this client key (the idempotency key) was used for another job",
@@ -412,10 +412,10 @@ class Keyring:
 
     def job_under(self, key: str) -> JobId | None:
         """Return the job that was submitted under `key`, whatever its draft was."""
-        return found.job if (found := self._noted_under(key)) else None
+        return found.job if (found := self._read_submitted(key)) else None
 
-    def _noted_under(self, key: str) -> Submitted | None:
-        path = self._reference(key)
+    def _read_submitted(self, key: str) -> Submitted | None:
+        path = self._submitted_path(key)
         try:
             return decode(read_secret(path), Submitted) if path.exists() else None
         except MalformedBytes:
@@ -428,7 +428,7 @@ class Keyring:
     def remember(self, key: str, job: JobId, fingerprint: Digest) -> None:
         """Record `job` under `key`. Raises IdempotencyConflict if another process took the key meanwhile."""
         try:
-            write_secret(self._reference(key), encode(Submitted(job=job, fingerprint=fingerprint)))
+            write_secret(self._submitted_path(key), encode(Submitted(job=job, fingerprint=fingerprint)))
         except PolicyRefused:
             raise IdempotencyConflict(
                 "another process uses this client key (the idempotency key) to submit a job at the same time",
@@ -438,29 +438,29 @@ class Keyring:
 
     def forget(self, key: str) -> None:
         """Free a client key whose job never reached a node, so that it can be used again."""
-        self._reference(key).unlink(missing_ok=True)
+        self._submitted_path(key).unlink(missing_ok=True)
 
     def doubt(self, key: str, job: JobId) -> None:
         """Free a client key whose job the node does not have, but keep a record, as the job may still be in transit."""
-        make_private_folder(folder := self._reference(key).with_suffix(".doubted"))
-        self._reference(key).replace(folder / job.hex())
+        make_private_folder(folder := self._submitted_path(key).with_suffix(".doubted"))
+        self._submitted_path(key).replace(folder / job.hex())
         sync_folder(folder)
 
     def doubted(self, key: str, fingerprint: Digest) -> list[JobId]:
         """Return the jobs of this draft that `doubt` has recorded."""
-        folder = self._reference(key).with_suffix(".doubted")
+        folder = self._submitted_path(key).with_suffix(".doubted")
         found = (decode(read_secret(path), Submitted) for path in sorted(folder.glob("*")))
         return [one.job for one in found if one.fingerprint == fingerprint]
 
     def mark_withdrawal(self, key: str, job: JobId) -> None:
         """Record that the client is about to cancel `job`, in order to submit another one under `key`."""
-        make_private_folder(folder := self._reference(key).with_suffix(".withdrawn"))
+        make_private_folder(folder := self._submitted_path(key).with_suffix(".withdrawn"))
         (folder / job.hex()).touch(0o600)
         sync_folder(folder)
 
     def list_withdrawals(self, key: str) -> list[str]:
         """Return the sorted hexadecimal ids of the jobs that `mark_withdrawal` has recorded for `key`."""
-        return sorted(path.name for path in self._reference(key).with_suffix(".withdrawn").glob("*"))
+        return sorted(path.name for path in self._submitted_path(key).with_suffix(".withdrawn").glob("*"))
 
     def data_names(self) -> list[str]:
         return sorted(path.stem for path in (self._folder / "data").glob("*.key") if _DATA_NAME.fullmatch(path.stem))
@@ -510,5 +510,5 @@ class Keyring:
         require_data_name(name)
         return self._folder / "data" / f"{name}.key"
 
-    def _reference(self, key: str) -> Path:
+    def _submitted_path(self, key: str) -> Path:
         return self._folder / "submitted" / f"{digest('client key', key.encode()).hex()}.ref"
