@@ -12,8 +12,8 @@ _RANGE = re.compile(r">=([\d.]+),<([\d.]+)")
 
 
 def poetry_lines(name: str, wish: Any, locked: Collection[str]) -> Iterator[str]:
-    """Yield the requirements for one entry, which may be a list with a table for each Python or platform. `locked` has
-    the versions of the package in the project's lock file."""
+    """Yield the standard requirements for one Poetry dependency, which may be a list with a table for each Python or
+    platform. `locked` has the versions of the package in the project's lock file."""
     for one in wish if isinstance(wish, list) else [wish]:
         table = {"version": one} if isinstance(one, str) else one
         marker = f"; {poetry_marker(table)}" if poetry_marker(table) else ""
@@ -72,8 +72,8 @@ def _python_marker(specifier: str) -> str:
 def _choose_alternative(bounds: str, locked: Collection[str]) -> str:
     """Reduce bounds with `|` to one specifier, because a standard requirement has no alternatives.
 
-    If the locked versions fit, the lock decides and the result is empty. Otherwise the highest alternative is taken, as
-    Poetry would prefer it. If that one cannot be met, the job stops.
+    If the locked versions fit, return "" so that the lock decides. Otherwise take the highest alternative, as Poetry
+    would. If that one cannot be met, the job fails, and no other is tried.
     """
     if "|" not in bounds:
         return bounds

@@ -1,7 +1,7 @@
 """Reads what a project declares: pyproject.toml, with Poetry's tables, requirements.txt, a Pipfile, and lock files.
 
-A project lists more than one script needs. So its lines stay text until one is asked for. Reading raises nothing: what
-cannot be read is recorded, and each lane stops a job that may depend on it.
+A project lists more packages than one script needs, so its lines are parsed only on demand. Reading raises no error.
+Unreadable parts are recorded in `faults`, and the code for each runtime refuses a job that may depend on them.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ if TYPE_CHECKING:
 
 FILE_BYTES_MAX = 2**24
 LINE_CHARACTERS_MAX = 4096
-"""For a line of a requirements file, without its hashes and its comment."""
+"""The length limit for a line of a requirements file, not counting its hashes and its comment."""
 COMPILED = frozenset(
     {"contourpy", "kiwisolver", "lxml", "markupsafe", "matplotlib", "numpy", "pandas", "pillow", "pyyaml", "regex"}
     | {"scikit-learn", "scipy", "statsmodels"}
 )
-"""The larger runtime has these. Asking pip in vain for the smaller one would cost seconds."""
+"""Compiled packages of the larger WebAssembly runtime. Asking pip for pure versions would waste seconds."""
 LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
 OWN_NAME = "quorate"
 _NOT_IN_OWN_CHECKOUT = (
@@ -64,14 +64,14 @@ def normalised(name: str) -> str:
 
 
 def seems_to_limit(line: str) -> bool:
-    """Return whether a line, which may be no valid requirement, has a bound before its marker or its address."""
+    """Return whether a line, even an invalid one, has a version bound before its marker or URL."""
     return bool(re.match(r"[^;@]*([<>=~^]|\(\s*\d)", line))
 
 
 def folders_above(folder: Path) -> Iterator[Path]:
-    """Yield the folder and the parents that can belong to its project.
+    """Yield the directory and the parents that can belong to its project.
 
-    The search ends at the top of a repository or at the home folder, and before a shared folder such as /tmp.
+    The search ends at the top of a repository or at the home directory, and before a shared directory such as /tmp.
     """
     for each in (folder, *folder.parents):
         with suppress(OSError):
@@ -83,8 +83,9 @@ def folders_above(folder: Path) -> Iterator[Path]:
 
 
 def project_folders(folder: Path) -> list[Path]:
-    """Return the folders in which a project's files may lie, the nearest first. The examples in a checkout of Quorate
-    do not belong to the project that builds Quorate. That folder counts only if the user has put such a file there."""
+    """Return the directories that may contain a project's files, the nearest first. The top of a Quorate checkout
+    counts only if the user added an environment file there, because its examples do not belong to Quorate's own
+    project."""
     folders = list(folders_above(folder))
     for place, each in enumerate(folders):
         if is_own_checkout(each):
@@ -99,7 +100,7 @@ def is_own_checkout(folder: Path) -> bool:
 
 
 def nearest_project(folder: Path) -> Project | None:
-    """Return the project of a folder. Files that require no package do not hide a list in a folder above them."""
+    """Return the project of a directory. If its files require no package, they are merged with a project above."""
     projects = _find_projects(folder)
     nearest = next(projects, None)
     if nearest is None or nearest.decides_packages:
@@ -134,7 +135,7 @@ def _find_projects(folder: Path) -> Iterator[Project]:
 
 
 def project_of_file(path: Path) -> Project:
-    """Return the project that only this file describes. A lock needs the pyproject.toml beside it for its roots."""
+    """Return the project that only this file describes. For a lock, pyproject.toml names the direct dependencies."""
     project = Project(path.parent)
     if path.suffix == ".lock" or path.name.startswith("pylock."):
         beside = Project(path.parent)
@@ -169,9 +170,9 @@ def _is_among(member: Path, top: Path, patterns: Iterable[str]) -> bool:
 class Project:
     """The packages, Python versions and indexes that a project's files declare.
 
-    `lines` has the requirements of each package by its normalised name, and `places` the name of their first file.
-    `faults` has each file and line that cannot be read, with the reason. `lost_bounds` has those of them that may limit
-    a version. `pythons` has the bounds on Python with their files. `options` name indexes, as --NAME=VALUE.
+    `lines` has the requirements of each package by its normalised name, and `places` the first file that lists it.
+    `faults` has (path, reason) for each unreadable file or line, and `lost_bounds` those that may limit a version.
+    `pythons` has the bounds on Python with their files. `options` name indexes, as --NAME=VALUE.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -181,7 +182,7 @@ class Project:
         self.lines: dict[str, list[str]] = {}
         self.places: dict[str, str] = {}
         self.required: set[str] = set()
-        """The names that are not only in a group or an extra."""
+        """The packages that are listed outside of groups and extras."""
         self.faults: list[tuple[Path, str]] = []
         self.lost_bounds: list[tuple[Path, str]] = []
         self.constraints: dict[str, list[str]] = {}
@@ -191,11 +192,11 @@ class Project:
         self.line_places: dict[str, str] = {}
         self.files_read: list[Path] = []
         self.hidden_paths: list[Path] = []
-        """The files of a project above, which are not read although this one requires no package."""
+        """The files of a project in a parent directory that are ignored, although this project requires no package."""
         self.index_names: dict[str, str] = {}
-        """The name of each index by its address. The variables with its password have that name."""
+        """The name of each index by its URL. The environment variables for an index's password contain its name."""
         self.own_indexes: dict[str, str] = {}
-        """The address for each package that only one index may serve."""
+        """The index URL for each package that must come from one particular index."""
         self._read: set[str] = set()
 
     @property
@@ -205,7 +206,8 @@ class Project:
 
     @cached_property
     def lock_paths(self) -> list[Path]:
-        """The project's lock files. A pylock.NAME.toml counts only if alone, as several serve different purposes."""
+        """The project's lock files. A pylock.NAME.toml counts only if it is the only one; several may serve other
+        uses."""
         paths = [self.folder / name for name in LOCK_FILES if os.path.isfile(self.folder / name)]
         named = [] if paths else sorted(self.folder.glob("pylock.*.toml"))
         return paths or (named if len(named) == 1 else [])
@@ -279,7 +281,7 @@ class Project:
             for file in [files] if isinstance(files, str) else files:
                 self.read_requirements(path.parent / file, is_included=True)
             optional = {name: wish for name, wish in listed.items() if isinstance(wish, dict) and wish.get("optional")}
-            # Beside [project.dependencies], Poetry's table only narrows the versions.
+            # If [project.dependencies] exists, Poetry's table only constrains the versions.
             for line in self._translate_poetry({name: wish for name, wish in listed.items() if name not in optional}):
                 self._add(line, path, self.constraints if project.get("dependencies") else self.lines)
             self._add_group(self._translate_poetry(optional), path)
@@ -306,7 +308,7 @@ class Project:
     def _add_group(self, group: Iterable[Any], path: Path) -> None:
         """Add the lines of a group or an extra as optional, except for packages that are already listed.
 
-        Groups and extras may exclude each other, so only the first that has a package counts, with all its lines.
+        Groups and extras may conflict, so a package takes its lines only from the first one that lists it.
         """
         earlier = set(self.lines)
         for line in (line for line in group if isinstance(line, str)):
@@ -330,7 +332,7 @@ class Project:
     def _add_sources(
         self, sources: Iterable[Any], wishes: dict[str, Any], key: str, expand: Callable[[str], str]
     ) -> None:
-        """Record the indexes in `sources`, and bind each package in `wishes` to the one that it names under `key`."""
+        """Record the indexes in `sources`, and bind each package in `specs` to the one that it names under `key`."""
         addresses = {one.get("name"): expand(one["url"]) for one in sources if "url" in one}
         self.index_names |= {address: name for name, address in addresses.items() if name}
         for one in sources:
@@ -362,8 +364,8 @@ class Project:
     def read_requirements(self, path: Path, *, only_limits: bool = False, is_included: bool = False) -> None:
         """Read a pip requirements file, unless it was read before.
 
-        A conda list is left to the reader of environment files. That reader follows no `-r`, so an included conda list
-        is recorded as a fault.
+        A conda list is left to the reader of conda files. That reader does not follow `-r`, so an included conda list
+        is recorded as an error.
         """
         if os.path.realpath(path) in self._read:
             return
@@ -394,7 +396,7 @@ class Project:
                 address = wheel[1] if ":" in wheel[1] else (self.folder / wheel[1]).absolute().as_uri()
                 line = f"{wheel[2]}{wheel[3] or ''} @ {address} {wheel[4] or ''}"
                 self._add(line, path, self.lines)
-            elif python := re.fullmatch(r"(?i)python *([<>=~!][\d\s<>=~!.,*]*)", line):  # no index has that package
+            elif python := re.fullmatch(r"(?i)python *([<>=~!][\d\s<>=~!.,*]*)", line):  # a bound on Python itself
                 self.pythons.append((python[1].replace(" ", ""), path.name))
             elif line and not (_OTHER_OPTION.fullmatch(line) or _LOCAL_FOLDER.fullmatch(line)):
                 self._add(line, path, self.constraints if only_limits else self.lines)
@@ -414,7 +416,7 @@ class Project:
                 self.required.add(normalised(named[0]))
 
     def text(self, path: Path) -> str:
-        """Return the text of a file, or record a fault and return an empty string.
+        """Return the text of a file, or record an error and return an empty string.
 
         Undecodable bytes are replaced: a comment may be in any encoding, but names and versions are ASCII.
         """

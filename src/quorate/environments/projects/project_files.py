@@ -1,4 +1,4 @@
-"""Gathers the files that decide on the Python and the packages of a job, for both lanes."""
+"""Collects the files that determine the Python and the packages of a job, for both native and WebAssembly jobs."""
 
 from __future__ import annotations
 
@@ -26,9 +26,8 @@ from quorate.environments.version_options import UnmetPin, VersionOptions
 if TYPE_CHECKING:
     from quorate.environments.conda.project import CondaProject
 
-"""How a fix names the option with which pins may give way."""
 COMMAND = "the command"
-"""The place of a version of Python that the user has typed."""
+"""The `place` of a Python version that the user gave on the command line."""
 _ENVIRONMENT_FILE = re.compile(
     r"(?i)(.*requirements.*\.(txt|in|lock)|pylock\.(.*\.)?toml|(uv|poetry|pdm|pixi|pipfile)\.lock|pipfile|pixi\.toml"
     r"|(.*[-_.])?(env|environment|conda)([-_.].*)?\.ya?ml|conda-.*\.lock|setup\.(py|cfg)|\.python-version"
@@ -40,10 +39,10 @@ _FOR_CONDA = re.compile(r"environment\.ya?ml|conda-.*\.(lock|txt)|(spec-file|exp
 
 
 class ProjectFiles:
-    """Finds and reads a project's environment files on demand.
+    """Finds and reads a project's environment files on demand. Reading raises a UserError.
 
-    The search starts in `folder`. Without one, or with a script block that `is_closed`, no file of a project counts.
-    Reading raises a UserError.
+    The search starts in `folder`. Nothing is searched if that is None, or if `is_closed`, which means that the script's
+    own `# /// script` block declares its packages.
     """
 
     def __init__(self, folder: Path | None, options: VersionOptions, *, is_closed: bool = False) -> None:
@@ -59,12 +58,12 @@ class ProjectFiles:
         project = nearest_project(self._start) if self._start else None
         source = self.conda.python_source if self._has_conda_file and project else None
         if project and source and project.folder in _owner_of(source).parents:
-            return None  # the environment file belongs to a project inside that one
+            return None  # the conda file belongs to a nested project
         return project
 
     @cached_property
     def project(self) -> Project | None:
-        """What the project lists for pip, also in an environment file of conda."""
+        """The project's requirements for pip, including the `pip:` section of a conda environment file."""
         project = self._listed
         if (source := self.python_source) and self.conda.pip_sections:
             if project is None:
@@ -76,13 +75,13 @@ class ProjectFiles:
 
     @cached_property
     def conda(self) -> CondaProject:
-        from quorate.environments.conda.project import read_conda_project  # a small script must not wait for YAML
+        from quorate.environments.conda.project import read_conda_project  # imported late to keep small scripts fast
 
         return read_conda_project(self.folders, self._options)
 
     @cached_property
     def python_source(self) -> Path | None:
-        """The environment file of conda that governs Python, unless a nearer project has its own files."""
+        """The conda environment file that determines Python, unless a nearer project has its own files."""
         source = self.conda.python_source if self._has_conda_file else None
         return None if source and self._listed and _owner_of(source) in self._listed.folder.parents else source
 
@@ -112,7 +111,7 @@ class ProjectFiles:
 
     @cached_property
     def python_paths(self) -> set[Path]:
-        """The files that decide on Python and its packages."""
+        """The files that determine Python and its packages."""
         read = {path for path in self._version_files if request_in(path)}
         read |= {*self.project.files_read, *self.project.lock_paths} if self.project else set()
         return read | (self.conda.environment_paths if self.python_source else set())
@@ -123,7 +122,7 @@ class ProjectFiles:
         is_repository = any(os.path.lexists(folder / ".git") for folder in self.folders[-1:])
         hidden = self.project.hidden_paths if self.project else []
         top = next((folder for folder in self.folders if hidden and folder in hidden[0].parents), top)
-        is_limited = top in self.folders and not is_repository  # the home folder may have any files
+        is_limited = top in self.folders and not is_repository  # the home directory may have unrelated files
         folders = self.folders[: self.folders.index(top) + 1] if top and is_limited else self.folders
         paths = [*(path for folder in folders for path in _environment_files(folder)), *hidden]
         return {path: os.path.relpath(path, folders[-1]) for path in paths}
@@ -156,9 +155,9 @@ def _owner_of(path: Path) -> Path:
 
 
 def _files_near(folder: Path, subfolders: tuple[str, ...]) -> Iterator[Path]:
-    """Yield the paths in the folder and its `subfolders` that are named like environment files.
+    """Yield the paths in the directory and its `subfolders` that are named like environment files.
 
-    A folder of data can have very many other files.
+    Names are filtered before paths are built, because a data directory can hold very many files.
     """
     for inner in ("", *subfolders):
         patterns = (_ENVIRONMENT_FILE, _FOR_CONDA, *([_ANY_LIST] if inner in _FOLDERS_OF_LISTS else []))

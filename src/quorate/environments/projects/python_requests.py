@@ -35,7 +35,7 @@ class PythonRequest(NamedTuple):
 
     @property
     def plain(self) -> str:
-        """The version, if the request names one and no range."""
+        """The version if the request names a single one, or an empty string for a range."""
         found = _PLAIN.fullmatch(self.versions.strip())
         return found[1] if found else ""
 
@@ -48,7 +48,7 @@ class PythonRequest(NamedTuple):
         if self.plain:
             return all(one == other for one, other in zip(minor.split("."), self.plain.split("."), strict=False))
         if lowest := re.fullmatch(r">= *3\.(\d+)(?:\.\d+)?(?:, *<4(?:\.0)*)?", self.versions):
-            return tuple(map(int, minor.split("."))) >= (3, int(lowest[1]))  # this saves the import of `packaging`
+            return tuple(map(int, minor.split("."))) >= (3, int(lowest[1]))  # avoids importing `packaging`
         from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
         try:
@@ -62,9 +62,9 @@ PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")
 
 
 def find_outdated_host(folders: Sequence[Path]) -> list[PythonRequest]:
-    """Return the request of the nearest Dockerfile or app.yaml, if they name only Pythons too old for a service.
+    """Return the Python of the nearest Dockerfile or app.yaml, if these name only versions too old for a service.
 
-    A newer version there is no reason to move an app to another runtime.
+    A newer version is ignored, because it is no reason to move an app to another runtime.
     """
     for folder in folders:
         if paths := [folder / name for name in _HOST_LINES if os.path.isfile(folder / name)]:
@@ -78,7 +78,7 @@ def find_outdated_host(folders: Sequence[Path]) -> list[PythonRequest]:
 
 
 def version_files(folders: Sequence[Path]) -> Iterator[Path]:
-    """Yield the nearest file of each kind. Binder's runtime.txt may name a version of R instead."""
+    """Yield the nearest .python-version and runtime.txt. The latter is skipped if it names R, as Binder allows."""
     for name in VERSION_FILES:
         paths = (folder / inner / name for folder in folders for inner in ("", *BINDER_FOLDERS))
         path = next(filter(os.path.isfile, paths), None)

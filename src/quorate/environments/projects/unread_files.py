@@ -33,7 +33,7 @@ class JobLanguages(NamedTuple):
     has_shell: bool = False
 
     def use(self, conda: CondaProject) -> bool:
-        """Return whether the job has a use for the project's environment file of conda."""
+        """Return whether the job needs the project's conda environment file."""
         return (
             self.has_shell or conda.names_any(self.others.values()) or (self.has_python and bool(conda.python_source))
         )

@@ -24,7 +24,7 @@ VARIABLES = {
     "client-cert": "SSL_CLIENT_CERT",
     "proxy": "ALL_PROXY",
 }
-"""Addresses may hold passwords, so they stay out of the command line."""
+"""uv's variable for each option. URLs may contain passwords, so they are not passed on the command line."""
 
 
 def pip_options() -> list[str]:
@@ -39,7 +39,7 @@ def pip_options() -> list[str]:
 
 @cache
 def public_index() -> str:
-    """Return the address that uv and pip use if nothing is set up."""
+    """Return the URL of the default index of uv and pip."""
     from uv import find_uv_bin
 
     command = [find_uv_bin(), "pip", "compile", "-", "--offline", "--no-config", "--no-header", "--emit-index-url"]
@@ -51,13 +51,13 @@ def public_index() -> str:
 
 
 def current_address(index: str) -> str:
-    """Return the public index if `index` is its former address, which old projects use, and otherwise `index`."""
+    """Return the public index if `index` is its former URL, which old projects use, and otherwise `index`."""
     shorter = index.replace(".python.", ".")
     return public_index() if shorter != index and is_same_index(shorter, public_index()) else index
 
 
 def is_same_index(one: str, other: str) -> bool:
-    """Return whether two addresses name the same index, ignoring the scheme and the login."""
+    """Return whether two URLs name the same index, ignoring the scheme and the login."""
     return len({re.sub(r"^\w+://([^/]*@)?", "", address).rstrip("/") for address in (one, other)}) == 1
 
 
@@ -81,6 +81,6 @@ def uv_settings(options: list[str]) -> tuple[dict[str, str], list[str]]:
     extras = variables.get("UV_EXTRA_INDEX_URL", "").split()
     default = (os.environ | variables).get("UV_DEFAULT_INDEX") or variables.get("UV_INDEX_URL")
     if default and any(map(is_public_index, extras)):
-        # uv takes the first index that has a name, and would ask this extra index before a private default one.
+        # uv uses the first index that has a package, and tries extra indexes first. Put the public index last.
         variables["UV_EXTRA_INDEX_URL"] = " ".join(sorted([*extras, default], key=is_public_index))
     return variables, lines

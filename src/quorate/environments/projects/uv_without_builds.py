@@ -1,8 +1,9 @@
 """Runs uv so that it builds nothing, because a build would run a stranger's code outside any jail.
 
-`--only-binary` and `--no-build` give way to a setting or a line such as `no-binary`. So uv gets only those settings of
-a project that are known to be harmless, and no line that is an option. If it still wants to build, for example because
-of the user's own settings, it fails before any code runs: a file stands where it would create the build's folder."""
+A setting or requirement line such as `no-binary` overrides `--only-binary` and `--no-build`. uv therefore gets only the
+project settings that are known to be harmless, and no lines with such options. If it still tries to build, for example
+because of the user's own settings, it fails before any code runs: a file blocks the path of its build directory.
+"""
 
 from __future__ import annotations
 
@@ -70,7 +71,7 @@ def join_requirements(lines: Iterable[str]) -> str:
 
 
 def read_project_settings(folder: Path | None) -> dict[str, Any]:
-    """Return the harmless settings in the file that uv would find from this folder. Raises a UserError."""
+    """Return the harmless settings from the file that uv would find from this directory. Raises a UserError."""
     folders = [folder.absolute(), *folder.absolute().parents] if folder else []
     tables = [_read_tool_table(each) for each in folders]
     tops = (place for place, each in enumerate(folders) if _has_member(each, tables[place], folders[:place]))
@@ -101,9 +102,9 @@ def _read_toml(path: Path) -> dict[str, Any]:
 
 
 def _read_tool_table(folder: Path) -> dict[str, Any] | None:
-    """Return the [tool.uv] table of the folder's pyproject.toml, or None.
+    """Return the [tool.uv] table of the directory's pyproject.toml, or None.
 
-    Like uv, this skips an unreadable file. The reader of the project reports it.
+    Like uv, this skips an unreadable file. `Project` reports it.
     """
     with suppress(UserError, LookupError, TypeError):
         if os.path.isfile(folder / "pyproject.toml"):
@@ -113,7 +114,7 @@ def _read_tool_table(folder: Path) -> dict[str, Any] | None:
 
 
 def _has_member(top: Path, table: Any, below: Sequence[Path]) -> bool:
-    """Return whether one of the folders `below` is a member of the workspace at `top`, and so has its settings."""
+    """Return whether a directory in `below` is a member of the workspace at `top`, and so uses its settings."""
     with suppress(LookupError, TypeError, AttributeError):
         members, others = (table["workspace"].get(key, ()) for key in ("members", "exclude"))
         names = [each.relative_to(top).as_posix() for each in below]
@@ -131,7 +132,7 @@ def _keep_harmless(table: Mapping[str, Any], folder: Path) -> dict[str, Any]:
 
 
 def _make_absolute(place: Any, folder: Path) -> Any:
-    """Resolve the relative paths in a setting against `folder`, which holds the file of settings."""
+    """Resolve the relative paths in a setting against `folder`, the directory of the settings file."""
     if isinstance(place, list):
         return [_make_absolute(one, folder) for one in place]
     if isinstance(place, dict) and "url" in place:

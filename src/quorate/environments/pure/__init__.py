@@ -1,1 +1,1 @@
-"""Chooses and fetches the pure Python packages that are sent inside a job, as WebAssembly needs them."""
+"""Chooses and fetches the pure Python packages that are sent inside a WebAssembly job."""

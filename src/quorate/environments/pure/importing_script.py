@@ -1,4 +1,4 @@
-"""Describes a script as far as the choice of its packages depends on it."""
+"""Describes the properties of a script that determine the choice of its packages."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from quorate.model.text_encodings import as_utf8
 class Importer(NamedTuple):
     """A script whose packages are to be chosen.
 
-    It lies in `folder`. Without a folder, only its block counts, and nothing else on this machine. A script that
-    `is_running` is part of this process, as a function is. `own` has the user's top-level modules that it imports.
+    `folder` is its directory. If that is None, only its `# /// script` block is used, and nothing on this machine.
+    `is_running` means that it runs in this process, like a function. `own` has the user's top-level modules it imports.
     """
 
     path: str
@@ -32,7 +32,7 @@ class Importer(NamedTuple):
         return environments(self.folder, is_running=self.is_running) if self.folder else []
 
     def has_release_of(self, module: str) -> bool:
-        """Return whether the script's likeliest Python has this top-level module from an index, not a user's folder."""
+        """Return whether the script's most likely Python has installed this top-level module from an index."""
         environment = next(iter(self.environments()), None)
         place = environment.place_of(module) if environment else None
         if not (environment and place and (place.is_file() or (place / "__init__.py").is_file())):

@@ -1,4 +1,4 @@
-"""Takes packages as they are installed on this machine. Only their metadata and their files are read."""
+"""Reads packages as they are installed on this machine, from their metadata and files, without importing them."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from quorate.model.runs.workspace import path_fault
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
 _LEFT_OUT = re.compile(r"(^|/)__pycache__/|\.(pyc|pth|js\.map)$|-info/(INSTALLER|RECORD|REQUESTED|direct_url\.json)$")
 LIBRARIES_MAX = 4
-"""A package with more is not searched for a way to do without them."""
+"""A package with more compiled modules is treated as compiled, without checking whether they are optional."""
 
 
 def owners_of(place: Path, environment: Environment) -> list[str]:
-    """Return the packages that installed a top-level file or folder. Several can share one without __init__.py."""
+    """Return the packages that installed a top-level file or directory. Several may share a namespace package."""
     module = place.name.partition(".")[0]
     records = {name: record for name, record in environment.records.items() if record.parent == place.parent}
     found = []
@@ -44,7 +44,7 @@ def owners_of(place: Path, environment: Environment) -> list[str]:
 def _tops(record: Path, listed: str) -> list[str]:
     """Return the top-level modules of a package that has no list of files, as Linux distributions install them.
 
-    An .egg-info beside a project's own files belongs to an editable install, and gives none.
+    The list is empty for an .egg-info among a project's own files, which belongs to an editable install.
     """
     if listed.strip() or not record.parent.name.endswith("-packages"):
         return []
@@ -63,7 +63,7 @@ def installed(name: str, environment: Environment) -> Package | None:
 
 
 def list_carried_paths(record: Path) -> list[str]:
-    """Return the files of an installed package that are the same on each machine, relative to its site."""
+    """Return an installed package's machine-independent files, relative to its site directory."""
     site = record.parent
     listed = text_of(record / "RECORD")
     paths = [row[0] for row in csv.reader(listed.splitlines()) if row]
@@ -75,7 +75,7 @@ def list_carried_paths(record: Path) -> list[str]:
 
 
 def files_below(place: Path) -> Iterator[str]:
-    """Yield the path of a file, or of each file in a folder, relative to the parent of `place`."""
+    """Yield the path of a file, or of each file in a directory, relative to the parent of `place`."""
     if place.is_file():
         yield place.name
     for folder, folders, names in os.walk(place):
@@ -86,7 +86,7 @@ def files_below(place: Path) -> Iterator[str]:
 def with_files(package: Package, site: Path, paths: list[str]) -> Package:
     """Return the package with the files at `paths` below `site`.
 
-    A compiled part that only makes the package faster is left out. Any other raises MissingPackage.
+    A compiled module that only makes the package faster is left out. Any other raises CompiledPackage.
     """
     known = set(paths)
     stems = [re.sub(r"\.[^/]*$", "", path) for path in filter(_LIBRARY.search, paths)]
@@ -111,7 +111,7 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
 
 
 def _is_optional(library: str, sources: list[str]) -> bool:
-    """Return whether a source tolerates a failed import of the compiled module, and none always imports it."""
+    """Return whether some source tolerates a failed import of the compiled module, and none requires the import."""
     statement = re.compile(rf"(?m)^(from|import) .*\b{re.escape(library)}\b")
     sources = [source for source in sources if library in source]
     if any(map(statement.search, sources)):
@@ -130,8 +130,8 @@ def with_needs(
 ) -> dict[str, Package]:
     """Return the installed direct and indirect dependencies of `wanting` that the runtime lacks.
 
-    A package in `fixed` takes precedence over an installed one. Like Python, this takes whichever version is installed,
-    and skips a package that is not. Raises MissingPackage.
+    A package in `fixed` takes precedence over an installed one. Like Python, this accepts whichever version is
+    installed, and skips a package that is not installed. Raises MissingPackage.
     """
     found: dict[str, Package] = {}
     due = [wanting]

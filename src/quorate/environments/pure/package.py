@@ -23,7 +23,7 @@ COMPILED_FIX = "use a pure Python package or one that the runtime has, or --cont
 
 
 class UnfitPackage(MissingPackage):
-    """No pure wheel can be chosen. `packages` has the names of those that are involved."""
+    """No suitable pure Python wheel exists. `packages` names the packages that are involved."""
 
     def __init__(
         self, message: str, *, field: str = "dependencies", fix: str | Fix = "", packages: Iterable[str] = ()
@@ -33,7 +33,7 @@ class UnfitPackage(MissingPackage):
 
 
 class CompiledPackage(UnfitPackage):
-    """The first of `packages` is compiled. A second one needs it."""
+    """The first of `packages` is compiled. The second, if there is one, depends on it."""
 
 
 @dataclass(frozen=True)
@@ -41,8 +41,8 @@ class Package:
     """One version of a pure Python package.
 
     `name` is normalised. `sizes` has the size of each file by its path in the job's packages, and `read` returns their
-    contents. `extras` are those that were requested. `origin` is the folder in which it is installed, if it is.
-    Otherwise `sha256` is the hash of its wheel.
+    contents. `extras` are the requested extras. `origin` is the directory in which the package is installed. If it is
+    not installed, `sha256` is the hash of its wheel.
     """
 
     name: str
@@ -109,7 +109,7 @@ def applies(requirement: Requirement, runtime: PublishedRuntime, extras: Iterabl
 def also_fit(packages: Iterable[Package], chosen_for: PublishedRuntime, other: PublishedRuntime) -> bool:
     """Return whether packages that were chosen for one runtime also fit the `other`.
 
-    The other runtime's own version of a dependency counts, because it may have imported that already.
+    A dependency that `other` includes must fit in that version, because the runtime may have imported it already.
     """
     for package in packages:
         met = package.needs_in(chosen_for)
@@ -148,6 +148,6 @@ def require_room(packages: dict[str, Package]) -> None:
 
 
 def _short(site: str) -> str:
-    """Shorten a site folder for messages: to its virtual environment, and relative to the current folder if inside."""
+    """Shorten a site directory for messages: to its virtual environment, and to a relative path if possible."""
     prefix = next((each for each in Path(site).parents[2:3] if os.path.isfile(each / "pyvenv.cfg")), Path(site))
     return str(prefix.relative_to(Path.cwd())) if Path.cwd() in prefix.parents else str(prefix)

@@ -1,5 +1,7 @@
-"""Keeps a script out of a runtime in WebAssembly that would run other code than its project names. The versions of
-such a runtime are fixed, so the script then runs natively, or not at all."""
+"""Rejects a WebAssembly runtime whose Python or packages differ from the versions that a script's project names.
+
+The versions in such a runtime are fixed, so the script then runs natively, or not at all.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +23,11 @@ if TYPE_CHECKING:
     from quorate.environments.pure.package import Package
 
 _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels", "scipy": "scikit-learn statsmodels"}
-"""Each computes for the packages beside it, so its version counts although the script does not import it."""
+"""Each key does the computing for the listed packages, so its version matters even if no script imports it."""
 
 
 class OtherPython(UnmetPin):
-    """Raised if only its version of Python rules out a WebAssembly runtime. `--runtime` overrides that."""
+    """Only its Python version rules out a WebAssembly runtime. `--runtime` overrides this check."""
 
     def __init__(self, message: str, runtime: str) -> None:
         self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"
@@ -35,8 +37,8 @@ class OtherPython(UnmetPin):
 class PinChecks:
     """Checks WebAssembly runtimes against the versions that a project names.
 
-    The script imports the packages `imported`, and brings the `packages`. `kernel` is a notebook's Python. The job must
-    also have the packages that are `required`.
+    `imported` names the packages that the script imports, and `packages` are those sent with the job. `kernel` is the
+    Python version that a notebook records. The job must also have the `required` packages.
     """
 
     def __init__(
@@ -57,7 +59,7 @@ class PinChecks:
     def fitting(
         self, runtimes: list[PublishedRuntime], nearest: bool, note: Callable[[str], None], *, is_named: bool = False
     ) -> list[PublishedRuntime]:
-        """Return the `runtimes` that honour the project's pins. They are given with the best first.
+        """Return those `runtimes`, which are ordered best first, that match the project's pinned versions.
 
         Raises UnmetPin if none does, unless the user accepts the `nearest` versions. If the runtime `is_named` by the
         user, its version of Python overrides the project's.
@@ -135,7 +137,7 @@ class PinChecks:
                     yield f"the project asks for {name}{bound.specifier}, but WebAssembly would use {version}"
 
     def _find_other_locked_versions(self, project: Project, name: str, version: str) -> Iterator[str]:
-        """Yield a fault for each lock that has only other versions of the package.
+        """Yield a message for each lock that has only other versions of the package.
 
         This covers what the project's bounds omit: further locks, and locks with a version for each Python.
         """
@@ -146,7 +148,7 @@ class PinChecks:
                 yield f"{lock.path.name} has {name} {' or '.join(locked)}, but WebAssembly would use {version}"
 
     def _find_other_files(self, project: Project) -> Iterator[str]:
-        """Yield a fault for each wheel that does not match the project's hashes or may bypass its own index.
+        """Yield a message for each wheel that does not match the project's hashes, or may come from the wrong index.
 
         These packages were fetched by name from the index of this machine's pip.
         """
