@@ -11,10 +11,10 @@ _BOUND = re.compile(r"([\^~<>=!]*)\s*v?(\d[\w.*+!-]*)")
 _RANGE = re.compile(r">=([\d.]+),<([\d.]+)")
 
 
-def poetry_lines(name: str, wish: Any, locked: Collection[str]) -> Iterator[str]:
+def poetry_lines(name: str, spec: Any, locked: Collection[str]) -> Iterator[str]:
     """Yield the standard requirements for one Poetry dependency, which may be a list with a table for each Python or
     platform. `locked` has the versions of the package in the project's lock file."""
-    for one in wish if isinstance(wish, list) else [wish]:
+    for one in spec if isinstance(spec, list) else [spec]:
         table = {"version": one} if isinstance(one, str) else one
         marker = f"; {poetry_marker(table)}" if poetry_marker(table) else ""
         if address := table.get("git") or table.get("path") or table.get("url"):

@@ -280,9 +280,9 @@ class Project:
             files = tools.get("setuptools", {}).get("dynamic", {}).get("dependencies", {}).get("file", [])
             for file in [files] if isinstance(files, str) else files:
                 self.read_requirements(path.parent / file, is_included=True)
-            optional = {name: wish for name, wish in listed.items() if isinstance(wish, dict) and wish.get("optional")}
+            optional = {name: spec for name, spec in listed.items() if isinstance(spec, dict) and spec.get("optional")}
             # If [project.dependencies] exists, Poetry's table only constrains the versions.
-            for line in self._translate_poetry({name: wish for name, wish in listed.items() if name not in optional}):
+            for line in self._translate_poetry({name: spec for name, spec in listed.items() if name not in optional}):
                 self._add(line, path, self.constraints if project.get("dependencies") else self.lines)
             self._add_group(self._translate_poetry(optional), path)
             for group in self._list_groups(tables):
@@ -300,10 +300,10 @@ class Project:
         for group in tools.get("pdm", {}).get("dev-dependencies", {}).values():
             yield [line for line in group if not line.startswith("-e")]
 
-    def _translate_poetry(self, wishes: dict[str, Any]) -> Iterator[str]:
-        for name, wish in wishes.items():
-            locked = self._locked_versions.get(normalised(name), []) if "|" in str(wish) else []
-            yield from map(hide_variables, poetry_lines(name, wish, locked))
+    def _translate_poetry(self, specs: dict[str, Any]) -> Iterator[str]:
+        for name, spec in specs.items():
+            locked = self._locked_versions.get(normalised(name), []) if "|" in str(spec) else []
+            yield from map(hide_variables, poetry_lines(name, spec, locked))
 
     def _add_group(self, group: Iterable[Any], path: Path) -> None:
         """Add the lines of a group or an extra as optional, except for packages that are already listed.
@@ -323,14 +323,14 @@ class Project:
             requires = tables.get("requires", {})
             if python := requires.get("python_full_version") or requires.get("python_version"):
                 self.pythons.append((str(python), path.name))
-            for name, wish in tables.get("packages", {}).items():
-                self._add(_pipenv_line(name, wish), path, self.lines)
-            for section, wishes in tables.items():
-                if section not in ("packages", "source", "requires", "scripts", "pipenv") and isinstance(wishes, dict):
-                    self._add_group([_pipenv_line(name, wish) for name, wish in wishes.items()], path)
+            for name, spec in tables.get("packages", {}).items():
+                self._add(_pipenv_line(name, spec), path, self.lines)
+            for section, specs in tables.items():
+                if section not in ("packages", "source", "requires", "scripts", "pipenv") and isinstance(specs, dict):
+                    self._add_group([_pipenv_line(name, spec) for name, spec in specs.items()], path)
 
     def _add_sources(
-        self, sources: Iterable[Any], wishes: dict[str, Any], key: str, expand: Callable[[str], str]
+        self, sources: Iterable[Any], specs: dict[str, Any], key: str, expand: Callable[[str], str]
     ) -> None:
         """Record the indexes in `sources`, and bind each package in `specs` to the one that it names under `key`."""
         addresses = {one.get("name"): expand(one["url"]) for one in sources if "url" in one}
@@ -338,9 +338,9 @@ class Project:
         for one in sources:
             if "url" in one and one.get("priority") != "explicit":
                 self.options.append(f"--index={addresses[one.get('name')]}")
-        for name, wish in wishes.items():
-            if isinstance(wish, dict) and wish.get(key) in addresses.keys() - {None}:
-                self.own_indexes[normalised(name)] = addresses[wish[key]]
+        for name, spec in specs.items():
+            if isinstance(spec, dict) and spec.get(key) in addresses.keys() - {None}:
+                self.own_indexes[normalised(name)] = addresses[spec[key]]
 
     @contextmanager
     def _reading_toml(self, path: Path) -> Iterator[str]:
@@ -349,14 +349,14 @@ class Project:
         may_limit = bool(_QUOTED_VERSION.search(text))
         try:
             yield text
-        except tomllib.TOMLDecodeError as fault:
-            self._record_fault(path, str(fault), may_limit=may_limit)
+        except tomllib.TOMLDecodeError as error:
+            self._record_error(path, str(error), may_limit=may_limit)
         except RecursionError:
-            self._record_fault(path, "it is nested too deeply", may_limit=may_limit)
+            self._record_error(path, "it is nested too deeply", may_limit=may_limit)
         except (AttributeError, TypeError, ValueError, LookupError):
-            self._record_fault(path, "a table or a list of dependencies has the wrong type", may_limit=may_limit)
+            self._record_error(path, "a table or a list of dependencies has the wrong type", may_limit=may_limit)
 
-    def _record_fault(self, path: Path, reason: str, *, may_limit: bool = True) -> None:
+    def _record_error(self, path: Path, reason: str, *, may_limit: bool = True) -> None:
         self.faults.append((path, reason))
         if may_limit:
             self.lost_bounds.append((path, reason))
@@ -373,14 +373,14 @@ class Project:
         if not is_conda_list(text := self.text(path)):
             self.read_requirement_lines(text, path, only_limits=only_limits)
         elif is_included:
-            self._record_fault(path, "it is a list for conda, but it is included in one for pip")
+            self._record_error(path, "it is a list for conda, but it is included in one for pip")
 
     def read_requirement_lines(self, text: str, path: Path, *, only_limits: bool = False) -> None:
         self.files_read.append(path)
         for whole in text.replace("\\\n", " ").splitlines():
             line = re.sub(r"(^|\s)#.*|\s--(hash|config-settings|global-option)\b.*", "", whole).strip()
             if len(line) > LINE_CHARACTERS_MAX:
-                self._record_fault(path, f"a line has more than {LINE_CHARACTERS_MAX:,} characters")
+                self._record_error(path, f"a line has more than {LINE_CHARACTERS_MAX:,} characters")
                 continue
             if included := _INCLUDE.fullmatch(line):
                 limits = only_limits or included[1] in ("-c", "--constraint")
@@ -407,7 +407,7 @@ class Project:
         named = _NAME.match(line.strip())
         if not named:
             reason = f"{hide_logins(line[:LINE_CHARACTERS_MAX])[:60]!r} names no package"
-            self._record_fault(path, reason, may_limit=not is_optional and bool(re.search(r"\d|://", line)))
+            self._record_error(path, reason, may_limit=not is_optional and bool(re.search(r"\d|://", line)))
         else:
             lines.setdefault(normalised(named[0]), []).append(line.strip())
             self.places.setdefault(normalised(named[0]), path.name)
@@ -423,16 +423,16 @@ class Project:
         try:
             if os.path.isfile(path):
                 return plain_bytes(read_bytes(path, "dependencies", FILE_BYTES_MAX)).decode(errors="replace")
-            self._record_fault(path, "it is not a file")
-        except TooLarge as fault:
-            self._record_fault(path, f"it has more than {fault.limit}")
+            self._record_error(path, "it is not a file")
+        except TooLarge as error:
+            self._record_error(path, f"it has more than {error.limit}")
         except UnreadableFile:
-            self._record_fault(path, "it cannot be read")
+            self._record_error(path, "it cannot be read")
         return ""
 
 
-def _pipenv_line(name: str, wish: Any) -> str:
-    table = {"version": wish} if isinstance(wish, str) else wish
+def _pipenv_line(name: str, spec: Any) -> str:
+    table = {"version": spec} if isinstance(spec, str) else spec
     if address := table.get("git") or table.get("path") or table.get("file"):
         return f"{name} @ {address if '://' in address else f'file:{address}'}"
     extras = f"[{','.join(table['extras'])}]" if table.get("extras") else ""

@@ -49,15 +49,17 @@ def require_usable(options: VersionOptions, languages: JobLanguages) -> None:
     conda = ProjectFiles(None, options).conda
     if conda.environment:
         is_used = languages.use(conda)
-        what = "lists no package for the languages of this job"
+        problem = "lists no package for the languages of this job"
     elif name := next(iter(conda.language_files), ""):
         is_used = name in languages.others
-        what = f"is for {name}, which this job does not run"
+        problem = f"is for {name}, which this job does not run"
     else:
         is_used = languages.has_python
-        what = "is for Python, which this job does not run"
+        problem = "is for Python, which this job does not run"
     if not is_used:
-        raise UnmetPin(f"{path.name} {what}", field="packages-from", fix="omit --packages-from, or pass another file")
+        raise UnmetPin(
+            f"{path.name} {problem}", field="packages-from", fix="omit --packages-from, or pass another file"
+        )
 
 
 def describe_unread(

@@ -65,8 +65,8 @@ def join_requirements(lines: Iterable[str]) -> str:
     lines = list(lines)
     for line in lines:
         if not re.fullmatch(r"(\w|--find-links |--no-index$)[^\r\n]*", line.strip()):
-            what = "a package's name or address has a line break, or begins like an option"
-            raise InvalidField(what, field="dependencies", fix="correct the project's lock or requirements")
+            message = "a package's name or address has a line break, or begins like an option"
+            raise InvalidField(message, field="dependencies", fix="correct the project's lock or requirements")
     return "\n".join(lines)
 
 

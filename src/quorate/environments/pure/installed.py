@@ -95,16 +95,16 @@ def with_files(package: Package, site: Path, paths: list[str]) -> Package:
         read_ones = [path for path in paths if path.endswith(".py") and not re.search(r"(^|/)tests?/", path)]
         sources = [text_of(site / path) for path in read_ones if len(alone) <= LIBRARIES_MAX]
         if not all(_is_optional(stem.rpartition("/")[2], sources) for stem in alone):
-            said = f"{package} is compiled, so it cannot run in WebAssembly"
-            raise CompiledPackage(said, fix=COMPILED_FIX, packages=[package.name])
+            message = f"{package} is compiled, so it cannot run in WebAssembly"
+            raise CompiledPackage(message, fix=COMPILED_FIX, packages=[package.name])
     places = {path: os.path.join(site, path) for path in sorted(known) if not _LIBRARY.search(path)}
     sizes = {path: os.path.getsize(place) for path, place in places.items() if os.path.isfile(place)}
 
     def read() -> dict[str, bytes]:
         try:
             return {path: Path(places[path]).read_bytes() for path in sizes}
-        except OSError as fault:
-            what = f"{fault.filename}: {fault.strerror}"
+        except OSError as error:
+            what = f"{error.filename}: {error.strerror}"
             raise UnreadableFile(what, field="dependencies", fix=f"install {package.name} again") from None
 
     return replace(package, sizes=sizes, read=read, origin=str(site))
@@ -134,8 +134,8 @@ def with_needs(
     installed, and skips a package that is not installed. Raises MissingPackage.
     """
     found: dict[str, Package] = {}
-    due = [wanting]
-    for user in due:
+    queue = [wanting]
+    for user in queue:
         for need in user.needs_in(runtime):
             name = name_of(need)
             if name in runtime.packages or name == "quorate" or (name in found and need.extras <= found[name].extras):
@@ -143,13 +143,13 @@ def with_needs(
             try:
                 package = found.get(name) or fixed.get(name) or installed(name, environment)
             except MissingPackage:
-                what = f"{name} is compiled" if user is wanting else f"{user} needs {name}, which is compiled"
-                what += f", and the runtime {runtime.name} does not have it"
-                raise CompiledPackage(what, fix=COMPILED_FIX, packages=[name, user.name]) from None
+                message = f"{name} is compiled" if user is wanting else f"{user} needs {name}, which is compiled"
+                message += f", and the runtime {runtime.name} does not have it"
+                raise CompiledPackage(message, fix=COMPILED_FIX, packages=[name, user.name]) from None
             if package and not package.pythons.contains(runtime.runtime.version):
-                what = f"{package} needs Python {package.pythons}, but the runtime is {runtime.title}"
-                raise UnfitPackage(what, fix="install another version of it", packages=[name])
+                message = f"{package} needs Python {package.pythons}, but the runtime is {runtime.title}"
+                raise UnfitPackage(message, fix="install another version of it", packages=[name])
             if package:
                 found[name] = replace(package, extras=package.extras | need.extras)
-                due.append(found[name])
+                queue.append(found[name])
     return found

@@ -135,16 +135,16 @@ def taken_line(packages: Iterable[Package]) -> str:
 
 def require_room(packages: dict[str, Package]) -> None:
     """Raise TooLarge if the packages have more bytes or more files than a job may have."""
-    for measure, most, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
+    for measure, maximum, unit in ((sum, INPUT_BYTES_MAX, "bytes"), (len, FILES_MAX, "files")):
         amounts = {str(package): measure(list(package.sizes.values())) for package in packages.values()}
-        if sum(amounts.values()) > most:
+        if sum(amounts.values()) > maximum:
             largest = max(amounts, key=amounts.__getitem__)
-            what = (
+            message = (
                 f"the packages have {sum(amounts.values()):,} {unit}, which is too many; {largest} has "
                 f"{amounts[largest]:,} of them"
             )
-            limit = f"{most:,} {unit} in a job"
-            raise TooLarge(what, field="dependencies", limit=limit, fix="use a smaller package")
+            limit = f"{maximum:,} {unit} in a job"
+            raise TooLarge(message, field="dependencies", limit=limit, fix="use a smaller package")
 
 
 def _short(site: str) -> str:

@@ -64,13 +64,13 @@ class PinChecks:
         Raises UnmetPin if none does, unless the user accepts the `nearest` versions. If the runtime `is_named` by the
         user, its version of Python overrides the project's.
         """
-        faults = {runtime.name: list(self._find_faults(runtime)) for runtime in runtimes}
+        conflicts = {runtime.name: list(self._find_conflicts(runtime)) for runtime in runtimes}
         pythons = {runtime.name: list(self._find_other_pythons(runtime)) for runtime in runtimes}
-        able = [runtime for runtime in runtimes if not faults[runtime.name]]
+        able = [runtime for runtime in runtimes if not conflicts[runtime.name]]
         if fitting := [runtime for runtime in able if not pythons[runtime.name]]:
             return self._prefer_recorded(fitting, note)
         best = (able or runtimes)[0]
-        found = [*faults[best.name], *pythons[best.name]]
+        found = [*conflicts[best.name], *pythons[best.name]]
         if able and is_named:
             note(ImportantNote(f"with --runtime {best.name}, the job runs although {'; '.join(found)}"))
         elif nearest:
@@ -105,7 +105,7 @@ class PinChecks:
         if self._kernel and self._kernel.versions.startswith("2") and not requests:
             yield f"{self._kernel.place} is for Python {self._kernel.versions}, but the runtime is {runtime.title}"
 
-    def _find_faults(self, runtime: PublishedRuntime) -> Iterator[str]:
+    def _find_conflicts(self, runtime: PublishedRuntime) -> Iterator[str]:
         files = self._files
         for request in files.python_requests:
             if request.place == COMMAND and not request.allows(runtime.runtime.version):
