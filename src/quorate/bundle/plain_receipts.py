@@ -1,4 +1,4 @@
-"""Checks a job's receipt that is in no bundle, with the files beside it: its proof, and the list of its packages."""
+"""Checks a standalone job receipt, using the proof and the package list that are stored beside it."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def check_plain_receipt(file: Path, data: bytes, network: Digest | None, verifie
 
     `data` is the content of `file`, and `network` the id of the network that you trust, if any. `verifier` is the file
     of a proof system that Quorate does not ship; it is used only if the genesis names its digest. The proof is read
-    only if the receipt names one, because another receipt may have left one there.
+    only if the receipt names one, because the proof file may be left over from another receipt.
     """
     now_ms = Millis(time.time_ns() // 1_000_000)
     report = check_json(data, network=network, now_ms=now_ms, lock=_read_lock(lock_beside(file)))
@@ -62,7 +62,7 @@ def check_plain_receipt(file: Path, data: bytes, network: Digest | None, verifie
 
 
 def _read_lock(path: Path) -> bytes | None:
-    """Return the content of the package list, or None. An unreadable one counts as absent: no verdict depends on it."""
+    """Return the content of the package list, or None if it is missing or unreadable. No verdict depends on it."""
     try:
         return read_some(path, LOCK_BYTES_MAX + 1) if path.is_file() else None
     except (OSError, UnreadableFile):
@@ -70,5 +70,4 @@ def _read_lock(path: Path) -> bytes | None:
 
 
 def _add_note(report: ReceiptCheck, note: str) -> ReceiptCheck:
-    """Return a copy of the report on a receipt, with one more hint for the user."""
     return msgspec.structs.replace(report, notes=(*report.notes, note))

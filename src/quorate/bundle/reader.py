@@ -33,15 +33,16 @@ HEAD_BYTES = 4
 _LFS_POINTER = b"version https://git-lfs"
 _JOB_BYTES_MAX = 256 * MIB
 _LINE_END_BYTES_MAX = 16 * MIB
-"""Larger files are not searched for the cause of a change."""
+"""Larger files are not checked for whether changed line endings explain a digest mismatch."""
 _LINE_END_FIX = "use the original zip, or commit the bundle again with its file .gitattributes"
 
 
 class Bundle:
-    """A bundle whose files match their digests. Whether anybody vouches for it is a matter of `verify.py`.
+    """A bundle whose files match their digests. Its signatures and receipts are checked by `verify.py`.
 
-    `signatures` and `receipts` have the names of these files. `heads` has the first bytes of each listed file.
-    The large files are in `large_folder`, and are checked only when `large_copies` is first used."""
+    `signatures` and `receipts` list the names of those files. `heads` has the first bytes of each listed file. The
+    large files are in `large_folder`, and are checked only when `large_copies` is first used.
+    """
 
     def __init__(self, stored: dict[str, StoredFile], large_folder: Path) -> None:
         """Read a bundle's recipe and outcome, and check that the `stored` files are exactly those that they list.
@@ -92,7 +93,7 @@ class Bundle:
 
     @property
     def contents(self) -> dict[str, Content]:
-        """The digest and the size of each file, without those that tools have added."""
+        """The digest and size of each file by name, except files that tools such as a file manager have added."""
         return dict(self._contents)
 
     @property
@@ -156,7 +157,6 @@ class Bundle:
         return {one.path: self.read(layout.OUTPUTS + one.path) for one in self.outcome.zipped_files}
 
     def read_stdin(self) -> bytes:
-        """Return the standard input of the run."""
         return self.read(layout.STDIN) if self.recipe.stdin.size_bytes else b""
 
     def read_wheels(self) -> dict[str, bytes]:
@@ -213,7 +213,7 @@ class Bundle:
         """Match stored names to listed ones that differ only in Unicode normalization.
 
         macOS may store `é` as `e` and an accent, and git may join the two again. `listed` has the files that the bundle
-        must contain. The stored files get these names in memory only.
+        must contain. The stored files are renamed in memory only.
         """
         unlisted = {unicodedata.normalize("NFC", name): name for name in self._stored.keys() - listed.keys()}
         for name in listed.keys() - self._stored.keys():
@@ -298,5 +298,5 @@ def _count_others(names: list[str]) -> str:
 
 
 def _build_file_error(name: str, what: str, fix: str) -> BadBundle:
-    """Return the error about the bundle's file `name`, with the message `what` and the advice `fix`."""
+    """Return a BadBundle error about the bundle's file `name`."""
     return BadBundle(what, field=printable(name[-200:]), fix=fix)

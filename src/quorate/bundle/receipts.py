@@ -1,4 +1,4 @@
-"""Ties a receipt to the files of a bundle: they must be exactly what the members of the job ran and voted on."""
+"""Checks that a bundle's files are exactly what the members of a receipt's job ran and voted on."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from quorate.receipt.parsed_receipt import ParsedReceipt
 from quorate.receipt.verify import ReceiptCheck, check, check_result, from_json
 
 RUN_RECORD = PACKAGES + "record"
-"""The file of a result in which the starter notes what the script has missed. Members vote on it too."""
+"""The result file in which Quorate's launcher records what the script needed but lacked. The vote covers it too."""
 
 
 def read_receipt(bundle: Bundle, name: str) -> tuple[Receipt, ReceiptFile]:
@@ -37,7 +37,7 @@ def read_receipt(bundle: Bundle, name: str) -> tuple[Receipt, ReceiptFile]:
     """
     file = decode_document(bundle.read(name), ReceiptFile, name)
     try:
-        from_json(file.receipt)  # it tells a receipt of a newer release from a damaged one
+        from_json(file.receipt)  # Raises OtherVersion for a newer release's receipt.
         return decode(file.receipt, Receipt), file
     except OtherVersion:
         raise
@@ -48,8 +48,8 @@ def read_receipt(bundle: Bundle, name: str) -> tuple[Receipt, ReceiptFile]:
 def check_receipt(bundle: Bundle, name: str, network: Digest | None) -> ReceiptCheck:
     """Verify a job's receipt in a bundle, check that it is about the bundle's files, and return the report on it.
 
-    `name` is the path of the file within the bundle. `network` is the network id that the reader trusts; a receipt of
-    another one stays unauthenticated. Raises BadBundle, or OtherVersion for a newer release's receipt.
+    `name` is the path of the file within the bundle. `network` is the network id that the reader trusts. Raises
+    BadBundle, or OtherVersion for a newer release's receipt.
     """
     receipt, file = read_receipt(bundle, name)
     parsed = ParsedReceipt(receipt)
@@ -70,7 +70,7 @@ def check_receipt(bundle: Bundle, name: str, network: Digest | None) -> ReceiptC
 def list_untied_inputs(bundle: Bundle, name: str) -> set[str]:
     """Return the paths of a bundle's large inputs that cannot be compared with the receipt in its file `name`.
 
-    A data set is encrypted as a whole, so these are all files of each set of which one is absent.
+    A data set is encrypted as a whole, so if one of its files is absent, none of them can be compared.
     """
     sets = decode_document(bundle.read(name), ReceiptFile, name).data_sets
     return {path for data in sets if not _has_all_inputs(bundle, data.paths) for path in data.paths}
@@ -125,7 +125,7 @@ def _compare_terms(bundle: Bundle, core: JobCore) -> str:
         return "other packages"
     if not program.dependencies:
         return ""
-    # A dependency that is no wheel becomes a file of the job, which the bundle would not show.
+    # A dependency that is not a wheel becomes a file of the job, which the bundle would not show.
     wheels = (wheel for wheel in recipe.carried_wheels if wheel.size_bytes <= INPUT_BYTES_MAX)
     contents = (bundle.read(WHEELS + wheel.file_name) for wheel in wheels)
     carried = {blob_digest(content) for content in contents if is_wheel(content)}

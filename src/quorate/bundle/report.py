@@ -1,4 +1,4 @@
-"""Describes a checked bundle in lines for a terminal. `quorate verify` and `quorate-verify` print the same ones."""
+"""Formats the report on a checked bundle for a terminal. `quorate verify` and `quorate-verify` both use it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.model.runs.workspace import PACKAGES
 from quorate.texts.strict_parsers import time_text
 
 NAMES_SHOWN = 12
-"""Of data, outputs and conda packages. Code and wheels are never left out, because they decide what a rerun does."""
+"""Limits lists of data, outputs and conda packages. Code and wheels are listed in full, as they decide what runs."""
 REMARKS_SHOWN = 3
 COMMAND_CHARACTERS_SHOWN = 80
 REMARK_CHARACTERS_SHOWN = 800
@@ -55,10 +55,9 @@ def list_fields(report: BundleCheck) -> list[tuple[str, str]]:
 
 
 def list_remarks(report: BundleCheck) -> list[tuple[str, str]]:
-    """Return the label and the text of each line about what equal bytes do not show. A rerun prints them too."""
+    """Return (label, text) for each caveat that matching outputs would not reveal. A rerun prints these too."""
 
     def list_names(paths: Iterable[str]) -> str:
-        """Return the names of the first of these files, as one line."""
         return _shorten([name_of(path) for path in paths], REMARKS_SHOWN)
 
     lines = [("built", _describe_builds(report.builds))] if report.builds else []
@@ -99,7 +98,6 @@ def _describe_source(source: ResultSource, report: BundleCheck) -> str:
     """Return one line that names a step, its outputs and what it read."""
 
     def list_names(*paths: str) -> str:
-        """Return the names of the first of these files, as one line."""
         return _shorten([*map(name_of, paths)])
 
     step = f"step {source.step} ({_cut(report.steps[source.step - 1], COMMAND_CHARACTERS_SHOWN)})"
@@ -113,7 +111,7 @@ def _describe_source(source: ResultSource, report: BundleCheck) -> str:
 
 
 def _describe_matches(report: BundleCheck) -> Iterator[tuple[str, str]]:
-    """Yield the label and the text of the lines about the reader's files of `--has`."""
+    """Yield (label, text) lines that name the result and the step that match each file passed with `--has`."""
     for match in report.has:
         paths = [name.removeprefix(OUTPUTS) for name in match.outputs if name != STDOUT]
         what = f"the result {_shorten([*map(name_of, paths)])}" if paths else "the standard output"
@@ -126,10 +124,10 @@ def _describe_matches(report: BundleCheck) -> Iterator[tuple[str, str]]:
 
 
 def _describe_builds(builds: Sequence[BuiltPackage]) -> str:
-    """Return one line that lists the packages which are built from source, by their origins.
+    """Return one line that lists the packages which are built from source, grouped by origin.
 
-    Anybody can publish a git repository, so those come first, and none of them is left out. A carried source may be
-    any file, so its origin is given as a claim.
+    Anybody can publish a git repository, so packages from git come first, and none is left out. A source archive that
+    is included in the bundle may be any file, so its origin is worded as the author's claim.
     """
     of_git = []
     released: dict[str, list[str]] = {}
@@ -244,7 +242,6 @@ def _describe_large_files(files: Sequence[LargeFileCheck]) -> Iterator[tuple[str
     """
 
     def list_names(chosen: Sequence[LargeFileCheck]) -> str:
-        """Return the names and the sizes of the first of these large files, as one line."""
         return _shorten([f"{name_of(one.name.partition('/')[2])} ({file_size(one.size_bytes)})" for one in chosen])
 
     if checked := [file for file in files if file.is_checked]:

@@ -1,7 +1,7 @@
-"""The statement that somebody has seen an outcome of a recipe, in a DSSE envelope.
+"""Signs and verifies the statement that running a recipe gave an outcome. The statement is in a DSSE envelope.
 
 The signature is plain Ed25519 under a did:key, so that any DSSE library can verify it without Quorate. A signer may
-repeat the statement with an SSH key.
+sign the same statement again with an SSH key.
 """
 
 from __future__ import annotations
@@ -55,9 +55,9 @@ class _Statement(Document, frozen=True, rename={"version": "_type", "predicate_t
 
 
 class Signer(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One checked signature. Its signer `agrees` if it has got the outcome of the bundle.
+    """One verified signature. `agrees` is true if the signer's run had the same outcome as the bundle.
 
-    For an SSH key, `did` is its fingerprint, and `name` is what the reader's own file of keys calls it.
+    For an SSH key, `did` is its fingerprint, and `name` is its name in the reader's own file of keys.
     """
 
     did: str
@@ -70,7 +70,7 @@ class Signer(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Signing(NamedTuple):
-    """Who signs, and what they say about their run."""
+    """A signer's private key, and the details of the run that the signer states."""
 
     key: Ed25519PrivateKey
     action: Action
@@ -159,7 +159,7 @@ def check_signature(bundle: Bundle, name: str) -> Signer:
 
 
 def resolve_key(did: str) -> tuple[bytes]:
-    """Return the Ed25519 public key in a did:key, as the only key of its signer. Raises PeerError."""
+    """Return the Ed25519 public key in a did:key, as a one-element tuple of the signer's keys. Raises PeerError."""
     if len(did) != _DID_CHARACTERS or (key := parse_did_key(did)).suite is not Suite.ED25519:
         raise BadBundle("the signer's id is not the did:key of an Ed25519 key")
     return (key.ed25519,)

@@ -30,7 +30,7 @@ class ResultSource(msgspec.Struct, frozen=True):
 
 
 class MatchedFile(msgspec.Struct, frozen=True):
-    """A reader's `file`, and the `outputs` with its bytes. Each is `stdout` or `out/PATH`."""
+    """A local `file`, and the bundle's `outputs` that have the same bytes, each named `stdout` or `out/PATH`."""
 
     file: str
     outputs: tuple[str, ...]
@@ -55,7 +55,7 @@ def trace_sources(steps: Sequence[StepFiles], code: Collection[str]) -> tuple[Re
 
 
 def match_result(path: Path, outcome: RunOutcome) -> MatchedFile:
-    """Return the results that have the bytes of a reader's file. Raises BadBundle if none has, or UnreadableFile."""
+    """Return the outputs that have the same bytes as the file `path`. Raises BadBundle if none, or UnreadableFile."""
     try:
         with path.open("rb") as file:
             sha256 = hashlib.file_digest(file, "sha256").hexdigest()

@@ -1,4 +1,4 @@
-"""Verifies signatures in OpenSSH's SSHSIG format. A reader may have no `ssh-keygen`, and starts no process."""
+"""Verifies signatures in OpenSSH's SSHSIG format, without a subprocess: the user may not have `ssh-keygen`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _HASHES = {
     (b"ecdsa-sha2-nistp384", b"ecdsa-sha2-nistp384"): hashes.SHA384(),
     (b"ecdsa-sha2-nistp521", b"ecdsa-sha2-nistp521"): hashes.SHA512(),
 }
-"""By the type of the key and the algorithm of the signature."""
+"""The hash function for each pair of key type and signature algorithm."""
 
 
 def fingerprint_of(public_key: bytes) -> str:

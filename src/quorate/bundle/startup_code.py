@@ -1,8 +1,8 @@
-"""Refuses a recipe through which its author could run code before the first line of a step, or code that nobody can
-read. Such code could forge a result that every rerun confirms.
+"""Rejects a recipe that could run code before the first line of a step, or code that nobody can read.
 
-The patterns are in `startup_rules.json`, because `verify.html` applies them too. They mean the same in Python and in
-JavaScript. The section "No code runs before the script" of docs/spec/bundles.md specifies all rules.
+Such code could forge a result that every rerun confirms. The patterns are in `startup_rules.json`, because
+`verify.html` applies them too. They mean the same in Python and in JavaScript. The section "No code runs before the
+script" of docs/spec/bundles.md specifies all rules. The *starter* is Quorate's code that launches the script.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from quorate.files.job_paths import OUTSIDE
 from quorate.model.runs.workspace import PACKAGES, PATH_DEPTH_MAX
 
 _INSTALLED_MODULE = "-m"
-"""The path of a step that runs a module of Python or of a package."""
+"""The placeholder path of a step that runs a module of the standard library or of an installed package."""
 _MAKEFILES = ("GNUmakefile", "makefile", "Makefile")
 
 
@@ -39,7 +39,7 @@ class Rule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Rules(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of `startup_rules.json`.
 
-    `announced` has, for a variable that readers are told about, the pattern of the startup files that it allows.
+    `announced` maps a `NAME=VALUE` variable, which readers see, to the pattern of the startup files that it allows.
     `harmless_profiles` has the digests of the `.Rprofile` that renv writes, whose one line the starter skips.
     `known_files` has the published modules of simplegeneric 0.8.1 and backcall 0.1.0, which old versions of IPython
     need and which have no wheels. `step_paths` has a case-insensitive pattern for the path of each kind of step.
@@ -58,7 +58,7 @@ class Rules(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class StartSettings(NamedTuple):
-    """The settings of either runtime that decide what runs. `import_folders` includes those of the steps."""
+    """The native or WebAssembly settings that decide what runs. `import_folders` includes those of the steps."""
 
     steps: Sequence[RecipeStep]
     folder: str
@@ -69,7 +69,7 @@ class StartSettings(NamedTuple):
 
 @cache
 def load_rules() -> Rules:
-    """Return the rules, from `startup_rules.json`, that keep a bundle from running hidden code before its script."""
+    """Return the rules in `startup_rules.json`."""
     return msgspec.json.decode(Path(__file__).with_name("startup_rules.json").read_bytes(), type=Rules)
 
 
@@ -109,7 +109,7 @@ def require_no_startup_code(recipe: Recipe) -> None:
 
 
 def list_announcements(files: Mapping[str, bytes]) -> list[str]:
-    """Return the variables with which a recipe must tell its readers of the startup code among these files."""
+    """Return the `NAME=VALUE` variables that a recipe must set to declare the startup code among these files."""
     rules = load_rules()
     return [
         entry
@@ -166,8 +166,7 @@ def _quote(name: str) -> str:
 def _enforce_rules(rules: Iterable[Rule], name: str, subject: str, kinds: Collection[str] = ()) -> None:
     """Raise BadBundle if `name`, such as a path or a variable in a bundle, matches a rule against hidden startup code.
 
-    `subject` begins the error message. `kinds` are the kinds of the bundle's steps, as some rules apply only to certain
-    kinds.
+    `subject` begins the error message. `kinds` are the kinds of the bundle's steps; some rules apply only to a few.
     """
     for rule in rules:
         if (not rule.kinds or any(kind in kinds for kind in rule.kinds)) and re.search(rule.pattern, name):
@@ -175,14 +174,14 @@ def _enforce_rules(rules: Iterable[Rule], name: str, subject: str, kinds: Collec
 
 
 def _is_plain_path(path: str) -> bool:
-    """Return whether this relative path has only one spelling, and stays below its directory."""
+    """Return whether a relative path has no empty, `.` or `..` component, and no control character."""
     return not re.search(r"(^|/)\.{0,2}(/|$)|[\x00-\x1f]", path)
 
 
 def _require_ordinary_folders(start: StartSettings, *, is_native: bool) -> None:
-    """Raise BadBundle if a bundle's working or home directory, or its links in `/` could put files among the system's.
+    """Raise BadBundle if the working directory, home directory or links in `/` could put files in system directories.
 
-    `start` has these settings. Only a WebAssembly run, for which `is_native` is false, may work in `/`.
+    Only a WebAssembly run, for which `is_native` is false, may have `/` as its working directory.
     """
     for name, path in (("working directory", start.folder), ("home directory", start.home)):
         is_root_of_webassembly = name == "working directory" and path == "/" and not is_native
@@ -238,9 +237,8 @@ def _require_ordinary_places(start: StartSettings, paths: Iterable[str]) -> None
 def _require_plain_imports(start: StartSettings, paths: Collection[str]) -> None:
     """Raise BadBundle if a bundle's Python import path is not a directory inside its working directory.
 
-    `start` has the import paths, and `paths` are the bundle's input files.
-
-    Python also imports from a zip of any name, and no list of the bundle's code would show what is in that.
+    `start` has the import paths, and `paths` are the bundle's input files. Python also imports from a zip file of any
+    name, whose content would not appear in the list of the bundle's code.
     """
     for folder in filter(None, dict.fromkeys(start.import_folders)):
         names = folder.split("/")
@@ -279,7 +277,7 @@ def _require_plain_make(arguments: Sequence[str], paths: Collection[str], presen
     if len(makefiles) > 1:
         message = f"make would read {makefiles[0]!r} in place of {makefiles[1]!r}"
         raise BadBundle(message, field=RECIPE, fix="keep only one of them")
-    # make has many ways to name its file, so no option may come near a withheld one.
+    # make has many options that select a Makefile, so if any option is used, no argument may name an absent file.
     has_options = any(argument.startswith("-") for argument in arguments)
     for path in sorted({*paths} - {*present}):
         name = path.rpartition("/")[2]
