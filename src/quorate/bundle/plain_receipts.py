@@ -27,8 +27,8 @@ def read_receipt(path: Path) -> bytes:
     """Return the content of a receipt file, with text converted to UTF-8. Raises UnreadableFile or TooLarge."""
     try:
         return as_utf8(read_bytes(path, "receipt", JSON_BYTES_MAX, "name a receipt"))
-    except UnreadableFile as fault:
-        fault.fix = "create one with quorate receipt JOB"
+    except UnreadableFile as error:
+        error.fix = "create one with quorate receipt JOB"
         raise
 
 

@@ -50,8 +50,8 @@ class Bundle:
         `large_folder` is the directory beside the bundle with its large files. Raises BadBundle or OtherVersion.
         """
         if layout.RECIPE not in stored and stored.keys() & layout.REQUEST_MARKS:
-            said = "nothing was judged, because the file is not a bundle, but a request, an answer or their record"
-            raise OtherVersion(said, fix="use quorate verify")
+            message = "nothing was judged, because the file is not a bundle, but a request, an answer or their record"
+            raise OtherVersion(message, fix="use quorate verify")
         self._stored = stored
         self.large_folder = large_folder
         self._contents: dict[str, Content] = {}
@@ -297,6 +297,6 @@ def _count_others(names: list[str]) -> str:
     return f" (the first of {len(names):,})" if names[1:] else ""
 
 
-def _build_file_error(name: str, what: str, fix: str) -> BadBundle:
+def _build_file_error(name: str, message: str, fix: str) -> BadBundle:
     """Return a BadBundle error about the bundle's file `name`."""
-    return BadBundle(what, field=printable(name[-200:]), fix=fix)
+    return BadBundle(message, field=printable(name[-200:]), fix=fix)

@@ -41,8 +41,8 @@ def read_receipt(bundle: Bundle, name: str) -> tuple[Receipt, ReceiptFile]:
         return decode(file.receipt, Receipt), file
     except OtherVersion:
         raise
-    except QuorateError as fault:
-        raise BadBundle(f"the file holds no receipt: {fault.message}", field=name) from None
+    except QuorateError as error:
+        raise BadBundle(f"the file holds no receipt: {error.message}", field=name) from None
 
 
 def check_receipt(bundle: Bundle, name: str, network: Digest | None) -> ReceiptCheck:
@@ -62,8 +62,8 @@ def check_receipt(bundle: Bundle, name: str, network: Digest | None) -> ReceiptC
             "the file has a receipt without a result that providers agreed on, so it cannot confirm the bundle",
             field=name,
         )
-    if other := _compare_terms(bundle, parsed.job.core) or _compare_files(bundle, parsed, file):
-        raise BadBundle(f"the file has the receipt of a job with {other}", field=name)
+    if difference := _compare_terms(bundle, parsed.job.core) or _compare_files(bundle, parsed, file):
+        raise BadBundle(f"the file has the receipt of a job with {difference}", field=name)
     return report
 
 

@@ -129,18 +129,18 @@ def _describe_builds(builds: Sequence[BuiltPackage]) -> str:
     Anybody can publish a git repository, so packages from git come first, and none is left out. A source archive that
     is included in the bundle may be any file, so its origin is worded as the author's claim.
     """
-    of_git = []
+    from_git = []
     released: dict[str, list[str]] = {}
     for build in builds:
         name, title = f"{build.package} {build.version}", ORIGIN_TITLES[build.origin]
         title = f"said to be from {title}" if build.carried else f"from {title}"
         repository, _, commit = build.reference.rpartition("/")
         if repository:
-            of_git.append(f"{title} {f'{repository}/{build.folder}'.rstrip('/')} at {commit}: {name}")
+            from_git.append(f"{title} {f'{repository}/{build.folder}'.rstrip('/')} at {commit}: {name}")
         else:
             release = build.reference if build.origin == "bioconductor" else ""
             released.setdefault(f"{title} {release}".rstrip(), []).append(name)
-    return "; ".join([*of_git, *(f"{origin}: {_shorten(names)}" for origin, names in released.items())])
+    return "; ".join([*from_git, *(f"{origin}: {_shorten(names)}" for origin, names in released.items())])
 
 
 def _describe_failure(process: FailedProcess) -> str:
@@ -220,8 +220,8 @@ def _describe_packages(packages: Sequence[Package]) -> Iterator[tuple[str, str]]
     yield "carried", "; ".join(f"{', '.join(list_names(one))}: {kinds[one]}" for one in kinds if list_names(one))
     yield "conda", _shorten(list_names("conda-forge"))
     yield "bioconda", _shorten(list_names("bioconda"))
-    if of_debian := list_names("debian"):
-        yield "latex", f"TeX Live, from {len(of_debian)} packages of Debian"
+    if from_debian := list_names("debian"):
+        yield "latex", f"TeX Live, from {len(from_debian)} packages of Debian"
 
 
 def _describe_outputs(report: BundleCheck) -> str:

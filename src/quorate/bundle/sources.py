@@ -59,15 +59,15 @@ def match_result(path: Path, outcome: RunOutcome) -> MatchedFile:
     try:
         with path.open("rb") as file:
             sha256 = hashlib.file_digest(file, "sha256").hexdigest()
-    except OSError as fault:
-        raise UnreadableFile(f"cannot read {path}: {fault.strerror}", field="has", fix="pass a file") from None
+    except OSError as error:
+        raise UnreadableFile(f"cannot read {path}: {error.strerror}", field="has", fix="pass a file") from None
     public = [file for file in outcome.files if not file.is_withheld]
     names = [OUTPUTS + file.path for file in public if file.sha256 == sha256]
     if outcome.stdout.size_bytes and outcome.stdout.sha256 == sha256:
         names.append(STDOUT)
     if names:
         return MatchedFile(str(path), tuple(names))
-    said = f"the bundle is intact, but {path} is none of its {'public ' if outcome.withheld else ''}results"
+    message = f"the bundle is intact, but {path} is none of its {'public ' if outcome.withheld else ''}results"
     if namesake := next((file for file in outcome.files if file.path.rpartition("/")[2] == path.name), None):
-        said += f"; its {name_of(namesake.path)} {'is withheld' if namesake.is_withheld else 'has other bytes'}"
-    raise BadBundle(said, field="has")
+        message += f"; its {name_of(namesake.path)} {'is withheld' if namesake.is_withheld else 'has other bytes'}"
+    raise BadBundle(message, field="has")
