@@ -17,7 +17,7 @@ from quorate.tables.options import ReadingOptions
 from quorate.tables.spelling import Kind, kind_of
 
 SEPARATORS = "\t;|,"
-"""If two of them fit a file, the earlier one is meant: a comma also occurs inside numbers."""
+"""The candidates in order of preference. The comma is last, because it also occurs inside numbers."""
 NO_SEPARATOR = "\x1e"
 SAMPLE_ROWS = 200
 
@@ -31,12 +31,12 @@ class Dialect(NamedTuple):
         return split_rows(text, self.separator, has_quotes=self.has_quotes, skips_spaces=self.has_quotes)
 
     def has_padded_quotes(self, sample: str) -> bool:
-        """Return whether spaces stand between a separator and the quotation mark that opens a cell."""
+        """Return whether there are spaces between a separator and the quotation mark that opens a cell."""
         return self.has_quotes and bool(re.search(f'{re.escape(self.separator)} +"[^\\s,;"]', sample))
 
     def first_rows(self, sample: str) -> list[list[str]]:
         rows: list[list[str]] = []
-        with suppress(csv.Error):  # an open quotation mark, which the split of the whole file reports
+        with suppress(csv.Error):  # an unclosed quote is reported later, when the whole file is split
             rows.extend(filter(None, self.rows(sample)))
         return rows
 
@@ -71,7 +71,7 @@ def _fit(rows: list[list[str]]) -> int:
 
 
 def _heads(sign: str, sample: str) -> bool:
-    """Return whether `sign` may separate the header too. One that only joins lists in a comma file's cells does not."""
+    """Return whether `sign` may separate the header too, and does not merely join lists in a comma file's cells."""
     if sign == ",":
         return True
     above = sample[: sample.rfind("\n", 0, sample.index(sign)) + 1]
@@ -85,7 +85,7 @@ def _heads(sign: str, sample: str) -> bool:
 
 
 def _is_one_column(sample: str, options: ReadingOptions) -> bool:
-    """Return whether the sample is a single column of numbers, such as 1,5 under one name."""
+    """Return whether the sample is a single column of numbers, which may have decimal commas as in 1,5."""
     lines = [line for line in sample.splitlines() if line.strip()]
     kinds = [kind_of(line.strip('"')) for line in lines]
     if Kind.NUMBER not in kinds:

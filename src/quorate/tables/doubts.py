@@ -1,4 +1,4 @@
-"""The one error for everything about a table that only its user can decide."""
+"""Defines `UnclearTable`, the error for every ambiguity in a table that the user must resolve."""
 
 from __future__ import annotations
 
@@ -8,27 +8,27 @@ from typing import NamedTuple
 from quorate.errors import BadTable, Fix, Options
 
 QUESTION_LETTERS_MAX = 700
-"""Ten lines of 80 letters, less what the command line and the callers add."""
+"""The length limit of the error: ten lines of 80 characters, minus the text that the CLI and the callers add."""
 FLAGS_LETTERS_MAX = 160
 
 
 class Choice(NamedTuple):
-    """One answer. `options` has keywords of `table` with their values, which replace those that were given."""
+    """One way to resolve an ambiguity. `options` holds keyword arguments of `table`, which override the given ones."""
 
     options: Mapping[str, str]
     meaning: str
     """What the options do, as a phrase that can follow "to", such as `count every row`."""
 
     def as_options(self) -> Options:
-        """Return the options for a fix."""
+        """Return the choice as `Options`, for the fix in an error message."""
         return Options(**{name: int(value) if name == "header_row" else value for name, value in self.options.items()})
 
 
 class UnclearTable(BadTable):
-    """A table can be read in several ways. `message` shows the row or sheet, and `choices` has the ways.
+    """Raised when a table can be read in several ways. `message` shows the row or sheet, and `choices` the ways.
 
-    If a choice leaves all rows and values as they are, it comes first. `fix` names those that fit on ten lines.
-    `repair` says how to correct the file where no option can read all of it. There may then be no choice.
+    A choice that keeps all rows and values unchanged comes first. `fix` lists as many choices as fit on ten lines.
+    `repair` explains how to correct the file if no option can read all of it; `choices` may then be empty.
     """
 
     def __init__(self, message: str, *, field: str, choices: Sequence[Choice], repair: str = "") -> None:
@@ -49,5 +49,5 @@ class UnclearTable(BadTable):
 
 
 def _shorten(text: str, letters: int) -> str:
-    """Cut out the middle of a text that a long name or cell has made longer than `letters`."""
+    """Shorten the text to at most `letters` characters by replacing its middle with "..."."""
     return text if len(text) <= letters else f"{text[: letters // 2 - 3]}...{text[-letters // 2 :]}"

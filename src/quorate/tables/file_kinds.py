@@ -1,4 +1,4 @@
-"""Opens the file of a table by what it holds, whatever its name. pyarrow is loaded only here, when it is needed."""
+"""Opens a table file according to its content, regardless of its name. pyarrow is imported here, on demand."""
 
 from __future__ import annotations
 
@@ -61,10 +61,7 @@ def _is_parquet(start: bytes) -> bool:
 
 
 def _content(path: Path, options: ReadingOptions) -> bytes | str:
-    """Return the bytes of a file, or only the path of a large Parquet file.
-
-    Large texts are checked against the limits before they are loaded.
-    """
+    """Return a file's bytes, or the path of a large Parquet file. Large text is checked against the limits first."""
     place = str(expanded(path))
     with open(place, "rb") as file:
         size = os.fstat(file.fileno()).st_size
@@ -81,7 +78,7 @@ def _content(path: Path, options: ReadingOptions) -> bytes | str:
 
 
 def _streamed(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
-    """Read a pipe, and check the limits on the way, because it can be read only once."""
+    """Read a pipe, checking the limits while reading, because a pipe can be read only once."""
     kept = Spool()
 
     def block() -> bytes:
@@ -98,6 +95,6 @@ def _streamed(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
 
 def _count_text(start: bytes, rest: Iterator[bytes], name: str, options: ReadingOptions) -> None:
     if not _is_parquet(start) and not start.startswith(WORKBOOK_STARTS):
-        require_text_within(name, [start])  # bounds the work of guessing
+        require_text_within(name, [start])  # limits the cost of guessing the separator
         separator = dialect_of(sample_of(start, options.header_row), options).separator
         require_text_within(name, chain([start], rest), separator)

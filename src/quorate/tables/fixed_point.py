@@ -1,4 +1,4 @@
-"""Turns numbers into the whole numbers that shares hold. Each refusal names the cell."""
+"""Converts numbers into the fixed-point integers that secret shares hold. Each error names the offending cell."""
 
 from __future__ import annotations
 
@@ -34,9 +34,9 @@ class Column:
     high: int
     categories: tuple[Any, ...] = ()
     rounded: bool = False
-    """Digits were lost, though no places were stated."""
+    """Whether digits were rounded away although the user specified no number of places."""
     labels: tuple[Any, ...] | None = field(default=None, repr=False)
-    """The index of each axis, if the numbers come from a table or from pandas. They never leave this machine."""
+    """The index of each axis, if the numbers come from a table or from pandas. Labels never leave this machine."""
 
     @property
     def values(self) -> Any:
@@ -53,10 +53,10 @@ class Column:
 def column_of(
     values: Any, name: str, places: int | None = None, within: Sequence[Any] | None = None, where: Where | None = None
 ) -> Column:
-    """Convert numbers into a fixed-point column.
+    """Convert numbers into a fixed-point column. Raises BadTable.
 
-    `values` may have any shape. They are rounded to `places`; without it, `rounding.py` chooses them. Without the range
-    `within`, the column gets the next power of two. Raises BadTable.
+    `values` may have any shape. They are rounded to `places`, which `rounding.py` chooses by default. The column's
+    range is `within`, or by default extends to the next power of two.
     """
     array = array_of(values)
     where = where or (lambda at: f"{name}{list(map(int, np.unravel_index(at, array.shape))) or ''}")
@@ -118,7 +118,7 @@ def _composed(text: object) -> str:
 
 
 def is_absent(cell: Any) -> bool:
-    """Return whether a text cell is missing. Few of the signs for a missing number count: NA is also Namibia."""
+    """Return whether a text cell is missing. Fewer markers count than for numbers, as NA may mean Namibia."""
     return cell is None or cell is np.ma.masked or str(cell).strip() in ("", "<NA>", "nan", "NaN")
 
 
@@ -132,11 +132,11 @@ def what_is_wrong(cell: Any) -> str:
 def _range_around(integers: Any, places: int) -> tuple[int, int]:
     """Return a range around the numbers, widened to a power of two.
 
-    Operators see it, so it must not give away the smallest or the largest number.
+    Operators see the range, so it must not reveal the smallest or the largest number.
     """
     least = int(integers.min())
     most = int(integers.max())
-    if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # a range up to 1 would leave no room for a sum
+    if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # with a range up to 1, sums could overflow
         high = 1 << (max(-least, most, 1) - 1).bit_length()
         return -high if least < 0 else 0, high
     size = -(-max(-least, most, 1) // 10**places)

@@ -1,4 +1,4 @@
-"""Splits CSV into a grid of texts, with pyarrow. Every row is kept, so that rows count as in a spreadsheet."""
+"""Splits CSV into a grid of strings with pyarrow. Every row is kept, so that row numbers match a spreadsheet's."""
 
 from __future__ import annotations
 
@@ -27,16 +27,13 @@ from quorate.tables.text_column import TextColumn, arrow_of, column_with
 STRAY_QUOTE = "treat all quotation marks as text with --quotes text"
 PLAIN_COLUMNS_MAX = 64
 RESERVED_BYTES_MAX = 64 * MIB
-"""For each column of plain texts, pyarrow reserves the size of the whole input. Beyond this, a copy gives it back."""
+"""pyarrow reserves the whole input's size for each string column. Above this total, columns are copied to free it."""
 ODD_ROWS_AT_ONCE = 10_000
 RELEASE_MS_MAX = 2000
 
 
 class Grid:
-    """The cells of a file as columns of text.
-
-    Short rows are filled with empty cells; `widths` has the number of cells that each row had.
-    """
+    """The cells of a file as text columns. Short rows are padded, and `widths` holds each row's original cell count."""
 
     def __init__(self, columns: list[TextColumn], widths: Any) -> None:
         self.columns = columns
@@ -90,7 +87,7 @@ def _single_spaced(data: bytes) -> bytes:
 def _split(data: bytes, dialect: Dialect, width: int) -> tuple[list[Any], dict[int, str]]:
     """Return the columns of the rows with `width` cells, and the text of all other rows by their index."""
     dialect = Dialect(dialect.separator, dialect.has_quotes and b'"' in data)
-    # Without quotation marks, each line end ends a row. pyarrow's own threads would not number the odd rows.
+    # Parse two halves in parallel if no cell can span lines. pyarrow's own threads would not number uneven rows.
     middle = 0 if dialect.has_quotes or width > PLAIN_COLUMNS_MAX else data.rfind(b"\n", 0, len(data) // 2) + 1
     halves = filter(None, (memoryview(data)[:middle], memoryview(data)[middle:]))
     is_small = width <= PLAIN_COLUMNS_MAX and width * len(data) <= RESERVED_BYTES_MAX
@@ -125,10 +122,10 @@ def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> 
     lent = (weakref.ref(view), weakref.ref(set_aside))
     try:
         batches = _read_batches(view, dialect, width, is_small, set_aside)
-    except pa.ArrowInvalid:  # its traceback would keep both objects alive
+    except pa.ArrowInvalid:  # raise later, because the traceback would keep `view` and `set_aside` alive
         batches = None
     del view, set_aside
-    # A thread of pyarrow may still hold these objects. If it frees them while Python exits, the process aborts.
+    # Wait until pyarrow's threads release both objects. Releasing them while Python exits would abort the process.
     for _ in range(RELEASE_MS_MAX):
         if all(reference() is None for reference in lent):
             break

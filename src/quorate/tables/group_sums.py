@@ -1,4 +1,4 @@
-"""Finds the label whose rows are the sum of all others, as a nation is of its provinces, year by year."""
+"""Finds a label whose rows are the sum of all other rows, such as a nation's yearly rows among its provinces'."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ if TYPE_CHECKING:
 TIMES_MAX = 4
 CLOSE = 0.01
 UNMATCHED_MAX = 0.2
-"""Some years may have the parts without their total."""
+"""How far a total may differ from the sum of its parts, relatively, because some years may lack their total."""
 ROUGHLY = 0.1
 GOLDEN_RATIO = (1 + 5**0.5) / 2
 
 
 class Group(NamedTuple):
-    """Rows that total the others. It `is_nested` if the others add up to more, as they contain one another too."""
+    """Rows that are the total of the others. `is_nested` means that the others also contain subtotals."""
 
     rows: Any
     is_nested: bool
 
 
 def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> Group | None:
-    """Find a group among the rows that are `left` whose numbers are the sum of the others.
+    """Find a group of rows that is the sum of the other rows, among those in the mask `left`.
 
     `keys` are the columns that may hold labels.
     """
@@ -41,10 +41,10 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
         others = values[~inside].sum()
         if own <= 0 or others < own / 2:
             continue
-        # If one side of a ledger is a multiple of the other, it may well have subtotals.
+        # The two sides of a ledger balance without being totals. If one is a multiple, there may be subtotals.
         if abs(others - own) <= UNMATCHED_MAX * own and is_ledger_side(keys, rows[inside], rows):
             continue
-        # 100 + 200 = 300 is as likely as 1 + 2 = 3.
+        # Count in units of the greatest common divisor, because 100 + 200 = 300 is as likely as 1 + 2 = 3.
         step = unit * max(1, np.gcd.reduce(np.rint(np.minimum(abs(values) / unit, 2.0**62)).astype(np.int64)))
         times = max(1, round(others / own))
         has_parts = np.count_nonzero(values[~inside]) >= 1.5 * times * np.count_nonzero(values[inside])
@@ -58,9 +58,9 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
 
 
 def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: Any) -> float:
-    """Return the share of the `totals` that equal the sum of the `parts` with the same other labels.
+    """Return the fraction of the `totals` that equal the sum of the `parts` with the same other labels.
 
-    Sums with a gap are skipped. The share is 0 if chance could explain it. Both arguments are indexes of rows.
+    Both arguments are row indexes. Sums with a missing value are skipped. Return 0 if chance could explain the matches.
     """
     if not 0 < len(totals) < len(parts):
         return 0
@@ -78,16 +78,16 @@ def share_proved(sums: RowSums, keys: Sequence[TextColumn], totals: Any, parts: 
     counts = summed([column != 0 for column in sums.columns], parts)
     is_known = (counts > 1) & (stated != 0) & (summed(sums.gaps, np.r_[totals, parts]) == 0)
     fits = is_known & sums.agree(stated, added, counts)
-    sizes = np.unique((abs(stated) / (sums.units + 2 * abs(stated - added)))[fits])  # a sum that repeats counts once
+    sizes = np.unique((abs(stated) / (sums.units + 2 * abs(stated - added)))[fits])  # a repeated sum counts once
     whole = np.rint(np.minimum(sizes, 2.0**62)).astype(np.int64)
-    step = max(1, np.gcd.reduce(whole if len(whole) > 1 else np.r_[whole, 10**9]))  # round numbers prove little
+    step = max(1, np.gcd.reduce(whole if len(whole) > 1 else np.r_[whole, 10**9]))  # round numbers are weak evidence
     if np.log10(np.maximum(1, sizes / step / 5)).sum() < BEYOND_CHANCE:
         return 0
-    return float(fits.sum() / is_known[fits.any(axis=1)].sum())  # columns of rates do not count
+    return float(fits.sum() / is_known[fits.any(axis=1)].sum())  # ignore columns without any match, such as rates
 
 
 def blank_category(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:
-    """Return the `rows` with an empty category, if period by period they are roughly the sum of the others."""
+    """Return the `rows` with an empty category, if in each period they are roughly the sum of the other rows."""
     for key in keys:
         blanks = key.blanks()
         if not blanks.any() or not 3 <= np.count_nonzero(inside := blanks[rows]) <= len(rows) / 3:
@@ -107,7 +107,7 @@ def _adds_up_roughly(values: Any, inside: Any, periods: Any) -> bool:
 
 
 def _is_one_level(values: Any, inside: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
-    """Return whether the rows with codes of one length add up exactly to the group: 0, then 01 and 02, then 0101."""
+    """Return whether the rows whose codes have the same length, such as 01 and 02, add up exactly to the group."""
     own = values[inside].sum()
     for key in keys if round(own) % 100 else ():
         lengths = np.diff(key.offsets)[rows[~inside]]
@@ -121,7 +121,7 @@ def _candidates(sums: RowSums, rows: Any, keys: Sequence[TextColumn], has_number
     """Yield a column, its unit, and a mask of the rows that share a label or a heading with its largest value."""
     columns = sums.columns if len(rows) == sums.height else sums.values(rows)
     tops = [values.argmax() for values in columns]
-    # A sample saves time. Even steps could meet the same label each time.
+    # Sample the rows to save time. The steps are irregular, because a fixed step could always hit the same label.
     sample = np.union1d((np.arange(2 * SAMPLE_ROWS) * GOLDEN_RATIO % 1 * len(rows)).astype(int), tops)
     labels = [key.take(rows[sample]).distinct()[1] for key in keys]
     sections = None if has_number.all() else np.cumsum(~has_number)[rows]
@@ -151,8 +151,8 @@ def _adds_up(values: Any, inside: Any, periods: Any) -> bool:
     others = np.bincount(periods, values * ~inside)
     errors = abs(own - others)
     fits = errors < CLOSE * own
-    sizes, first = np.unique(own[fits], return_index=True)  # a sum that repeats counts once
-    # The first digit is for free, because the group was chosen for its size.
+    sizes, first = np.unique(own[fits], return_index=True)  # a repeated sum counts once
+    # Count the matching digits without the first, which matches anyway because the group was chosen by size.
     digits = np.log10(np.maximum(1, sizes / (1 + 2 * errors[fits][first]) / 5)).sum()
     needed = BEYOND_CHANCE + 1 if len(sizes) == 1 or errors.max() > 0.5 else 2
     return bool(fits.sum() >= 0.8 * np.count_nonzero(own) and digits >= needed)

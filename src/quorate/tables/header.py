@@ -27,14 +27,14 @@ UNIT = re.compile(
 class Header(NamedTuple):
     """The rows that name the columns.
 
-    `rows` are indexes in the grid, and the data begin at `end`. `numeric` are the columns with mostly numbers.
+    `rows` are grid indexes, and the data begins at index `end`. `numeric` lists the columns with mostly numbers.
     """
 
     rows: list[int]
     end: int
     numeric: list[int]
     doubt: BadTable | None = None
-    """Its numbers may be data."""
+    """The error to raise if the header has numbers and so may be data, unless the user confirms the header."""
 
 
 def header_of(grid: Grid, name: str, stated: int | None, is_skipped: Any = False) -> Header:
@@ -114,7 +114,7 @@ def _filled(grid: Grid, at: int) -> int:
 
 
 def _data_rows(grid: Grid, sample: list[int]) -> list[int]:
-    """Return the rows with numbers, without the narrow ones of a preamble."""
+    """Return the sampled rows that have numbers, except those with few cells, which belong to a preamble."""
     rows = [at for at in sample if Kind.NUMBER in grid.kinds(at)] or sample
     most = sorted(_filled(grid, at) for at in rows)[-2 if len(rows) > 3 else -1]
     return [at for at in rows if 3 * _filled(grid, at) > 2 * most]
@@ -134,7 +134,7 @@ def _first_row(
     top = next((at for at, below in pairs if not _is_title(grid, at, below, usual, numeric)), rows[0])
     if not _is_data(grid, top, data, numeric):
         return top, None
-    # A header may leave many cells empty, and so may the first rows of data.
+    # This row looks like data, so the header may be a row above it that was skipped for its empty cells.
     for at in reversed(rows[: rows.index(top)]):
         if any(grid.row(at)[1:]) and not _is_data(grid, at, data, numeric):
             return at, None
@@ -195,16 +195,16 @@ def _is_data(grid: Grid, at: int, data: list[int], numeric: list[int]) -> bool:
 
 
 def _are_column_numbers(row: list[str]) -> bool:
-    """Return whether the row numbers the columns 1, 2, 3 and so on. The columns of labels may have no number."""
+    """Return whether the row numbers the columns 1, 2, 3 and so on. Label columns may be unnumbered."""
     cells = [cell.strip("()") for cell in row if cell]
     is_long = len(cells) == len(row) > 2 or (len(cells) > 3 and not row[0])
     return is_long and cells == [str(number + 1) for number in range(len(cells))]
 
 
 def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: bool) -> bool | None:
-    """Return whether a row continues the header with names or units, or None if only the user can tell.
+    """Return whether a row continues the header with names or units, or None if the user must decide.
 
-    Words in place of numbers are data.
+    A row that merely has words instead of numbers is data.
     """
     row = grid.row(at)
     upper = grid.row(above)
@@ -230,8 +230,8 @@ def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: b
         return is_scale and bool(words) and (not row[0] or len(set(words)) > 1)
     if not words or 2 * len(words) < len(cells) or any(word[0] in "<>" for word in words if not is_open):
         return False
-    are_names = not is_stated and len(set(words)) > max(3, 0.8 * len(numeric))  # as in a second language
-    if not is_stated and row[0].isalpha():  # the records of a time series begin with their dates
+    are_names = not is_stated and len(set(words)) > max(3, 0.8 * len(numeric))  # e.g. a translated header
+    if not is_stated and row[0].isalpha():  # in a time series, data rows begin with a date, so this row is no data
         below = (one for one in range(at + 1, min(at + 3, grid.height)) if Kind.NUMBER in grid.kinds(one))
         are_names |= bool(DATE.match(grid.row(next(below, at))[0]))
     return has_no_label or is_open or are_names or any(UNIT.fullmatch(word) for word in words)

@@ -1,4 +1,4 @@
-"""Finds rows whose labels put them above other rows: by a code, an indent, an "of which", or the name of a level."""
+"""Finds parent rows in a hierarchy, which is shown by codes, indentation, "of which" labels or level names."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ CLOSE = 0.01
 
 
 def parent_rows(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:
-    """Return some of the `rows` that contain others of them."""
+    """Return some of the `rows` whose amounts include those of other `rows`."""
     rows = rows[:ROWS_MAX]
     if len(rows) < 2:
         return []
@@ -31,7 +31,7 @@ def parent_rows(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[in
         top = key.take(np.arange(min(rows[-1] + 1, ROWS_MAX)))
         above = above_of_which(top) if top.data.max(initial=0) > ord("9") else []
         places = np.flatnonzero(np.isin(rows[:-1], above))
-        # An amount is at least its part. A rate or an index need not be.
+        # An amount is at least as large as its "of which" part. A rate or an index need not be.
         if len(places := places[(values[:, places] >= values[:, places + 1]).mean(axis=0) > 0.6]):
             return list(map(int, rows[places]))
         names, codes = key.take(rows).distinct()
@@ -49,14 +49,14 @@ def _parent_names(names: TextColumn, codes: Any, values: Any) -> Any:
                 return found
     if (found := _lettered_twins(names, amounts)).any():
         return found
-    # Each level covers the same ground, so the highest one has far fewer rows.
+    # Each administrative level covers the same territory, so the highest level has far fewer rows.
     levels = area_levels(names)
     is_top = (levels == levels.max()) & (levels > 0)
     return is_top & (2 * counts[is_top].sum() < counts[(levels > 0) & ~is_top].sum())
 
 
 def _lettered_twins(names: TextColumn, amounts: Any) -> Any:
-    """Return a mask of the lettered sections whose long amounts repeat those of exactly one numbered division."""
+    """Return a mask of the sections (A, B, ...) whose large amounts equal those of exactly one division (01, ...)."""
     is_section = names.matches("^[A-Z]$")
     divisions = amounts[:, names.matches(r"^\d\d$")]
     for at in np.flatnonzero(is_section):
@@ -71,8 +71,8 @@ def _outlines(names: TextColumn) -> Iterator[Any]:
         codes = [found[1] if (found := re.match(CODE, name)) else "" for name in names]
         yield _by_prefix(codes)
         last_digits = [code[-1:] for code in codes]
-        if last_digits.count("0") and 2 * last_digits.count("8") < last_digits.count("1"):  # else they just count up
-            yield _by_prefix([code.rstrip("0.") for code in codes])  # 4100 above 4101
+        if last_digits.count("0") and 2 * last_digits.count("8") < last_digits.count("1"):  # unless serial numbers
+            yield _by_prefix([code.rstrip("0.") for code in codes])  # 4100 is the parent of 4101
         elif any(code.endswith("00") for code in codes):
             yield _by_prefix([re.sub("000?$", "", code) for code in codes])
     if names.matches(rf"^[{INDENT}]+[^\d.]").any():
@@ -97,9 +97,9 @@ def _by_indent(depths: list[int]) -> Any:
 
 
 def _holding(parents: Any, own: Any, counts: Any) -> Any:
-    """Return a mask of the names whose amount confirms that they contain their children.
+    """Return a mask of the names whose amounts confirm that they include their children.
 
-    A prefix alone is no proof, because serial numbers have prefixes too.
+    A shared prefix alone is no proof, because serial numbers share prefixes too.
     """
     children = np.bincount(parents)[:-1]
     added = np.bincount(parents, own)[:-1]
@@ -110,7 +110,7 @@ def _holding(parents: Any, own: Any, counts: Any) -> Any:
     is_close = is_split & (abs(own - added) + 0.5 < CLOSE * own)
     if len(set(own[is_close])) >= max(2, is_split.sum() / 3):
         return is_close
-    # Some parts may not be listed. Then the children must follow their parent, as in an outline.
+    # If some parts are unlisted, the sum falls short. Then require that children directly follow their parent.
     is_above = is_split & (added > 0) & (own >= added) & (np.roll(parents, -1) == np.arange(len(own)))
     is_rule = is_above.sum() >= max(2, 0.8 * is_split.sum())
     return is_above & is_rule

@@ -1,4 +1,8 @@
-"""Decides by their numbers whether rows with a label such as Total, All ages or World are totals."""
+"""Decides from their numbers whether rows with a label such as Total, All ages or World are totals.
+
+Rows that are not totals are called parts. The evidence for a total has three levels: a "doubtful" total is plausible, a
+"sure" total is confirmed by its numbers, and a "stated" total is sure and also unambiguously labelled.
+"""
 
 from __future__ import annotations
 
@@ -16,13 +20,13 @@ if TYPE_CHECKING:
 
 TRIED_MAX = 3
 SHORT_LIST_MAX = 60
-"""Among more categories than this, All Saints or Total Care is likely to be a name."""
+"""In a column with more categories than this, a label such as All Saints or Total Care is probably a proper name."""
 
 
 def labelled_totals(
     sums: RowSums, labelled: Sequence[Labels], keys: Sequence[TextColumn], has_number: Any
 ) -> tuple[Any, Any, Any, Any, Any]:
-    """Return masks of the stated, the sure and the doubtful totals, of the rows named Total, and of the nested ones."""
+    """Return five row masks: stated, sure and doubtful totals, rows labelled Total, and nested subtotals."""
     stated, sure, doubtful, named, nested = np.zeros((5, sums.height), bool)
     for labels in labelled:
         if labels.hinted.any():
@@ -49,26 +53,27 @@ def labelled_totals(
         plain = labels.sums & ~labels.sweeping & (sure | doubtful)
         if (plain & ~stated).any() and parts.any():
             stated[plain] |= _closes_blocks(sums, np.flatnonzero(plain), parts)
-        for row in np.flatnonzero(labels.phrases & ~labels.sweeping & doubtful & ~stated)[-1:]:  # Total, All Funds
+        for row in np.flatnonzero(labels.phrases & ~labels.sweeping & doubtful & ~stated)[-1:]:  # e.g. Total, All Funds
             above = np.flatnonzero(parts[:row])
             stated[row] = len(above) > 1 and sums.digits(row, above) >= 2 * BEYOND_CHANCE
         if labels.categories and (plain & ~stated).any():
             stated |= plain & _proved_categories(sums, keys, labels.categories.codes, plain, 0.9)
-        if (labels.phrases & ~labels.sums & ~parts & has_number).any():  # Total East goes, but Total West would stay
+        # e.g. only Total East is confirmed, but not Total West
+        if (labels.phrases & ~labels.sums & ~parts & has_number).any():
             nested |= labels.phrases & parts & _is_large(sums, parts)
     return stated, sure | stated, doubtful, named, nested
 
 
 def set_apart(labelled: Sequence[Labels], keys: Sequence[TextColumn], has_number: Any) -> list[int]:
-    """Return outer rows that only their labels tell from the rest, as in a table of rates.
+    """Return the rows above or below the data that only their labels mark as totals, as in a table of rates.
 
-    Examples are a nation, or the one row without a code.
+    Examples are the row for a whole nation, or the only row without a code.
     """
     for labels in labelled:
         nameless = labels.nameless & has_number
         named = has_number & ~nameless
         if 0 < np.count_nonzero(nameless) <= min(3, np.count_nonzero(named) / 8) and _is_outside(named)[nameless].all():
-            # If full records among the data lack the first cell too, it is just optional. Headings have fewer texts.
+            # If several complete data rows also lack the label, it is optional. Headings have fewer text cells.
             is_record = np.sum([~key.blanks() for key in keys], axis=0) > 2
             if np.count_nonzero(labels.nameless & is_record & ~_is_outside(named)) <= 3:
                 return list(map(int, np.flatnonzero(nameless)))
@@ -84,7 +89,7 @@ def claims_a_sum(labels: Labels) -> Any:
 
 
 def _closes_blocks(sums: RowSums, rows: Any, parts: Any) -> Any:
-    """Return whether all `rows` are the sums of the parts above them, now that the totals of other levels are known."""
+    """Return whether each of the `rows` is the sum of the parts since the previous such row."""
     values = sums.values(rows)
     added, counts = sums.between(parts, np.r_[0, rows[:-1]], rows)
     fitting = sums.agree(values, added, counts).sum(axis=0)
@@ -94,9 +99,9 @@ def _closes_blocks(sums: RowSums, rows: Any, parts: Any) -> Any:
 
 
 def _proved_categories(sums: RowSums, keys: Sequence[TextColumn], codes: Any, marked: Any, share_min: float) -> Any:
-    """Return a mask of the rows of each `marked` label that adds up where nothing is withheld.
+    """Return a mask of the rows of each `marked` label that equals the sum of its parts where no value is missing.
 
-    The label is taken to mean the same everywhere else.
+    Such a label is assumed to be a total in its other rows too.
     """
     names = np.unique(codes[marked])
     parts = np.flatnonzero(~np.isin(codes, names))
@@ -105,9 +110,9 @@ def _proved_categories(sums: RowSums, keys: Sequence[TextColumn], codes: Any, ma
 
 
 def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any, Any]:
-    """Return masks of the stated, the sure and the doubtful totals, among the rows that are `left`."""
+    """Return masks of the stated, the sure and the doubtful totals among the rows in the mask `left`."""
     stated, sure, doubtful = np.zeros((3, sums.height), bool)
-    # A firm named Total or All Saints is one of the parts, so the widest choice of labels is not the only one tried.
+    # A firm named Total or All Saints is a part, so also try narrower sets of labels than the widest.
     last = labels.hinted & (np.arange(sums.height) == np.flatnonzero(labels.hinted)[-1])
     for marked in (labels.hinted, labels.phrases | labels.summaries, labels.sums | labels.summaries, last):
         rows = np.flatnonzero(marked & left)
@@ -117,7 +122,7 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any, Any]
         share = _share_adding_up(sums, rows, parts, labels.summaries[rows])
         is_named = (labels.phrases | labels.sums | labels.summaries)[rows]
         if 2 * np.count_nonzero(share) >= len(rows) and (marked is not last or labels.hinted.sum() < 4):
-            # All Saints or a grade Average may fit by chance, but hardly as one of several such rows that all fit.
+            # A single row such as All Saints may add up by chance, but several such rows are unlikely to.
             is_clear = labels.sums[rows] | (labels.phrases[rows] & _is_outside(parts)[rows])
             all_fit = len(rows) > 1 and share.min() > 0 and not labels.summaries[rows].all()
             sure[rows] = (share >= 0.5) & is_named & (is_clear | all_fit)
@@ -128,7 +133,7 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any, Any]
     if not parts.any():
         return stated, sure, doubtful | (left & labels.sums)
     if np.count_nonzero(sure) == 1 and (sure & labels.wholes).any() and np.count_nonzero(parts) < 6:
-        sure &= sums.digits(int(sure.argmax()), np.flatnonzero(parts)) >= 1  # None 3, Some 4, All 7
+        sure &= sums.digits(int(sure.argmax()), np.flatnonzero(parts)) >= 1  # small numbers add up by chance
     is_outside = _is_outside(parts)
     outer = np.flatnonzero(labels.hinted & left & ~sure)
     if 0 < len(outer) <= 3 < np.count_nonzero(parts) and is_outside[outer].all():
@@ -150,7 +155,7 @@ def _by_labels(sums: RowSums, labels: Labels, left: Any) -> tuple[Any, Any, Any]
 
 
 def _recurs_like_a_total(labels: Labels, rows: Any) -> bool:
-    """Tell All India, which has as many rows as each state, from All Terrain Vehicle in a long list of orders."""
+    """Return whether a label recurs like a total, as All India among states, unlike All Terrain Vehicle in orders."""
     if not (labels.repeats and labels.categories and labels.sweeping[rows].mean() > 0.9):
         return labels.repeats
     counts = np.bincount(labels.categories.codes)
@@ -160,7 +165,7 @@ def _recurs_like_a_total(labels: Labels, rows: Any) -> bool:
 def _is_plainly_named(sums: RowSums, labels: Labels, rows: Any, parts: Any, all_fit: bool) -> Any:
     """Return for each row whether its label clearly names a total.
 
-    A firm named Total Care may add up by chance, but hardly in many digits, or as one of several that all do.
+    A firm named Total Care may add up by chance, so such a phrase must match in many digits, or in several rows.
     """
     is_phrase = labels.phrases[rows]
     closely = (sums.digits(row, np.flatnonzero(parts)) >= BEYOND_CHANCE for row in rows[is_phrase])
@@ -169,9 +174,9 @@ def _is_plainly_named(sums: RowSums, labels: Labels, rows: Any, parts: Any, all_
 
 
 def _named_subtotals(sums: RowSums, labels: Labels, has_number: Any) -> Any:
-    """Return the subtotals such as Total East, on any level.
+    """Return the rows of subtotals such as Total East, at any level.
 
-    If a third of them add up, the others count too, because they may have gaps among their parts.
+    If a third of them add up, the others count too, because some of their parts may be missing.
     """
     rows = np.flatnonzero(labels.phrases & has_number)
     parts = np.flatnonzero(has_number & ~labels.phrases)
@@ -189,7 +194,7 @@ def _named_subtotals(sums: RowSums, labels: Labels, has_number: Any) -> Any:
 
 
 def _fits_known_cells(sums: RowSums, totals: Any, parts: Any) -> bool:
-    """Return whether the totals together are the sum of the parts, but for rounding and what the gaps may hide."""
+    """Return whether the totals together equal the sum of the parts, allowing for rounding and missing values."""
     if not 0 < 2 * np.count_nonzero(totals) <= np.count_nonzero(parts):
         return False
     stated = sums.values(totals)
@@ -210,10 +215,10 @@ def _is_large(sums: RowSums, parts: Any) -> Any:
 
 
 def _is_ordinary(sums: RowSums, labels: Labels, rows: Any, parts: Any) -> bool:
-    """Return whether rows with a label like a total seem to be data, such as the village Alle.
+    """Return whether rows with a total-like label seem to be data, such as the village Alle (German for "all").
 
-    They must lie deep in a long list, and be the largest in no column. A label that recurs each year could be a mean of
-    rates, so some counts must also dwarf it.
+    The rows must be well inside a long list, and not be the largest in any column. A label that recurs each year could
+    be a mean of rates, so it must also be far smaller than other rows in some column of counts.
     """
     codes = labels.categories.codes if labels.categories and len(rows) > 1 else np.arange(sums.height)
     is_deep = min(len(set(codes[parts & side])) for side in (codes < codes[rows[0]], codes > codes[rows[0]])) > 10
@@ -229,7 +234,7 @@ def _is_outside(parts: Any) -> Any:
 
 
 def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
-    """Return whether the row is the sum of a first breakdown, or near the sum of many parts in several columns."""
+    """Return whether the row is the sum of the first parts, or close to the sum of many parts in several columns."""
     value = sums.values(row)
     whole = sums.values(parts).sum(axis=1)
     close = np.count_nonzero(abs(value - whole) < 0.02 * abs(value))
@@ -237,10 +242,9 @@ def _is_rough_total(sums: RowSums, row: int, parts: Any) -> bool:
 
 
 def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> Any:
-    """Return for each row the share of its numbers that are the sum of the parts.
+    """Return for each row the fraction of its numbers that equal a sum of parts, or for a summary their mean.
 
-    It tries all parts, those above the row, and those up to the next such row on either side. For a summary, their mean
-    counts too.
+    The best of four spans counts: all parts, those above the row, and those up to the previous or the next such row.
     """
     values = sums.values(rows)
     top = np.zeros_like(rows)
@@ -252,7 +256,7 @@ def _share_adding_up(sums: RowSums, rows: Any, parts: Any, is_summary: Any) -> A
         if counts.max() < 2 and np.count_nonzero(parts) > 1:
             continue
         is_mean = sums.agree(values, added / np.maximum(counts, 1), np.minimum(counts, 1))
-        # A year that all rows share proves nothing, but beside a sum it does not speak against one.
+        # A value that all rows share, such as a year, counts as a match only if another column is a sum.
         agreeing |= is_mean & (agreeing.any(axis=0) | (is_summary & (len(rows) < 4)))
         share = agreeing.sum(axis=0) / np.maximum(np.count_nonzero(values, axis=0), 1)
         is_long = ((abs(values) >= 1000 * sums.units) & agreeing & ~is_mean).any(axis=0)
@@ -283,7 +287,7 @@ def _could_be_totals(sums: RowSums, rows: Any, parts: Any, is_plain: bool) -> bo
 def _total_categories(sums: RowSums, categories: Categories, has_number: Any) -> Any:
     """Return a mask of the rows whose category seems to be a total.
 
-    They need not add up: a total is the largest category, or, for rates, lies among the others.
+    The rows need not add up: a total is the largest category or, for rates, is within the range of the others.
     """
     codes = categories.codes
     counts = np.bincount(codes, has_number)
@@ -296,7 +300,7 @@ def _total_categories(sums: RowSums, categories: Categories, has_number: Any) ->
         high = parts.max(axis=1, keepdims=True)
         is_above = (low >= 0) & (means > high) & (means > 1.5 * parts.mean(axis=1, keepdims=True))
         is_largest = is_above.any(axis=0)
-        # In a long list of accounts, a column that follows from the label has their numbers. The highest is no total.
+        # In a long list, a column that is constant per label may hold account numbers, whose largest is no total.
         pairs = zip(sums.columns, means, strict=True)
         is_code = np.array([((column == own[codes]) & (column > 0)).mean() > 0.7 for column, own in pairs])
         is_code &= SHORT_LIST_MAX < len(counts) <= sums.height / 3 and not is_code.all()
