@@ -52,25 +52,29 @@ def dialect_of(sample: str, options: ReadingOptions) -> Dialect:
     has_quotes = options.quotes != "text"
     if options.separator:
         return Dialect(options.separator, has_quotes)
-    fits = {sign: _fit(Dialect(sign, has_quotes).first_rows(sample)) for sign in SEPARATORS if sign in sample}
+    fits = {
+        sign: _count_even_rows(Dialect(sign, has_quotes).first_rows(sample)) for sign in SEPARATORS if sign in sample
+    }
     best = max(fits.values(), default=0)
-    separator = next((sign for sign, fit in fits.items() if fit and fit >= 0.6 * best and _heads(sign, sample)), "")
+    separator = next(
+        (sign for sign, fit in fits.items() if fit and fit >= 0.6 * best and _may_separate_header(sign, sample)), ""
+    )
     separator = separator or (max(fits, key=fits.__getitem__) if best else NO_SEPARATOR)
     if separator in (",", NO_SEPARATOR) and _is_one_column(sample, options):
         return Dialect(NO_SEPARATOR, has_quotes)
     spaced = Dialect(" ", has_quotes)
     rows = spaced.first_rows("\n".join(line.strip() for line in sample.splitlines()))
-    if best < len(rows) == _fit(rows) and all(Kind.NUMBER in map(kind_of, row) for row in rows[1:]):
+    if best < len(rows) == _count_even_rows(rows) and all(Kind.NUMBER in map(kind_of, row) for row in rows[1:]):
         return spaced
     return Dialect(separator, has_quotes)
 
 
-def _fit(rows: list[list[str]]) -> int:
+def _count_even_rows(rows: list[list[str]]) -> int:
     """Return the largest number of rows that have the same number of cells, if that is more than one."""
     return max(Counter(len(row) for row in rows if len(row) > 1).values(), default=0)
 
 
-def _heads(sign: str, sample: str) -> bool:
+def _may_separate_header(sign: str, sample: str) -> bool:
     """Return whether `sign` may separate the header too, and does not merely join lists in a comma file's cells."""
     if sign == ",":
         return True

@@ -31,8 +31,8 @@ def utf8_of(data: bytes, name: str, encoding: str) -> tuple[bytes, str]:
     elif encoding:
         try:
             data = data.decode(encoding).encode().removeprefix(codecs.BOM_UTF8)
-        except UnicodeError as fault:
-            line = data.count(b"\n", 0, getattr(fault, "start", 0)) + 1
+        except UnicodeError as error:
+            line = data.count(b"\n", 0, getattr(error, "start", 0)) + 1
             raise BadTable(f"line {line} is not valid {encoding}", field=name, fix="pass another --encoding") from None
     if b"\0" in data:
         raise BadTable(

@@ -27,19 +27,19 @@ UNCOUNTED_BYTES_MAX = 16 * MIB
 
 def source_of(path: Path, options: ReadingOptions) -> Source:
     try:
-        return _opened(path, options)
+        return _open_source(path, options)
     except MemoryError:
         raise TooLarge("the table does not fit into memory", field=path.name, fix=SMALLER) from None
 
 
-def _opened(path: Path, options: ReadingOptions) -> Source:
+def _open_source(path: Path, options: ReadingOptions) -> Source:
     for package in ("pyarrow", "charset_normalizer"):
         if find_spec(package) is None:
             raise MissingExtra(package, "shares")
     try:
-        data = _content(path, options)
-    except OSError as fault:
-        raise UnreadableFile(f"{path}: {fault.strerror}", field="table", fix="pass a file that you can read") from None
+        data = _read_content(path, options)
+    except OSError as error:
+        raise UnreadableFile(f"{path}: {error.strerror}", field="table", fix="pass a file that you can read") from None
     if isinstance(data, str) or _is_parquet(data):
         from quorate.tables.parquet_source import ParquetSource
 
@@ -60,13 +60,13 @@ def _is_parquet(start: bytes) -> bool:
     return start.startswith(PARQUET_START) and b"\0" in start
 
 
-def _content(path: Path, options: ReadingOptions) -> bytes | str:
+def _read_content(path: Path, options: ReadingOptions) -> bytes | str:
     """Return a file's bytes, or the path of a large Parquet file. Large text is checked against the limits first."""
     place = str(expanded(path))
     with open(place, "rb") as file:
         size = os.fstat(file.fileno()).st_size
         if not os.path.isfile(place):
-            return _streamed(file, path.name, options)
+            return _read_pipe(file, path.name, options)
         if size <= UNCOUNTED_BYTES_MAX:
             return file.read()
         if size <= FILE_BYTES_MAX:
@@ -77,7 +77,7 @@ def _content(path: Path, options: ReadingOptions) -> bytes | str:
     return read_bytes(path, "table", FILE_BYTES_MAX, SMALLER)
 
 
-def _streamed(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
+def _read_pipe(file: BinaryIO, name: str, options: ReadingOptions) -> bytes:
     """Read a pipe, checking the limits while reading, because a pipe can be read only once."""
     kept = Spool()
 

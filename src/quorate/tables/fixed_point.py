@@ -95,25 +95,25 @@ def fixed_column(numbers: Numbers, name: str, places: int | None, within: Sequen
 
 
 def categories_of(cells: Sequence[Any], name: str, listed: Sequence[Any], where: Where) -> Column:
-    codes = {_composed(category): code for code, category in enumerate(listed)}
+    codes = {_normalize_nfc(category): code for code, category in enumerate(listed)}
     if isinstance(listed, str) or not codes or len(codes) < len(listed):
         raise InvalidField(
             f"the categories of {name} must be a list of distinct names",
             field="categories",
             fix="list each category once",
         )
-    integers = np.array([codes.get(_composed(cell).strip(), -1) for cell in cells], dtype=np.int64)
+    integers = np.array([codes.get(_normalize_nfc(cell).strip(), -1) for cell in cells], dtype=np.int64)
     for at in np.flatnonzero(integers < 0)[:1]:
         if is_absent(cells[at]):
             fix = "skip such rows with --missing drop"
             raise BadTable(what_is_wrong(cells[at]), field=where(at), fix=fix)
-        said = f"{str(cells[at])[:40]!r} is not among the categories"
+        message = f"{str(cells[at])[:40]!r} is not among the categories"
         limit = ", ".join(codes)[:200]
-        raise BadTable(said, field=where(at), limit=limit, fix="add its value to the categories, or use --skip-rows")
+        raise BadTable(message, field=where(at), limit=limit, fix="add its value to the categories, or use --skip-rows")
     return Column(name, integers, 0, 0, len(codes) - 1, tuple(listed))
 
 
-def _composed(text: object) -> str:
+def _normalize_nfc(text: object) -> str:
     return unicodedata.normalize("NFC", str(text))
 
 
@@ -134,14 +134,14 @@ def _range_around(integers: Any, places: int) -> tuple[int, int]:
 
     Operators see the range, so it must not reveal the smallest or the largest number.
     """
-    least = int(integers.min())
-    most = int(integers.max())
-    if places > FOUND_PLACES_MAX and max(-least, most) < 10**places:  # with a range up to 1, sums could overflow
-        high = 1 << (max(-least, most, 1) - 1).bit_length()
-        return -high if least < 0 else 0, high
-    size = -(-max(-least, most, 1) // 10**places)
+    smallest = int(integers.min())
+    largest = int(integers.max())
+    if places > FOUND_PLACES_MAX and max(-smallest, largest) < 10**places:  # with a range up to 1, sums could overflow
+        high = 1 << (max(-smallest, largest, 1) - 1).bit_length()
+        return -high if smallest < 0 else 0, high
+    size = -(-max(-smallest, largest, 1) // 10**places)
     high = 10**places << (size - 1).bit_length()
-    return -high if least < 0 else 0, high
+    return -high if smallest < 0 else 0, high
 
 
 def _stated_range(within: Sequence[Any], places: int, name: str) -> tuple[int, int]:

@@ -119,7 +119,7 @@ def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> 
         return "skip"
 
     view = data[:]
-    lent = (weakref.ref(view), weakref.ref(set_aside))
+    borrowed = (weakref.ref(view), weakref.ref(set_aside))
     try:
         batches = _read_batches(view, dialect, width, is_small, set_aside)
     except pa.ArrowInvalid:  # raise later, because the traceback would keep `view` and `set_aside` alive
@@ -127,7 +127,7 @@ def _batches(data: memoryview, dialect: Dialect, width: int, is_small: bool) -> 
     del view, set_aside
     # Wait until pyarrow's threads release both objects. Releasing them while Python exits would abort the process.
     for _ in range(RELEASE_MS_MAX):
-        if all(reference() is None for reference in lent):
+        if all(reference() is None for reference in borrowed):
             break
         time.sleep(0.001)
     if batches is None:

@@ -93,7 +93,7 @@ def names_of(grid: Grid, header: Header) -> list[list[str]]:
     above = [grid.row(at) for at in np.flatnonzero(~grid.is_blank[: header.rows[0]])[-3:]]
     above = [["", *row[1:]] for row in above if sum(map(bool, row[1:])) > 1]
     own = [list(filter(None, cells)) for cells in zip(*above, *rows, strict=True)]
-    if _has_twins([" ".join(filter(None, cells)) for cells in zip(*rows, strict=True)]):
+    if _has_duplicates([" ".join(filter(None, cells)) for cells in zip(*rows, strict=True)]):
         rows = above[-1:] + rows
     for row in rows[:-1]:  # a merged cell has its text in the first of its columns
         for at in range(1, len(row)):
@@ -105,19 +105,19 @@ def names_of(grid: Grid, header: Header) -> list[list[str]]:
     ]
 
 
-def _has_twins(row: list[str]) -> bool:
+def _has_duplicates(row: list[str]) -> bool:
     return any(cell and count > 1 for cell, count in Counter(row).items())
 
 
-def _filled(grid: Grid, at: int) -> int:
+def _count_filled(grid: Grid, at: int) -> int:
     return len(grid.columns) - grid.kinds(at).count(Kind.EMPTY)
 
 
 def _data_rows(grid: Grid, sample: list[int]) -> list[int]:
     """Return the sampled rows that have numbers, except those with few cells, which belong to a preamble."""
     rows = [at for at in sample if Kind.NUMBER in grid.kinds(at)] or sample
-    most = sorted(_filled(grid, at) for at in rows)[-2 if len(rows) > 3 else -1]
-    return [at for at in rows if 3 * _filled(grid, at) > 2 * most]
+    widest = sorted(_count_filled(grid, at) for at in rows)[-2 if len(rows) > 3 else -1]
+    return [at for at in rows if 3 * _count_filled(grid, at) > 2 * widest]
 
 
 def _numeric_columns(grid: Grid, sample: list[int]) -> list[int]:
@@ -129,7 +129,7 @@ def _first_row(
     grid: Grid, rows: list[int], sample: list[int], numeric: list[int], name: str
 ) -> tuple[int, BadTable | None]:
     data = _data_rows(grid, sample)
-    usual = sorted(_filled(grid, at) for at in data)[(len(data) - 1) // 2]
+    usual = sorted(_count_filled(grid, at) for at in data)[(len(data) - 1) // 2]
     pairs = pairwise(rows)
     top = next((at for at, below in pairs if not _is_title(grid, at, below, usual, numeric)), rows[0])
     if not _is_data(grid, top, data, numeric):
@@ -138,7 +138,7 @@ def _first_row(
     for at in reversed(rows[: rows.index(top)]):
         if any(grid.row(at)[1:]) and not _is_data(grid, at, data, numeric):
             return at, None
-    said = (
+    message = (
         "the header row contains numbers, so it may be data"
         if Kind.TEXT in grid.kinds(top)
         else "the header row contains only numbers, so it may be data"
@@ -146,31 +146,31 @@ def _first_row(
     later = (at for at in sample if top < at < data[-1] and set(grid.kinds(at)) == {Kind.TEXT})
     number = next(later, top) + 1
     choices = [offer_header(number, "name the columns by that row"), offer_header(0, "number them 1, 2, ...")]
-    return top, UnclearTable(said, field=f"row {top + 1} of {name}", choices=choices)
+    return top, UnclearTable(message, field=f"row {top + 1} of {name}", choices=choices)
 
 
 def _is_title(grid: Grid, at: int, below: int, usual: int, numeric: list[int]) -> bool:
     row = grid.row(at)
-    count = _filled(grid, at)
+    count = _count_filled(grid, at)
     if 2 * count <= usual and not (not row[0] and numeric and row[numeric[-1]]):
         return True
     if row[0].endswith(":") and count <= 2 < usual:
         return True
     if grid.row(below)[0].startswith("# ") and row[0].startswith("#"):
         return True
-    if count <= 2 < usual and row[0] and _filled(grid, below) <= 2 and not grid.row(below)[-1] and not row[-1]:
+    if count <= 2 < usual and row[0] and _count_filled(grid, below) <= 2 and not grid.row(below)[-1] and not row[-1]:
         return True
     kinds = grid.kinds(below)
     cells = [grid.columns[column][below].strip() for column in numeric]
     has_words = any(kinds[column] is Kind.TEXT for column in numeric) and Kind.NUMBER not in kinds
     if not (has_words or (len(cells) > 1 and _are_years(cells))):
         return False
-    if _filled(grid, below) < min(count, usual) and not row[0].startswith("#"):
+    if _count_filled(grid, below) < min(count, usual) and not row[0].startswith("#"):
         return False
     if len(row) == 1:
         return Kind.NUMBER not in grid.kinds(at) and (below > at + 1 or " " in row[0])
     is_sentence = grid.columns[1][at].startswith(" ") and not grid.columns[1][below].startswith(" ")
-    is_short = bool(row[0]) and count < _filled(grid, below) and bool(grid.row(below)[0]) and not any(row[count:])
+    is_short = bool(row[0]) and count < _count_filled(grid, below) and bool(grid.row(below)[0]) and not any(row[count:])
     return is_sentence or is_short or below > at + 1 or row[0].startswith("#")
 
 
@@ -221,7 +221,7 @@ def _continues(grid: Grid, above: int, at: int, numeric: list[int], is_stated: b
     words = [row[column] for column in numeric if kinds[column] is Kind.TEXT or row[column] in ("%", "€", "$", "£")]
     has_no_label = not row[0] and (0 not in numeric or not (numbers or any(row[:2])))
     names = [upper[column] for column in numeric if column]
-    is_open = _has_twins(names) or not all(names)
+    is_open = _has_duplicates(names) or not all(names)
     if (has_no_label or is_open) and has_years(grid, at, [one for one in numeric if kinds[one] is Kind.NUMBER]):
         has_own_label = bool(upper[0]) and row[0] not in ("", upper[0])
         return True if is_open and not (has_own_label and all(names)) else None

@@ -45,7 +45,7 @@ def _parent_names(names: TextColumn, codes: Any, values: Any) -> Any:
     amounts = np.array([np.bincount(codes, column) for column in values])
     for parents in _outlines(names):
         for own in amounts:
-            if (found := _holding(parents, own, counts)).any():
+            if (found := _confirm_parents(parents, own, counts)).any():
                 return found
     if (found := _lettered_twins(names, amounts)).any():
         return found
@@ -96,7 +96,7 @@ def _by_indent(depths: list[int]) -> Any:
     return parents
 
 
-def _holding(parents: Any, own: Any, counts: Any) -> Any:
+def _confirm_parents(parents: Any, own: Any, counts: Any) -> Any:
     """Return a mask of the names whose amounts confirm that they include their children.
 
     A shared prefix alone is no proof, because serial numbers share prefixes too.
