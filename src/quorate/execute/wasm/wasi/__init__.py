@@ -1,7 +1,6 @@
-"""WASI preview 1 for one run. Every answer follows from the task; none uses a clock, randomness, a file or the
-environment of the host.
+"""Deterministic WASI preview 1. Results depend only on the task, never on the host's clock, randomness or files.
 
-`abi` has the names and numbers, and `dispatch` leads each call to its handler in `process`, `clock`, `files` or
-`paths`. Handlers work on a `session`: its `meter`, `streams`, `descriptors` and `tree`. `changes` finds the files that
-come back.
+`abi` has the names and numbers, and `dispatch` routes each call to its handler in `process`, `clock`, `files` or
+`paths`. Handlers work on a `session`: its `meter`, `streams`, `descriptors` and `tree`. `changed_files` finds the files
+that a run returns.
 """

@@ -32,14 +32,14 @@ class Errno(IntEnum):
 
 
 class CallRefused(Exception):
-    """The guest gets this error number, and goes on."""
+    """Raised to return this error number to the guest, which keeps running."""
 
     def __init__(self, errno: Errno) -> None:
         self.errno = errno
 
 
 class Right:
-    """What a descriptor allows. These are plain numbers, because an IntFlag takes a microsecond for each test."""
+    """The rights of a descriptor. These are plain integers, because an IntFlag takes a microsecond for each test."""
 
     (
         DATASYNC, READ, SEEK, SET_FLAGS, SYNC, TELL, WRITE, ADVISE, ALLOCATE, CREATE_FOLDER, CREATE_FILE, LINK_SOURCE,
@@ -59,9 +59,9 @@ STDIN, STDOUT, STDERR = 0, 1, 2
 U32_MAX, U64_MAX = 2**32 - 1, 2**64 - 1
 
 SOCKETS = "sockets"
-"""No job can give these. A module may still import the calls, as Go and Python do without using them."""
+"""No job can grant sockets. A module may still import these calls, as Go and Python do without using them."""
 
-# The calls by what a program must be given for them, with their operands: "i" is i32, "I" is i64.
+# The calls, grouped by the facility that a job must grant for them, with their operands: "i" is i32, "I" is i64.
 _OPERANDS = {
     "": {
         "args_get": "ii",

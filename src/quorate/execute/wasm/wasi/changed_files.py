@@ -1,6 +1,6 @@
-"""Finds the files that come back from a run: those in the working folder that are new or have other bytes.
+"""Finds the files that a run returns: those in the working directory that are new or whose content has changed.
 
-A result carries only paths and bytes. So it says nothing of removed files, empty folders, dates or symbolic links.
+A result holds only paths and bytes, so it omits removed files, empty directories, timestamps and symbolic links.
 """
 
 from __future__ import annotations
@@ -16,8 +16,7 @@ from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, pat
 
 
 def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
-    """The files, sorted by path, and a remark on what stays behind. Raises GuestStopped if a result cannot carry
-    them."""
+    """Return the files, sorted by path, and a log line about omitted links. Raises GuestStopped above a limit."""
     sent = {file.path: file.content for file in task.workspace.files}
     found: dict[str, FileInode] = {}
     link = ""
@@ -27,7 +26,7 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple
         elif isinstance(inode, FileInode) and not inode.fixed and not _has(inode, sent.get(path)):
             _require_carried(path, len(found))
             found[path] = inode
-    # Sizes come before bytes, because a file with many names would be copied for each.
+    # Check the sizes before reading, because a file with many hard links would be copied once for each.
     size = printed_bytes + sum(len(path.encode()) + file.size for path, file in found.items())
     if size > task.limits.output_bytes:
         largest = max(found, key=lambda path: found[path].size)
@@ -41,7 +40,7 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple
 
 
 def _leaves(tree: FileTree) -> Iterator[tuple[str, Inode]]:
-    """Everything but folders. A path that is too long is cut, and is still too long."""
+    """Yield all entries except directories. An overlong path is shortened, but stays over the limit."""
     ahead = [("", name, inode) for name, inode in tree.listed(tree.root)]
     while ahead:
         above, name, inode = ahead.pop()
@@ -66,5 +65,5 @@ def _require_carried(path: str, count: int) -> None:
 
 
 def _shown(path: str) -> str:
-    """`repr` would depend on the Unicode tables of the provider's Python."""
+    """Quote a path for a message. `repr` would depend on the Unicode tables of the provider's Python."""
     return ascii(path[:80])

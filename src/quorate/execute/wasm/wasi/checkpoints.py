@@ -1,6 +1,6 @@
-"""Hands out the save of a stoppable guest: its `/resume`, with the output and the files that it had at that moment.
+"""Reports the saves of a stoppable guest. A save is its file `/resume`, with its output and files at that moment.
 
-A guest saves by closing `/resume` after writing it. So no save is half written, and the next run repeats no output.
+A guest saves by closing `/resume` after writing it, so no save is half written, and the next run repeats no output.
 """
 
 from __future__ import annotations
@@ -17,18 +17,18 @@ from quorate.model.runs.workspace import RESUME_FILE, RunFile, files_bytes
 
 
 class SaveTaker(Protocol):
-    """Only a stoppable run has one."""
+    """Receives the saves of a stoppable run. `has_notice` returns whether the run is about to be stopped."""
 
     def has_notice(self) -> bool: ...
 
     def wants_save(self) -> bool:
-        """False if the last save was only a moment ago."""
+        """Return whether to take a save now. It is False if the last one was only a moment ago."""
 
     def take(self, save: RunEnd, /) -> None: ...
 
 
 def hand_out_save(taker: SaveTaker, task: Task, tree: FileTree, streams: GuestStreams, fuel_used: int) -> None:
-    """Raises GuestStopped if a result could not carry the save. The user would otherwise learn it at the first stop."""
+    """Pass a save to `taker`. Raises GuestStopped if it is too large, so that the user finds out before a stop."""
     resume = tree.resume
     if not resume.size or not taker.wants_save():
         return

@@ -1,4 +1,4 @@
-"""The calls for time. The guest's clocks move with the fuel that it uses, and a sleep moves them on at once."""
+"""The WASI calls for time. The guest's clocks advance with the fuel that it uses, and a sleep advances them at once."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.execute.wasm.wasi.session import WasiSession
 
 CIVIL, MONOTONIC, PROCESS, THREAD = range(4)
 MONOTONIC_START_NS = 10**9
-"""The runtime of Go dies if this clock says 0."""
+"""Go's runtime crashes if the monotonic clock returns 0."""
 RESOLUTION_NS = 1_000
 SUBSCRIPTIONS_MAX = 4_096
 _SUBSCRIPTION = struct.Struct("<QB7xI4xQ8xH6x")
@@ -30,7 +30,7 @@ def clock_res_get(session: WasiSession, clock: int, resolution_at: int) -> None:
 
 
 def poll_oneoff(session: WasiSession, subscriptions_at: int, events_at: int, count: int, count_at: int) -> None:
-    """Reports the events that come first. Files and streams are always ready."""
+    """Report the earliest events, and advance the clocks to them. Files and streams are always ready."""
     if not 0 < count <= SUBSCRIPTIONS_MAX:
         raise CallRefused(Errno.INVAL)
     session.meter.pay(VECTOR_FUEL * count)
@@ -44,7 +44,7 @@ def poll_oneoff(session: WasiSession, subscriptions_at: int, events_at: int, cou
 
 
 def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: int, flags: int) -> tuple[int, bytes]:
-    """How long the guest has to wait for an event, and the event."""
+    """Return how long the guest must wait for a subscription, and the encoded event."""
     if awaited > _WRITABLE:
         raise CallRefused(Errno.INVAL)
     try:

@@ -1,7 +1,7 @@
-"""Shows a guest the files of its data sets. Their blocks come from outside the worker when the guest reads them.
+"""Exposes the files of data sets to a guest. Their blocks are fetched from outside the worker when they are read.
 
-A run keeps its most recent blocks. Any other block costs fuel, so a guest that jumps about pays for the host's work.
-Each run begins without blocks, so its fuel follows from its reads alone.
+A run caches its most recent blocks. Any other block costs fuel, so a guest pays for the work that random access causes.
+Each run starts with an empty cache, so its fuel depends only on its own reads.
 """
 
 from __future__ import annotations
@@ -15,11 +15,11 @@ from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataSet
 
 BlockAsker: TypeAlias = Callable[[int, int], bytes]
-"""Gets the place of a set in the workspace and the number of a block, and waits for its plaintext."""
+"""A blocking function that returns a decrypted block, given the data set's index in the workspace and its number."""
 
 
 class DataContent(NamedTuple):
-    """A file that begins at byte `start` of its set."""
+    """A file that begins at byte `start` of its data set."""
 
     block: Callable[[int], bytes]
     start: int
@@ -32,13 +32,13 @@ class DataContent(NamedTuple):
 
 
 class RecentBlocks:
-    """The blocks in the memory of one worker. The order of eviction decides fuel, so no library may define it."""
+    """A worker's LRU cache of blocks. The eviction order affects fuel, so it must not depend on a library."""
 
     def __init__(self) -> None:
         self._kept: dict[tuple[int, int], bytes] = {}
 
     def mount(self, data: Sequence[DataSet], ask: BlockAsker, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
-        """With `data` and `ask` given, this is a `Mount`."""
+        """Yield the files of the data sets. With `data` and `fetch` bound, this method is a `Mount`."""
         self.forget()
         for place, one in enumerate(data):
             start, block = 0, partial(self._block, ask, meter, place)

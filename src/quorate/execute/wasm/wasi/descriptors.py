@@ -1,4 +1,4 @@
-"""The open files of a guest, by their numbers."""
+"""The table of a guest's open file descriptors."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ OPEN_MAX = 1_024
 
 
 class OpenFile:
-    """`inherited` limits the rights of what is opened through a folder. `listing` has the entries that a folder had
-    when the guest began to list it, so the guest misses none if it removes some meanwhile."""
+    """An open descriptor. `inherited` limits the rights of files that are opened through a directory. `listing` is a
+    copy of a directory's entries from when listing began, so the guest misses none if it removes some meanwhile."""
 
     offset = listing_bytes = 0
     listing: Sequence[bytes] = ()
@@ -48,7 +48,7 @@ class OpenFile:
 
 
 class OpenFiles:
-    """At first these are the three standard streams and the root. A new one gets the lowest free number."""
+    """The open descriptors, initially the standard streams and the root. A new one gets the lowest free number."""
 
     def __init__(self, meter: FuelMeter, root: FolderInode) -> None:
         self._meter = meter

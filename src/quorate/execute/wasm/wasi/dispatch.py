@@ -1,12 +1,11 @@
-"""Leads a call of the guest to the function of the same name.
+"""Routes each WASI call of the guest to the handler of the same name.
 
-Rules that keep the host safe and the answers equal everywhere:
-
-* A call returns an error number and never raises into the engine.
-* Operands come from the guest. They are unsigned numbers, and each pointer is checked when it is used.
-* A call costs fuel. Otherwise its time would not be metered.
-* To end the guest, a call records the end and takes all fuel away. The engine then traps at its next check. Calls that
-  the guest makes in between do nothing.
+These rules keep the host safe and the results equal everywhere:
+- A call returns an error number and never raises into the engine.
+- Operands are untrusted. They are unsigned numbers, and each pointer is checked when it is used.
+- A call costs fuel. Otherwise its time would not be metered.
+- To stop the guest, a call records the outcome and sets the fuel to zero. The engine then traps at its next check.
+  Calls that the guest makes in between do nothing.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ _HANDLERS: dict[str, Callable[..., None]] = {
     if name in CALL_SIGNATURES
 }
 _OK: int = Errno.OK
-"""A member of an enumeration is slow to look up."""
+"""Cached, because looking up an enum member is slow."""
 
 
 def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int:
-    """Handles the guest's call `name`, and returns its error number."""
+    """Handle the guest's call `name`, and return its error number."""
     if session.ending is not None:
         return Errno.IO
     meter, errno = session.meter, _OK

@@ -1,4 +1,4 @@
-"""The bytes of a file that a guest finds at its start. They are read only when the guest reads them."""
+"""The content of the files that exist when a guest starts. It is read lazily, when the guest reads it."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ class Content(Protocol):
     def size(self) -> int: ...
 
     def read(self, offset: int, size: int, /) -> bytes:
-        """Exactly these bytes. The range lies inside the content, and has between one byte and one MiB. An exception
-        ends the run without a vote: the engine passes a UserError on, and takes any other for a fault of the host."""
+        """Return exactly this range, which is within the content and has from one byte to one MiB. An exception ends
+        the run without a vote: the engine re-raises a UserError, and treats any other as a failure of the host."""
 
 
 Mount: TypeAlias = Callable[[FuelMeter], Iterable[tuple[str, Content]]]
-"""Lists read-only files by their paths, such as `/usr/lib/python.zip`. They never come back with the result. A mount is
-called at most once in a run. Content that is dear to read charges that to the meter."""
+"""A function that lists read-only files by path, such as `/usr/lib/python.zip`. They are never part of the result. It
+is called at most once per run. Content that is expensive to read charges its cost to the meter."""
 
 
 class HeldContent:

@@ -1,4 +1,4 @@
-"""The calls that work on an open file, folder or stream."""
+"""The WASI calls that work on an open file, directory or stream."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ VECTORS_MAX = 1_024
 OFFSET_MAX = 2**63 - 1
 _ADVICE_MAX = 5
 _LISTED_BYTES = 96
-"""The memory of one entry of a listing, beside its name."""
+"""The memory charged for one entry of a directory listing, in addition to its name."""
 _VECTOR = struct.Struct("<II")
 _STATE = struct.Struct("<BxH4xQQ")
 ENTRY = struct.Struct("<QQIB3x")
@@ -127,7 +127,7 @@ def fd_filestat_set_times(session: WasiSession, number: int, accessed_ns: int, m
 
 
 def fd_prestat_get(session: WasiSession, number: int, stat_at: int) -> None:
-    """A guest without `files` sees the root too. Its libc then goes on to `path_open`, which is refused by name."""
+    """Describe a preopened directory. A guest without `files` gets it too, so that `path_open` reports the error."""
     session.write(stat_at, _VECTOR.pack(0, len(_preopened_as(session, number))))
 
 
@@ -172,7 +172,7 @@ def _preopened_as(session: WasiSession, number: int) -> bytes:
 
 
 def _buffers(session: WasiSession, vectors_at: int, count: int) -> list[tuple[int, int]]:
-    """The (pointer, size) pairs of a scatter or gather list."""
+    """Read the (pointer, size) pairs of a scatter or gather list."""
     if count > VECTORS_MAX:
         raise CallRefused(Errno.INVAL)
     session.meter.pay(VECTOR_FUEL * count)

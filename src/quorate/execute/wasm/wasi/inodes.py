@@ -1,4 +1,4 @@
-"""The inodes behind names and descriptors: a file, a folder, a symbolic link or a stream."""
+"""The inodes of a guest's file system: files, directories, symbolic links and streams."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ _ACCESSED, _ACCESSED_NOW, _MODIFIED, _MODIFIED_NOW = 1, 2, 4, 8
 
 
 class Inode:
-    """`names` and `opened` count the entries and descriptors that lead here. `held_bytes` counts towards the memory
-    limit until both are 0. The guest cannot change, move or remove what is `fixed`."""
+    """An inode. `names` and `opened` count its directory entries and descriptors. `held_bytes` counts towards the
+    memory limit until both are 0. The guest cannot change, move or remove a `fixed` inode."""
 
     filetype = abi.TYPE_UNKNOWN
     rights = Right.OF_STREAM
@@ -52,7 +52,7 @@ class Inode:
 
 
 class StreamInode(Inode):
-    """One of the `streams`. Its type is unknown to the guest: a terminal would make libc write each line by itself."""
+    """One of the `streams`. Its type is reported as unknown, because libc would flush each line to a terminal."""
 
     fixed = True
 
@@ -75,12 +75,12 @@ class FolderInode(Inode):
     def __init__(self) -> None:
         self.entries: dict[bytes, Inode] = {}
         self.removals = 0
-        # A strong reference would be a cycle, and would keep the files of a run until Python collects garbage.
+        # A strong reference would form a cycle, and keep a run's files alive until the next garbage collection.
         self._parent = weakref.ref(self)
 
     @property
     def parent(self) -> FolderInode:
-        """The root and a removed folder are their own parents."""
+        """The parent directory. The root and a removed directory are their own parents."""
         return self._parent() or self
 
     @parent.setter
@@ -89,7 +89,7 @@ class FolderInode(Inode):
 
 
 class FileInode(Inode):
-    """A file reads from its `original` until the guest changes it. Then it has a copy, which counts as memory."""
+    """A file. It is read from `original` until the guest changes it, and then from a copy that counts as memory."""
 
     filetype = abi.TYPE_FILE
     rights = Right.OF_FILE
@@ -112,8 +112,8 @@ class FileInode(Inode):
         self._data[offset : offset + len(data)] = data
 
     def resize(self, meter: FuelMeter, size: int) -> None:
-        """Cuts the file, or fills it with zeros. A hole costs as much as written bytes."""
-        # A bytearray gives memory back only when it shrinks below a half.
+        """Truncate the file, or extend it with zeros. A hole costs as much as written bytes."""
+        # A bytearray releases memory only when it shrinks below half of its size.
         if not self.held_bytes // 2 <= size <= self.held_bytes:
             self.hold(meter, size)
         meter.pay(max(0, size - len(self._data)))

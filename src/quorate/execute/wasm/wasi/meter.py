@@ -1,4 +1,4 @@
-"""The fuel and memory that a guest pays for the host's work, and the guest's time, which follows from its fuel."""
+"""Meters the fuel and memory that a guest pays for the host's work, and derives the guest's time from its fuel."""
 
 from __future__ import annotations
 
@@ -11,37 +11,35 @@ from quorate.model.units import MIB
 
 CALL_FUEL = 5_000
 VECTOR_FUEL = 1_000
-"""For each buffer of a read or write, and for each event that a guest waits for. Each byte costs one more."""
+"""The fuel for each buffer of a read or write, and for each awaited event. Each byte costs one more unit."""
 NAME_FUEL = 1_000
-"""For each name that is looked up or listed."""
+"""The fuel for each name that is looked up or listed."""
 ENTRY_FUEL = 5_000
 ENTRY_BYTES = 768
-"""What a new name in a folder costs, beside its letters."""
+"""The fuel and memory that a new directory entry costs, in addition to the bytes of its name."""
 BLOCK_FUEL = 2_000_000
 BLOCKS_KEPT = 64
-"""A block of a data set costs this fuel, unless it is one of the last so many that the run has read."""
+"""Reading a block of a data set costs BLOCK_FUEL, unless it is among the last BLOCKS_KEPT that the run has read."""
 FUEL_PER_NS = 5
 """About the speed of a real processor, so a program that computes for a second sees about a second pass."""
 PRICES = (CALL_FUEL, VECTOR_FUEL, NAME_FUEL, ENTRY_FUEL, ENTRY_BYTES, BLOCK_FUEL, BLOCKS_KEPT, FUEL_PER_NS)
 FUEL_RESERVE = 1
-"""The engine gets this much more fuel than the budget. So fuel 0 means that the budget was exceeded, and not only used
-up.
-"""
+"""The engine gets this much more fuel than the budget, so that 0 means exceeded and not just exactly used up."""
 FIXED_DATE_NS = 1_577_836_800 * 10**9
-"""The date of read-only files, 2020-01-01. It is the same in every job, because the image of a runtime remembers it."""
+"""The timestamp of read-only files, 2020-01-01. It is the same in every job, because runtime images cache it."""
 PIECE_BYTES = MIB
-"""The host copies no more than this at once, so a large buffer does not exist twice."""
+"""The host copies at most this much at once, so that a large buffer is never duplicated."""
 
 
 class GuestMemory(Protocol):
-    """Checked access to the guest's memory. Returns None or False if the range is not inside it."""
+    """Bounds-checked access to the guest's memory. The methods return None or False for a range outside it."""
 
     def read(self, pointer: int, size: int) -> bytes | None: ...
 
     def write(self, pointer: int, data: bytes) -> bool: ...
 
     def hold(self, size: int) -> bool:
-        """Counts `size` more bytes towards the memory limit, or fewer if it is negative. False above the limit."""
+        """Count `size` more bytes towards the memory limit (fewer if negative). Return False if they do not fit."""
 
 
 class FuelTank(Protocol):
@@ -51,14 +49,14 @@ class FuelTank(Protocol):
 
 
 class GuestStopped(Exception):
-    """The run ends with this status. `reason` becomes the last line of its log."""
+    """Raised to end the run with this status. `reason` becomes the last line of its log."""
 
     def __init__(self, status: RunStatus, reason: str = "", exit_code: int = 0) -> None:
         self.status, self.reason, self.exit_code = status, reason, exit_code
 
 
 class FuelMeter:
-    """`fuel_left` is taken from the engine before each call, and handed back after it."""
+    """Tracks a guest's fuel, time and files. `fuel_left` is read from the engine before a call, and set after it."""
 
     def __init__(self, task: Task, memory: GuestMemory) -> None:
         self._limits = task.limits
@@ -80,11 +78,11 @@ class FuelMeter:
 
     @property
     def civil_ns(self) -> int:
-        """The date. It stands still for a guest without a clock, which could otherwise read it from a file."""
+        """The wall-clock time. It is constant for a guest without a clock, which could read it from file times."""
         return min(self.started_ns + self.worked_ns + self.slept_ns, U64_MAX) if self._has_clock else FIXED_DATE_NS
 
     def allow(self, fuel: int) -> None:
-        """From now on the guest may use just so much more. Its clocks do not move."""
+        """Set the remaining budget to `fuel`, without advancing the guest's clocks."""
         self._fuel_given = self.fuel_used + fuel + FUEL_RESERVE
         self.fuel_left = fuel + FUEL_RESERVE
 
@@ -95,7 +93,7 @@ class FuelMeter:
             raise GuestStopped(RunStatus.OUT_OF_FUEL)
 
     def hold(self, size: int) -> None:
-        """Counts `size` more bytes of files towards the limits of disk and memory, or fewer if it is negative."""
+        """Count `size` more bytes of files towards the disk and memory limits, or fewer if it is negative."""
         if 0 < self._limits.disk_bytes < self._files_bytes + size:
             raise GuestStopped(
                 RunStatus.DISK_LIMIT,

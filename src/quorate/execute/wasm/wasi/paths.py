@@ -1,4 +1,4 @@
-"""The calls that take a path. A path is relative to an open folder, and cannot leave it."""
+"""The WASI calls that take a path. A path is relative to an open directory, and cannot escape from it."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ CREATE, ONLY_FOLDER, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
 
 
 def path_open(session: WasiSession, *operands: int) -> None:
-    """Of the rights that the guest asks for, only reading and writing count, as in POSIX: libraries differ in which
-    others they name. A right that the guest has taken from the folder's heirs stays away."""
+    """Open a file. As in POSIX, only the requested read and write rights matter, because libraries differ in which
+    others they request. Rights that the guest has removed from the directory's inheritable set are never granted."""
     number, lookup, path_at, size, how, asked, _, flags, opened_at = operands
     needed = Right.OPEN | (Right.CREATE_FILE if how & CREATE else 0) | (Right.PATH_SET_SIZE if how & TRUNCATE else 0)
     must_be_new = how & CREATE and how & EXCLUSIVE
@@ -36,7 +36,7 @@ def path_open(session: WasiSession, *operands: int) -> None:
 
 
 def _prepare(session: WasiSession, inode: Inode, how: int, writes: bool) -> None:
-    """Checks that `inode` can be opened in this way, and empties it if the guest asks for that."""
+    """Check that `inode` can be opened with these flags, and truncate it if requested."""
     if isinstance(inode, FolderInode):
         if writes or how & CREATE:
             raise CallRefused(Errno.ISDIR)
@@ -115,7 +115,7 @@ def path_readlink(session: WasiSession, *operands: int) -> None:
 def _find(
     session: WasiSession, number: int, rights: int, path_at: int, size: int, lookup: int | None = None
 ) -> PathEnd:
-    """Without `lookup` flags, the call means the last name itself, even if that is a link with a slash behind it."""
+    """Resolve a guest's path. If `lookup` is None, a final symlink is never followed, even before a slash."""
     folder, path = session.descriptors.get(number).folder(rights), _path(session, path_at, size)
     if session.taker is not None and session.taker.has_notice():
         session.tree.show_notice()

@@ -1,4 +1,4 @@
-"""The calls for arguments, environment, random numbers and exit."""
+"""The WASI calls for arguments, environment, random numbers and exit."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def environ_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
 
 
 def random_get(session: WasiSession, pointer: int, size: int) -> None:
-    """The next bytes of one endless stream. Whoever knows program and input can compute it."""
+    """Write the next bytes of a deterministic stream, which anyone with the program and input can compute."""
     session.seed = session.seed or _seed(session)
     for at, length in session.pieces(pointer, size):
         session.meter.pay(length)
@@ -40,7 +40,7 @@ def random_get(session: WasiSession, pointer: int, size: int) -> None:
 
 
 def sched_yield(session: WasiSession) -> None:
-    """A guest has one thread, so nobody waits."""
+    """Do nothing, because a guest has only one thread."""
 
 
 def proc_exit(session: WasiSession, code: int) -> None:
@@ -78,7 +78,7 @@ def _write_strings(session: WasiSession, items: list[bytes], pointers_at: int, b
 
 
 def _seed(session: WasiSession) -> bytes:
-    """The date is left out, so the same program with the same input gives the same result tomorrow."""
+    """Derive the seed from the program and its inputs, but not the date, so that a later run gets the same result."""
     task, hasher = session.seed_task or session.task, blake3.blake3(derive_key_context="quorate wasi random v2")
     parts = [task.digest, b"".join(arguments_of(session, task)), b"".join(environment_of(session, task)), task.stdin]
     parts += [part for file in task.workspace.files for part in (file.path.encode(), file.content)]

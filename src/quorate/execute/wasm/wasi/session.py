@@ -1,4 +1,4 @@
-"""The WASI state of one run. Each run gets a new session, so a guest finds nothing of the one before it."""
+"""The WASI state of one run. Each run gets a new session, so no state carries over between guests."""
 
 from __future__ import annotations
 
@@ -18,18 +18,18 @@ from quorate.model.runs.workspace import RunFile
 
 
 class WasiSession:
-    """`ending` is set once a call has ended the run, and `fault` if that was no doing of the guest. `hint` says which
-    limit the guest has met; the log gets it if the run fails."""
+    """One run's WASI state. `ending` is set once a call has ended the run, and `fault` if a host exception caused that.
+    `hint` describes a limit that the guest has hit, and is added to the log if the run fails."""
 
     ending: RunEnd | None = None
     fault: BaseException | None = None
     taker: SaveTaker | None = None
     on_signal: Callable[[WasiSession, int], bool] | None = None
-    """Gets each size that the guest gives to a file, and says whether that number was a signal to the host."""
+    """Called with each size to which the guest truncates a file. It returns whether that was a signal to the host."""
     hint = ""
     seed = b""
     seed_task: Task | None = None
-    """The task from which the random numbers follow, if that is not `task`."""
+    """The task from which the random seed is derived, if that is not `task`."""
     drawn_bytes = 0
 
     def __init__(
@@ -47,7 +47,7 @@ class WasiSession:
         self.descriptors = OpenFiles(self.meter, self.tree.root)
 
     def preopen(self, path: str, name: str) -> None:
-        """Hands the guest the mounted folder at `path` as its next descriptor, under `name`. Raises GuestStopped."""
+        """Preopen the mounted directory `path` as the guest's next descriptor, under `name`. Raises GuestStopped."""
         self.meter.fuel_left = self.tank.get_fuel()
         folder = self.tree.find(self.tree.root, path.lstrip("/").encode(), follow=False).existing()
         self.descriptors.preopen(folder, name.encode())
@@ -73,15 +73,15 @@ class WasiSession:
             raise CallRefused(Errno.FAULT)
 
     def pieces(self, pointer: int, size: int) -> Iterator[tuple[int, int]]:
-        """A buffer of the guest, in pieces that the host may copy."""
+        """Split a guest's buffer into (pointer, size) pieces that are small enough to copy."""
         if size > PIECE_BYTES:
             self.read(pointer + size, 0)
         for at in range(pointer, pointer + size, PIECE_BYTES):
             yield at, min(PIECE_BYTES, pointer + size - at)
 
     def finish(self, ended: RunEnd) -> RunEnd:
-        """Adds output, log and files to the end that the engine saw. An end that a call has caused counts more: the
-        engine then saw only that the fuel was gone. After a trap no files come back, as they may be half written."""
+        """Add the output, log and files to the engine's result. `self.ending` takes precedence, because the engine then
+        saw only that the fuel ran out. After a trap no files are returned, as they may be half written."""
         ended = self.ending or ended
         status, exit_code, streams = ended.status, ended.exit_code, self.streams
         files: tuple[RunFile, ...] = ()

@@ -1,4 +1,4 @@
-"""Sets a session back to an earlier moment: its files, descriptors, streams, clocks and meter."""
+"""Saves and restores the state of a WASI session: its files, descriptors, streams, clocks and meter."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from quorate.execute.wasm.wasi.session import WasiSession
 
 
 class SessionSnapshot:
-    """The objects of the session stay the same, so it can be restored inside a call of the guest. `fuel` is the price
-    of that work."""
+    """A session's saved state. It is restored in place, so that works during a guest's call, and costs `fuel`."""
 
     def __init__(self, session: WasiSession) -> None:
         opened = list(session.descriptors)

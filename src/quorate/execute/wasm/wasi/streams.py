@@ -19,15 +19,15 @@ DEVICES = {b"null": NULL, b"progress": PROGRESS, b"stderr": STDERR, b"stdin": ST
 
 
 class GuestListener(Protocol):
-    """Hears a guest while it runs. It cannot change the outcome: it costs no fuel, and its exceptions are dropped."""
+    """Observes a running guest. It cannot change the outcome: it costs no fuel, and its exceptions are ignored."""
 
     def wrote(self, stream: int, data: bytes, /) -> None:
-        """`stream` is 1 for the output and 2 for the log. This includes what the log has no room for."""
+        """Report a write to `stream`, 1 for the output or 2 for the log, even if the log has no room for it."""
 
     def progressed(self, permille: int, /) -> None: ...
 
     def spent(self, fuel: int, /) -> None:
-        """The fuel that the guest had used at its last write."""
+        """Report the total fuel that the guest had used at its latest write."""
 
 
 class GuestStreams:
@@ -41,7 +41,7 @@ class GuestStreams:
         self.log = bytearray()
 
     def feed(self, stdin: bytes) -> None:
-        """Replaces the input."""
+        """Replace the standard input."""
         self._stdin, self._read_bytes = stdin, 0
 
     def read(self, stream: int, size: int) -> bytes:
@@ -62,13 +62,13 @@ class GuestStreams:
                 self._listener.spent(self._meter.fuel_used)
 
     def remark(self, text: str) -> None:
-        """Ends the log with a line of ours."""
+        """Append a message from Quorate to the log, as its own line."""
         start = "\n" if self.log and not self.log.endswith(b"\n") else ""
         line = f"{start}quorate: {text}\n".encode()[: self._limits.log_bytes]
         self._add_to_log(line, len(line))
 
     def _add_to_log(self, data: bytes, tail_bytes_min: int = 0) -> None:
-        """A full log loses its middle, because its end says why a program failed."""
+        """Append to the log. If it is full, drop its middle, because the end shows why a program failed."""
         self.log += data
         room = self._limits.log_bytes
         if len(self.log) > room:
@@ -82,7 +82,7 @@ def _notify(listener: GuestListener, stream: int, data: bytes) -> None:
     if stream in (STDOUT, STDERR):
         listener.wrote(stream, data)
     elif stream == PROGRESS:
-        # A buffered writer may bring several numbers at once.
+        # A buffered writer may send several numbers at once.
         words = data[-32:].split()
         if words and words[-1].isdigit() and int(words[-1]) <= PERMILLE_MAX:
             listener.progressed(int(words[-1]))

@@ -1,7 +1,7 @@
-"""The files of one run: a tree in memory, whose root is also the working folder.
+"""The file system of one run: a tree in memory, whose root is also the working directory.
 
-Beside what was sent, the root has the system folders `dev`, `tmp` and `usr`, and the file `resume`. A listing leaves
-these out, so a program that walks its working folder finds only the user's files.
+Besides the job's files, the root has the system directories `dev`, `tmp` and `usr`, and the file `resume`. Listings
+omit these, so a program that walks its working directory finds only the user's files.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ AnyInode = TypeVar("AnyInode", bound=Inode)
 
 
 class PathEnd(NamedTuple):
-    """Where a path leads: a name in a folder, and what has that name. The name is empty after a last `.` or `..`.
-    `wants_folder` says that the path ends with a slash."""
+    """A resolved path: its directory, its last name, and the inode if it exists. The name is empty if the path ends in
+    `.` or `..`. `wants_folder` means that the path ends with a slash."""
 
     folder: FolderInode
     name: bytes
@@ -40,7 +40,7 @@ class PathEnd(NamedTuple):
 
 
 class FileTree:
-    """The tree is filled when the guest first looks at it, so a run without files does not pay for it."""
+    """A guest's directory tree. It is filled on first access, so a run that uses no files does not pay for it."""
 
     def __init__(self, meter: FuelMeter, sent: Sequence[RunFile], mounts: Sequence[Mount]) -> None:
         self._meter = meter
@@ -52,7 +52,7 @@ class FileTree:
         self.resume = FileInode()
 
     def find(self, start: FolderInode, path: bytes, follow: bool) -> PathEnd:
-        """Walks `path`, which cannot leave `start`. `follow` says whether a link at its end is followed too."""
+        """Resolve `path`, which cannot escape from `start`. With `follow`, a final symlink is followed too."""
         self._fill()
         folder = start
         links = 0
@@ -81,13 +81,13 @@ class FileTree:
         return PathEnd(folder, b"", folder, wants_folder)
 
     def listed(self, folder: FolderInode) -> list[tuple[bytes, Inode]]:
-        """The entries of a folder, sorted by the bytes of their names."""
+        """Return the entries of a directory, sorted by the bytes of their names."""
         self._fill()
         hidden = SYSTEM_FOLDERS if folder is self.root else ()
         return [(name, folder.entries[name]) for name in sorted(folder.entries) if name not in hidden]
 
     def show_notice(self) -> None:
-        """Lets `/dev/stopping` appear. The guest pays nothing for it."""
+        """Create `/dev/stopping`, which notifies the guest that it will be stopped. This costs no fuel."""
         self._fill()
         devices = self.root.entries[b"dev"]
         assert isinstance(devices, FolderInode)
@@ -98,7 +98,7 @@ class FileTree:
         self.resume = FileInode()
 
     def add(self, end: PathEnd, inode: AnyInode) -> AnyInode:
-        """Gives `inode` a new name."""
+        """Create the directory entry `end` for `inode`."""
         if end.inode is not None:
             raise CallRefused(Errno.EXIST)
         if end.wants_folder and not isinstance(inode, FolderInode):
@@ -133,7 +133,7 @@ class FileTree:
         self._leave(old.folder, old.name)
 
     def _names(self, path: bytes) -> list[bytes]:
-        """The names of a path, the last one first."""
+        """Split a path into its components, in reverse order."""
         if not path:
             raise CallRefused(Errno.NOENT)
         if path.startswith(b"/"):
@@ -179,7 +179,7 @@ class FileTree:
         folder.modified_ns = self._meter.civil_ns
         folder.removals += 1
         if folder.removals > len(folder.entries):
-            # A dict keeps the room of removed keys, for which the guest no longer pays.
+            # A dict keeps the memory of removed keys, for which the guest no longer pays, so rebuild it.
             folder.entries, folder.removals = dict(folder.entries.items()), 0
         self._meter.hold(-ENTRY_BYTES - len(name))
         inode.names -= 1
@@ -227,5 +227,5 @@ def _require_writable(folder: FolderInode) -> None:
 
 
 def _taken() -> InvalidField:
-    # The path is a secret of the job, and this error leaves the worker.
+    # The message omits the path, because that is the job's secret and this error leaves the worker.
     return InvalidField("two files of the run have the same path", field="files", fix="rename one of the files")
