@@ -23,8 +23,8 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple
     for path, inode in _leaves(tree):
         if isinstance(inode, LinkInode):
             link = link or path
-        elif isinstance(inode, FileInode) and not inode.fixed and not _has(inode, sent.get(path)):
-            _require_carried(path, len(found))
+        elif isinstance(inode, FileInode) and not inode.fixed and not _has_content(inode, sent.get(path)):
+            _require_returnable(path, len(found))
             found[path] = inode
     # Check the sizes before reading, because a file with many hard links would be copied once for each.
     size = printed_bytes + sum(len(path.encode()) + file.size for path, file in found.items())
@@ -33,37 +33,37 @@ def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple
         raise GuestStopped(
             RunStatus.OUTPUT_LIMIT,
             f"output and new files have {size:,} bytes, and may have {task.limits.output_bytes:,}; "
-            f"the largest file is {_shown(largest)}; files under /tmp do not count",
+            f"the largest file is {_quote(largest)}; files under /tmp do not count",
         )
-    remark = link and f"symbolic links such as {_shown(link)} do not come back; write a copy instead"
+    remark = link and f"symbolic links such as {_quote(link)} do not come back; write a copy instead"
     return tuple(RunFile(path=path, content=found[path].read(0, found[path].size)) for path in sorted(found)), remark
 
 
 def _leaves(tree: FileTree) -> Iterator[tuple[str, Inode]]:
     """Yield all entries except directories. An overlong path is shortened, but stays over the limit."""
-    ahead = [("", name, inode) for name, inode in tree.listed(tree.root)]
-    while ahead:
-        above, name, inode = ahead.pop()
+    pending = [("", name, inode) for name, inode in tree.listed(tree.root)]
+    while pending:
+        above, name, inode = pending.pop()
         path = above + name.decode()
         if isinstance(inode, FolderInode):
             above = path + "/" if len(above) <= PATH_BYTES_MAX else above
-            ahead += [(above, *entry) for entry in tree.listed(inode)]
+            pending += [(above, *entry) for entry in tree.listed(inode)]
         else:
             yield path, inode
 
 
-def _has(file: FileInode, content: bytes | None) -> bool:
+def _has_content(file: FileInode, content: bytes | None) -> bool:
     return content is not None and file.size == len(content) and file.read(0, file.size) == content
 
 
-def _require_carried(path: str, count: int) -> None:
-    if fault := path_fault(path):
-        raise GuestStopped(RunStatus.FILE_LIMIT, f"the new file {_shown(path)} {fault}; give it a shorter path")
+def _require_returnable(path: str, count: int) -> None:
+    if problem := path_fault(path):
+        raise GuestStopped(RunStatus.FILE_LIMIT, f"the new file {_quote(path)} {problem}; give it a shorter path")
     if count == FILES_MAX:
         reason = f"the program left more than {FILES_MAX:,} new files; join them in an archive, or put them under /tmp"
         raise GuestStopped(RunStatus.FILE_LIMIT, reason)
 
 
-def _shown(path: str) -> str:
+def _quote(path: str) -> str:
     """Quote a path for a message. `repr` would depend on the Unicode tables of the provider's Python."""
     return ascii(path[:80])

@@ -33,9 +33,9 @@ def hand_out_save(taker: SaveTaker, task: Task, tree: FileTree, streams: GuestSt
     if not resume.size or not taker.wants_save():
         return
     changed = [file for file in changed_files(tree, task, 0)[0] if file.path != RESUME_FILE]
-    size, most = len(streams.output) + files_bytes(changed) + len(RESUME_FILE) + resume.size, task.limits
-    if size > most.output_bytes:
-        reason = f"/resume, output and new files have {size:,} bytes, and may have {most.output_bytes:,}"
+    size, limits = len(streams.output) + files_bytes(changed) + len(RESUME_FILE) + resume.size, task.limits
+    if size > limits.output_bytes:
+        reason = f"/resume, output and new files have {size:,} bytes, and may have {limits.output_bytes:,}"
         raise GuestStopped(RunStatus.OUTPUT_LIMIT, reason)
     files = sorted([*changed, RunFile(RESUME_FILE, resume.read(0, resume.size))], key=lambda file: file.path)
     output, log = bytes(streams.output), bytes(streams.log)

@@ -37,24 +37,28 @@ def poll_oneoff(session: WasiSession, subscriptions_at: int, events_at: int, cou
     table = session.read(subscriptions_at, count * _SUBSCRIPTION.size)
     events = [_event(session, *fields) for fields in _SUBSCRIPTION.iter_unpack(table)]
     first_ns = min(wait_ns for wait_ns, _ in events)
-    due = [event for wait_ns, event in events if wait_ns == first_ns]
-    session.write(events_at, b"".join(due))
-    session.write_number(count_at, len(due))
+    earliest = [event for wait_ns, event in events if wait_ns == first_ns]
+    session.write(events_at, b"".join(earliest))
+    session.write_number(count_at, len(earliest))
     session.meter.slept_ns += first_ns
 
 
-def _event(session: WasiSession, mark: int, awaited: int, source: int, time_ns: int, flags: int) -> tuple[int, bytes]:
+def _event(
+    session: WasiSession, userdata: int, awaited: int, source: int, time_ns: int, flags: int
+) -> tuple[int, bytes]:
     """Return how long the guest must wait for a subscription, and the encoded event."""
     if awaited > _WRITABLE:
         raise CallRefused(Errno.INVAL)
     try:
         if awaited == _TIMER:
             now_ns = read_clock_ns(session.meter, source)
-            return max(0, time_ns - now_ns) if flags & _ABSOLUTE else time_ns, _EVENT.pack(mark, Errno.OK, awaited, 0)
+            return max(0, time_ns - now_ns) if flags & _ABSOLUTE else time_ns, _EVENT.pack(
+                userdata, Errno.OK, awaited, 0
+            )
         opened = session.descriptors.get(source, Right.POLL | (Right.READ if awaited == _READABLE else Right.WRITE))
     except CallRefused as refusal:
-        return 0, _EVENT.pack(mark, refusal.errno, awaited, 0)
-    return 0, _EVENT.pack(mark, Errno.OK, awaited, max(1, opened.inode.size - opened.offset))
+        return 0, _EVENT.pack(userdata, refusal.errno, awaited, 0)
+    return 0, _EVENT.pack(userdata, Errno.OK, awaited, max(1, opened.inode.size - opened.offset))
 
 
 def read_clock_ns(meter: FuelMeter, clock: int) -> int:

@@ -37,11 +37,11 @@ class RecentBlocks:
     def __init__(self) -> None:
         self._kept: dict[tuple[int, int], bytes] = {}
 
-    def mount(self, data: Sequence[DataSet], ask: BlockAsker, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
+    def mount(self, data: Sequence[DataSet], fetch: BlockAsker, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
         """Yield the files of the data sets. With `data` and `fetch` bound, this method is a `Mount`."""
         self.forget()
         for place, one in enumerate(data):
-            start, block = 0, partial(self._block, ask, meter, place)
+            start, block = 0, partial(self._block, fetch, meter, place)
             for file in one.files:
                 yield f"/{file.path}", DataContent(block, start, file.size_bytes)
                 start += file.size_bytes
@@ -49,11 +49,11 @@ class RecentBlocks:
     def forget(self) -> None:
         self._kept.clear()
 
-    def _block(self, ask: BlockAsker, meter: FuelMeter, place: int, number: int) -> bytes:
+    def _block(self, fetch: BlockAsker, meter: FuelMeter, place: int, number: int) -> bytes:
         block = self._kept.pop((place, number), None)
         if block is None:
             meter.pay(BLOCK_FUEL)
-            block = ask(place, number)
+            block = fetch(place, number)
         self._kept[place, number] = block
         if len(self._kept) > BLOCKS_KEPT:
             del self._kept[next(iter(self._kept))]

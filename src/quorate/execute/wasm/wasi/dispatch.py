@@ -44,8 +44,8 @@ def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int
         errno = refusal.errno
     except GuestStopped as stop:
         session.stop(stop)
-    except BaseException as fault:
-        session.ending, session.fault = RunEnd(RunStatus.WORKER_DEATH, 0), fault
+    except BaseException as error:
+        session.ending, session.fault = RunEnd(RunStatus.WORKER_DEATH, 0), error
     session.tank.set_fuel(meter.fuel_left if session.ending is None else 0)
     return errno if session.ending is None else Errno.IO
 

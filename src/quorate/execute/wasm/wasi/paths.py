@@ -16,7 +16,7 @@ CREATE, ONLY_FOLDER, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
 def path_open(session: WasiSession, *operands: int) -> None:
     """Open a file. As in POSIX, only the requested read and write rights matter, because libraries differ in which
     others they request. Rights that the guest has removed from the directory's inheritable set are never granted."""
-    number, lookup, path_at, size, how, asked, _, flags, opened_at = operands
+    number, lookup, path_at, size, how, wanted, _, flags, opened_at = operands
     needed = Right.OPEN | (Right.CREATE_FILE if how & CREATE else 0) | (Right.PATH_SET_SIZE if how & TRUNCATE else 0)
     must_be_new = how & CREATE and how & EXCLUSIVE
     end = _find(session, number, needed, path_at, size, None if must_be_new else lookup)
@@ -28,10 +28,10 @@ def path_open(session: WasiSession, *operands: int) -> None:
     session.read(opened_at, 4)
     creates = must_be_new or (how & CREATE and end.inode is None)
     inode = session.tree.add(end, FileInode()) if creates else end.existing()
-    _prepare(session, inode, how, writes=bool(asked & Right.WRITE or how & TRUNCATE))
+    _prepare(session, inode, how, writes=bool(wanted & Right.WRITE or how & TRUNCATE))
     inherited = session.descriptors.get(number).inherited
-    unasked = (0 if asked & Right.READ else Right.READ) | (0 if asked & Right.WRITE else Right.TO_CHANGE)
-    opened = OpenFile(inode, inherited & ~unasked, inherited, flags & DESCRIPTOR_FLAGS)
+    unwanted = (0 if wanted & Right.READ else Right.READ) | (0 if wanted & Right.WRITE else Right.TO_CHANGE)
+    opened = OpenFile(inode, inherited & ~unwanted, inherited, flags & DESCRIPTOR_FLAGS)
     session.write_number(opened_at, session.descriptors.add(opened))
 
 

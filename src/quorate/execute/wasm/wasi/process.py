@@ -32,10 +32,10 @@ def environ_get(session: WasiSession, pointers_at: int, bytes_at: int) -> None:
 
 def random_get(session: WasiSession, pointer: int, size: int) -> None:
     """Write the next bytes of a deterministic stream, which anyone with the program and input can compute."""
-    session.seed = session.seed or _seed(session)
-    for at, length in session.pieces(pointer, size):
+    session.seed = session.seed or _derive_seed(session)
+    for address, length in session.pieces(pointer, size):
         session.meter.pay(length)
-        session.write(at, blake3.blake3(session.seed).digest(length=length, seek=session.drawn_bytes))
+        session.write(address, blake3.blake3(session.seed).digest(length=length, seek=session.drawn_bytes))
         session.drawn_bytes += length
 
 
@@ -52,16 +52,16 @@ def proc_raise(session: WasiSession, signal: int) -> None:
 
 
 def arguments_of(session: WasiSession, task: Task) -> list[bytes]:
-    return _paid(
+    return _charge_for(
         session, [f"{item}\0".encode() for item in (task.workspace.name or task.digest.hex()[:16], *task.args)]
     )
 
 
 def environment_of(session: WasiSession, task: Task) -> list[bytes]:
-    return _paid(session, [f"{entry}\0".encode() for entry in task.workspace.environment])
+    return _charge_for(session, [f"{entry}\0".encode() for entry in task.workspace.environment])
 
 
-def _paid(session: WasiSession, items: list[bytes]) -> list[bytes]:
+def _charge_for(session: WasiSession, items: list[bytes]) -> list[bytes]:
     session.meter.pay(NAME_FUEL * len(items) + sum(map(len, items)))
     return items
 
@@ -77,12 +77,12 @@ def _write_strings(session: WasiSession, items: list[bytes], pointers_at: int, b
     session.write(pointers_at, struct.pack(f"<{len(pointers)}I", *pointers))
 
 
-def _seed(session: WasiSession) -> bytes:
+def _derive_seed(session: WasiSession) -> bytes:
     """Derive the seed from the program and its inputs, but not the date, so that a later run gets the same result."""
     task, hasher = session.seed_task or session.task, blake3.blake3(derive_key_context="quorate wasi random v2")
     parts = [task.digest, b"".join(arguments_of(session, task)), b"".join(environment_of(session, task)), task.stdin]
     parts += [part for file in task.workspace.files for part in (file.path.encode(), file.content)]
-    for part in _paid(session, parts):
+    for part in _charge_for(session, parts):
         hasher.update(len(part).to_bytes(8, "little"))
         hasher.update(part)
     return hasher.digest()

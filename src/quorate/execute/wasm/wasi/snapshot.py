@@ -14,28 +14,28 @@ class SessionSnapshot:
 
     def __init__(self, session: WasiSession) -> None:
         opened = list(session.descriptors)
-        inodes = _changeable([session.tree.root, *(file.inode for file in opened)])
+        inodes = _find_changeable([session.tree.root, *(file.inode for file in opened)])
         parts = (session, session.meter, session.streams, session.tree, session.descriptors, *opened, *inodes)
-        self._fields = [(part, _copied(vars(part))) for part in parts]
+        self._fields = [(part, _copy_fields(vars(part))) for part in parts]
         self.fuel = sum(NAME_FUEL + inode.held_bytes for inode in inodes) + len(session.streams.output)
 
     def restore(self) -> None:
         for part, fields in self._fields:
             if part.__dict__ != fields:
-                part.__dict__ = _copied(fields)
+                part.__dict__ = _copy_fields(fields)
 
 
-def _changeable(ahead: list[Inode]) -> set[Inode]:
+def _find_changeable(pending: list[Inode]) -> set[Inode]:
     found: set[Inode] = set()
-    while ahead:
-        inode = ahead.pop()
+    while pending:
+        inode = pending.pop()
         if inode in found or (inode.fixed and isinstance(inode, FileInode)):
             continue
         found.add(inode)
         if isinstance(inode, FolderInode):
-            ahead += inode.entries.values()
+            pending += inode.entries.values()
     return found
 
 
-def _copied(fields: dict[str, Any]) -> dict[str, Any]:
+def _copy_fields(fields: dict[str, Any]) -> dict[str, Any]:
     return {name: value.copy() if type(value) in (dict, list, bytearray) else value for name, value in fields.items()}

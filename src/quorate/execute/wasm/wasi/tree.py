@@ -57,22 +57,22 @@ class FileTree:
         folder = start
         links = 0
         wants_folder = path.endswith(b"/")
-        ahead = self._names(path)
-        while ahead:
-            name = ahead.pop()
+        pending = self._names(path)
+        while pending:
+            name = pending.pop()
             if name == b".." and folder is start:
                 raise CallRefused(Errno.NOTCAPABLE)
             if name in (b".", b".."):
                 folder = folder if name == b"." else folder.parent
                 continue
             inode = folder.entries.get(name)
-            if isinstance(inode, LinkInode) and (ahead or follow):
+            if isinstance(inode, LinkInode) and (pending or follow):
                 links += 1
                 if links > LINKS_MAX:
                     raise CallRefused(Errno.LOOP)
-                wants_folder |= not ahead and inode.target.endswith(b"/")
-                ahead += self._names(inode.target)
-            elif not ahead:
+                wants_folder |= not pending and inode.target.endswith(b"/")
+                pending += self._names(inode.target)
+            elif not pending:
                 return PathEnd(folder, name, inode, wants_folder)
             elif isinstance(inode, FolderInode):
                 folder = inode
@@ -113,7 +113,7 @@ class FileTree:
             if inode.entries:
                 raise CallRefused(Errno.NOTEMPTY)
             inode.parent = inode
-        self._leave(end.folder, end.name)
+        self._remove_entry(end.folder, end.name)
 
     def move(self, old: PathEnd, new: PathEnd) -> None:
         inode = self._movable(old)
@@ -130,7 +130,7 @@ class FileTree:
                 raise CallRefused(Errno.NOTDIR if is_folder else Errno.ISDIR)
             self.remove(new)
         self.add(new._replace(inode=None), inode)
-        self._leave(old.folder, old.name)
+        self._remove_entry(old.folder, old.name)
 
     def _names(self, path: bytes) -> list[bytes]:
         """Split a path into its components, in reverse order."""
@@ -174,7 +174,7 @@ class FileTree:
         inode.names += 1
         return inode
 
-    def _leave(self, folder: FolderInode, name: bytes) -> None:
+    def _remove_entry(self, folder: FolderInode, name: bytes) -> None:
         inode = folder.entries.pop(name)
         folder.modified_ns = self._meter.civil_ns
         folder.removals += 1
@@ -212,10 +212,10 @@ class FileTree:
                 inner.fixed = folder.fixed
                 self._enter(folder, name, inner, date_ns)
             if not isinstance(inner, FolderInode):
-                raise _taken()
+                raise _duplicate_path_error()
             folder = inner
         if last in folder.entries:
-            raise _taken()
+            raise _duplicate_path_error()
         inode.fixed = fixed
         self._enter(folder, last, inode, date_ns)
 
@@ -226,6 +226,6 @@ def _require_writable(folder: FolderInode) -> None:
     folder.require_changeable()
 
 
-def _taken() -> InvalidField:
+def _duplicate_path_error() -> InvalidField:
     # The message omits the path, because that is the job's secret and this error leaves the worker.
     return InvalidField("two files of the run have the same path", field="files", fix="rename one of the files")
