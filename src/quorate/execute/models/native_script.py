@@ -1,4 +1,4 @@
-"""The script of a native job that runs an ONNX model. The client sends this file, so it imports nothing of Quorate.
+"""The script of a native job that runs an ONNX model. The client sends this file, so it must not import Quorate.
 
     native_script.py MODEL
 
@@ -51,7 +51,7 @@ def _session(path: str) -> Any:
 
 
 def _reason(fault: Exception) -> str:
-    """One line, without the places in onnxruntime's source."""
+    """Return the error's message on one line, without onnxruntime's source locations."""
     noise = r"\[ONNXRuntimeError\] : \d+ : \w+ : |.*Status Message: |/\S+\.(?:cc|h):\d+ (?:[^(]*\(.*?\)(?: const)? )?"
     return " ".join(re.sub(noise, "", str(fault)).split())[:300]
 
@@ -59,7 +59,7 @@ def _reason(fault: Exception) -> str:
 def main(path: str) -> None:
     try:
         session = _session(path)
-    except Exception as fault:  # its errors have no common class
+    except Exception as fault:  # onnxruntime's errors share no base class
         sys.exit(f"quorate: the program cannot be loaded: {_reason(fault)}; fix: --proof spot")
     names = [output.name for output in session.get_outputs()]
     try:

@@ -1,7 +1,7 @@
-"""The starter that belongs to an edition. A provider makes it from the edition's sources and the settings of the job.
+"""Builds the starter (the code that runs before a job's script) from an edition's sources and the job's settings.
 
-It has two files. A short one has the settings, and loads the image. The image is the same for all jobs, and has the
-sources and the bytecode of the modules. `StarterImages` makes and keeps it.
+The starter has two files. A short script holds the settings and loads the *image*. The image is the same for all jobs,
+and holds the sources and bytecode of the starter's modules. `StarterImages` builds and caches it.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ COMPILED_MODULES = (
     *("unseeded_random", "secret_libraries", "for_random", "for_numpy_random", "for_locale", "for_socket"),
     *("handover", "variables", "processor_count", "file_times", "package_lookups"),
 )
-"""Many runs need these. Every run copies the image several times, so the others have no bytecode."""
+"""The frequently used modules. Only these get bytecode, because every run copies the image several times."""
 _IMAGE_WRITER = f"""
 import marshal, sys
 from _frozen_importlib_external import MAGIC_NUMBER
@@ -38,7 +38,7 @@ for name in filter(texts.get, {COMPILED_MODULES!a}):
     codes["_starter." + name] = marshal.dumps(compile(texts[name], "{OWN_FILE}/_starter." + name, "exec"))
 sys.stdout.buffer.write(marshal.dumps((MAGIC_NUMBER, codes, core, texts), 2))
 """
-"""The root's Python runs it. Every Python reads version 2 of the format."""
+"""The script that writes the image, run by the root's Python. Every Python can read version 2 of the marshal format."""
 _IMAGE_LOADER = f"""
 def load():
     import marshal
@@ -51,32 +51,32 @@ def load():
     compiled.update(codes)
 load()
 """
-"""It runs in the namespace of the starter's first module. A Python of another version compiles the sources."""
+"""The code that loads the image into the starter's core module. On another Python version it compiles the sources."""
 _MAIN_MODULES = {"module": "_starter.project", "notebook": "_starter.ipython_notebook", "function": "quorate.calling"}
 
 
 class Starter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """All code of an edition that runs in a jail beside the shim. `make release` stores it as JSON."""
+    """All code of an edition that runs in a jail, except for the determinism shim. `make release` stores it as JSON."""
 
     sources: StarterSources
     image_writer: str
     image_loader: str
 
     def compute_digest(self) -> bytes:
-        """Return the starter's part of the edition's name. Providers with different starters would not agree."""
+        """Return the starter's digest for the edition's name, since different starters can give different results."""
         return digest("native starter", msgspec.msgpack.encode(msgspec.structs.astuple(self)))
 
 
 @cache
 def read_starter(frozen: Path | None) -> Starter:
-    """Return the starter in the file `frozen`, or else that of `guest/starter/`."""
+    """Return the starter stored in the file `frozen`, or else the current one from `guest/starter/`."""
     if frozen:
         return msgspec.json.decode(frozen.read_bytes(), type=Starter)
     return Starter(plain_sources(True), _IMAGE_WRITER, _IMAGE_LOADER)
 
 
 def settings_of(workspace: Workspace) -> RunSettings:
-    """Raises InvalidField if the job has no settings, and MalformedBytes if they cannot be decoded."""
+    """Return the job's settings. Raise InvalidField if they are missing, and MalformedBytes if they are invalid."""
     content = next((file.content for file in workspace.files if file.path == SETTINGS_FILE), None)
     if content is None or workspace.name != SETTINGS_FILE:
         raise InvalidField(
@@ -89,14 +89,14 @@ def settings_of(workspace: Workspace) -> RunSettings:
 
 @lru_cache(maxsize=2)
 def _decode_settings(content: bytes) -> RunSettings:
-    """Decode the settings, which have an entry for each file. The preparation of one step asks for them many times."""
+    """Decode the settings. This is cached, because they list every file and each step reads them many times."""
     return decode(content, RunSettings)
 
 
 def edition_starter(starter: Starter, settings: RunSettings, variables: Collection[str]) -> RunFile:
-    """Return the short file. `variables` has the names of the environment variables that the user has set."""
+    """Return the starter's short script. `variables` names the environment variables that the user has set."""
     adapted = starter.sources.adapted
-    defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # a cache must not come back
+    defaults = {"HOME": settings.home, "MPLCONFIGDIR": "/tmp/.matplotlib"}  # keep its cache out of the results
     return join_loader(
         ascii(starter.image_loader),
         {
@@ -111,7 +111,7 @@ def edition_starter(starter: Starter, settings: RunSettings, variables: Collecti
             "mentioned": adapted,
             "sources": {},
             "patterns": list(settings.patterns),
-            "seed": settings.seed.hex(),  # the calls of a chunk draw from a digest of the starter
+            "seed": settings.seed.hex(),  # a chunk's calls are seeded from the starter's digest
             "skips_missing": settings.skips_missing,
         },
     )
@@ -131,7 +131,7 @@ def _step_settings(step: Step) -> dict[str, object]:
 
 
 def _parts(settings: RunSettings) -> dict[str, object]:
-    """Return the argument for the function `begin` of each part of the starter, in the order in which they begin."""
+    """Return the argument for each starter module's `begin` function, in the order in which they are called."""
     parts: dict[str, object] = {"static_findings": list(settings.findings)}
     if settings.root_names:
         parts["root_names"] = list(settings.root_names)

@@ -1,11 +1,11 @@
-"""The table of native editions. An edition is everything that a result depends on beside the job and its packages.
+"""The table of native editions. An edition is everything that a result depends on besides the job and its packages.
 
-    edition 1       The program is a `WheelLock`. The job carries its starter, and its input seeds its random numbers.
-    from edition 2  The program is an `EnvironmentLock`. The edition has the starter, and the job carries `RunSettings`.
+* Edition 1: the program is a `WheelLock`. The job carries its starter (start-up code), and its input is the seed.
+* From edition 2: the program is an `EnvironmentLock`. The edition has the starter, and the job carries `RunSettings`.
 
 A job, a bundle or a service names its edition by an *entry*, which ends in a digest of the edition's parts. A released
 edition never changes. Once `guest/starter/` or `determinism/c/` differs from the last released edition, `make shim`
-opens the next. That one runs those sources, so each change of them gives it another entry (docs/adr/environments.md).
+starts an unreleased one, whose entry changes with each change of those sources (docs/adr/environments.md).
 """
 
 from __future__ import annotations
@@ -30,8 +30,7 @@ _ENVIRONMENT = "environment"
 
 
 class Edition(NamedTuple):
-    """`release` is the first release that has the edition, or empty while it is open. Its shim is
-    `determinism/shim-NUMBER.bin`."""
+    """One edition, whose shim is `determinism/shim-NUMBER.bin`. `release` is its first release, or "" if unreleased."""
 
     number: int
     release: str
@@ -42,11 +41,11 @@ class Edition(NamedTuple):
 
     @property
     def frozen_starter(self) -> Path:
-        """The file that holds the starter once the edition is released."""
+        """Return the path of the file that holds the starter once the edition is released."""
         return RELEASED / f"starter-{self.number}.json"
 
     def load_starter(self) -> Starter:
-        """Return the frozen starter of a released edition, or the live one of the open edition."""
+        """Return the frozen starter of a released edition, or the current sources for an unreleased one."""
         from quorate.execute.native.edition_starter import read_starter  # most commands need no starter
 
         return read_starter(self.frozen_starter if self.release else None)
@@ -72,11 +71,11 @@ NEWEST_EDITION = EDITIONS[-1]
 
 @cache
 def _compute_entry(edition: Edition) -> str:
-    """The entry is computed and not stored, so a damaged installation cannot run a job under a released name."""
+    """Compute the entry from the installed files, so that a damaged installation cannot claim a released name."""
     parts = (root_digest(), pins_digest(edition.number))
     if not edition.has_starter:
         return f"python {PYTHON_VERSION} {digest('native edition', *parts).hex()[:16]}"
-    # The number stands for the command of the jail, which is built by code and so has no digest of its own.
+    # The number represents the jail's command, which is built by code and so has no digest of its own.
     number = bytes([edition.number - 1])
     starter = edition.load_starter().compute_digest()
     return f"{_ENVIRONMENT} {digest('native edition', number, *parts, starter).hex()[:16]}"
@@ -88,7 +87,7 @@ def find_edition(entry: str) -> Edition | None:
 
 
 def require_edition(entry: str) -> Edition:
-    """Return the edition that this entry names. Raises OtherVersion if this release lacks it."""
+    """Return the edition that this entry names. Raise OtherVersion if this release lacks it."""
     if edition := find_edition(entry):
         return edition
     said = f"this release does not have the runtime edition {entry[:64]!a}"

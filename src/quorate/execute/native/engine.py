@@ -1,4 +1,4 @@
-"""The engine of native scripts."""
+"""The engines that run native scripts, for the local user and for a provider."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ log = logging.getLogger("quorate.node")
 POLL_S = 0.5
 RETRY_S = 60.0
 WAITING_RESULTS = 8
-"""For each slot, so many results of elements may be in memory before the job's limits are checked."""
+"""The number of array element results per slot that may be held in memory before the job's limits are checked."""
 FRESH_S = 1.0
 BUILD_BYTES_USUAL = 2048 * MIB
 UNFIT_FILES = b"quorate: a step has replaced a file of a data set, or left files that the next step cannot be given\n"
@@ -80,7 +80,7 @@ class NativeScripts(SandboxEngine):
         memory_slots = memory_available() // BUILD_BYTES_USUAL
         self._build_slots = asyncio.Semaphore(max(1, min(len(os.sched_getaffinity(0)), memory_slots)))
         self.on_build: Callable[[str], None] = lambda name: None
-        """It is told the name of each package that has been built."""
+        """Called with the name of each package that has been built."""
 
     def takes(self, task: Task) -> bool:
         return task.profile == NATIVE
@@ -102,18 +102,18 @@ class NativeScripts(SandboxEngine):
         self._data.close()
 
     def keep_copies_in(self, private_folder: Path) -> None:
-        """Copy local files that cannot be mounted into this folder, which the caller removes, instead of the store."""
+        """Use this directory instead of the store for copies of unmountable local files. The caller removes it."""
         self._data.private_folder = private_folder
 
     async def repair(self, elsewhere: PackageSource | None = None) -> None:
-        """Make the runtime again if it has lost files. Raises a WorldError."""
+        """Rebuild the runtime if it has lost files. Raise a WorldError on failure."""
         await repair_runtime(self.store, elsewhere)
 
     @asynccontextmanager
     async def prepare(
         self, lock: EnvironmentLock, elsewhere: PackageSource | None = None, allowance: Allowance | None = None
     ) -> AsyncIterator[None]:
-        """Repair the runtime and hold the environment before a run's clock starts. Raises as `store.environment`."""
+        """Repair the runtime and hold the environment before a run is timed. Raise as `store.environment` does."""
         await self.repair(elsewhere)
         async with self._open_environment(lock, elsewhere, allowance):
             name = self.store.name_entry(lock)
@@ -126,7 +126,7 @@ class NativeScripts(SandboxEngine):
     def make_builder(
         self, elsewhere: PackageSource | None = None, allowance: Allowance | None = None
     ) -> PackageBuilder:
-        """Return what builds packages in this engine's sandboxes."""
+        """Return a builder that builds packages in this engine's sandboxes."""
 
         async def run(lock: EnvironmentLock, task: Task) -> Execution:
             async with (
@@ -146,7 +146,7 @@ class NativeScripts(SandboxEngine):
         elsewhere: PackageSource | None = None,
         allowance: Allowance | None = None,
     ) -> AsyncIterator[tuple[JailMount, ...]]:
-        """The store has an environment with builds only if this machine has run them."""
+        """Yield the mounts of the lock's environment, first building its source packages if it is not cached."""
         with ExitStack() as held:
             if isinstance(lock, SourceLock):
                 name = self.store.name_entry(lock)
@@ -156,8 +156,8 @@ class NativeScripts(SandboxEngine):
                 yield mounts
 
     async def _hold_environment(self, lock: WheelLock | EnvironmentLock, held: AsyncExitStack) -> tuple[JailMount, ...]:
-        """A check takes a stat(2) for each folder, so that of `prepare` is not repeated while it is fresh. If files are
-        lost in between, the guard of the run notices it."""
+        """Hold the environment and return its mounts. Skip the integrity check, a stat(2) per directory, if `prepare`
+        has just done it. The cache's `guard` around the run still detects files lost in between."""
         name = self.store.name_entry(lock)
         is_fresh = time.monotonic() - self._prepared_at.get(name, -math.inf) < FRESH_S
         if is_fresh and self.store.cache.hold_unchecked(name, held.enter_context(ExitStack())):
@@ -169,7 +169,8 @@ class NativeScripts(SandboxEngine):
         return await self._starters.load(edition)
 
     async def _run(self, task: Task) -> Execution:
-        """Of a batch it runs the first input: a turn is shorter than the start of most scripts."""
+        """Run a script. For a batch, run only the first input, because most scripts take longer than a turn to
+        start."""
         if not isinstance(task, Batch):
             return await self._run_script(task)
         done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0], result_folder=""))
@@ -181,7 +182,7 @@ class NativeScripts(SandboxEngine):
         )
 
     async def _run_script(self, task: Task) -> Execution:
-        # The caller of an observed task has its own chain.
+        # The caller of an observed task splits it into steps itself.
         if task.is_observed or not has_separate_steps(task):
             return await self._run_step(task)
         checked_lock(task)
@@ -197,9 +198,9 @@ class NativeScripts(SandboxEngine):
 
     async def _run_next_step(self, chain: StepChain) -> None:
         try:
-            # A provider has sold the time and the memory of only one sandbox.
+            # A provider runs one step at a time, because it has sold the time and memory of only one sandbox.
             steps = chain.prepare_together(WAITING_RESULTS * self.slots) if self.is_own else [chain.prepare_step()]
-        except UserError:  # its message may name a file of the job
+        except UserError:  # drop the message, which may name a file of the job
             chain.fail(RunStatus.NONZERO_EXIT, UNFIT_FILES, exit_code=1)
             return
         steps = [msgspec.structs.replace(step, result_folder=chain.make_step_folder()) for step in steps]
@@ -252,8 +253,8 @@ def _locate(folder: str, file: LargeFile) -> Path:
 
 
 class OfferedScripts(NativeScripts):
-    """Runs the scripts of others, while the operator has the lane turned on and its self-test has passed. On a network
-    that `is_local`, the others are the operator, and an installed root is enough."""
+    """Runs a provider's jobs while the native runtime is turned on and has passed its self-test. On a local network
+    (`is_local`) all jobs are the operator's own, so the runtime only needs to be installed."""
 
     logs_failures = True
     is_own = False
@@ -262,9 +263,9 @@ class OfferedScripts(NativeScripts):
         super().__init__(store, slots, cpu_per_mille)
         self.capabilities: tuple[str, ...] = ()
         self.failure = ""
-        """Why the runtime is not offered although it is turned on, or an empty text."""
+        """The reason why the runtime is not offered although it is turned on, or ""."""
         self._is_local = is_local
-        self._build_slots = self._slots  # the operator has given no other cores
+        self._build_slots = self._slots  # builds may use only the cores that the operator offers
         self._has_jail_failed = False
         self._watching: asyncio.Task[None] | None = None
 
@@ -295,7 +296,7 @@ class OfferedScripts(NativeScripts):
             raise
 
     async def _repair_and_test(self) -> str:
-        """Return why this machine cannot run scripts, or an empty text."""
+        """Repair the runtime and run its self-test. Return the reason for a failure, or ""."""
         try:
             await self.repair()
         except QuorateError as fault:
@@ -308,7 +309,7 @@ class OfferedScripts(NativeScripts):
             pause_s = await self._poll()
 
     async def _poll(self) -> float:
-        """Returns the pause before the next poll."""
+        """Update the offered capabilities, and return the seconds until the next poll."""
         if not (self.store.root.exists() and (self._is_local or self.store.is_turned_on())):
             self.capabilities = ()
             self.lack = "the native runtime is not turned on; fix: quorate runtime add native"
@@ -335,17 +336,17 @@ class OfferedScripts(NativeScripts):
 
 @contextlib.asynccontextmanager
 async def lend_folder(path: str, command: JailCommand, *, is_traced: bool = False) -> AsyncIterator[JailHandles]:
-    """Lend the caller's folder for large results to a supervisor, which may be another user.
+    """Lend the caller's directory for large results to a jail supervisor, which may run as another user.
 
-    Yield the handles of the folder. Afterwards it has only results, and they belong to this process's user.
+    Yield the directory's handles. Afterwards it contains only results, and they belong to this process's user.
     """
-    is_root = os.geteuid() == 0 and not is_traced  # there, root stays root
+    is_root = os.geteuid() == 0 and not is_traced  # under the tracer, the supervisor stays root
     with contextlib.ExitStack() as opened:
         folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         opened.callback(os.close, folder)
         if is_root:
             os.chown(folder, NOBODY, NOBODY)
-        # The supervisor of any other user can reach the folder by its path.
+        # Unless this process is root, the supervisor can reach the directory by its path.
         detached = disk_tree.detach_folder(path) if is_root and command.disk_folder else None
         if detached is not None:
             opened.callback(os.close, detached)
@@ -356,7 +357,7 @@ async def lend_folder(path: str, command: JailCommand, *, is_traced: bool = Fals
 
 
 def _take_back(folder: int) -> None:
-    """Closes the descriptor."""
+    """Remove the job's working files from a lent directory, restore its ownership, and close the descriptor."""
     try:
         if os.geteuid() == 0:
             os.chown(folder, 0, os.getegid())
@@ -370,11 +371,11 @@ def _take_back(folder: int) -> None:
 
 
 class StarterImages:
-    """Compiles the starter of an edition once for each store.
+    """Compiles the starter (start-up code) of an edition into an image, once for each store.
 
-    The root's Python compiles it in a pinned jail that sees nothing of any job, so every provider gets the same
-    bytes. A job gets those bytes whether they were compiled for it or long before, so its addresses are the same in
-    both cases. Each image is stored beside the tree of the root, after its SHA-256. A process reads it only once.
+    The root's Python compiles it in a deterministic jail that sees no job, so every provider gets the same bytes. A job
+    thus has the same memory addresses whether the image was new or cached. Each image is stored beside the root's tree,
+    prefixed with its SHA-256. A process reads it only once.
     """
 
     def __init__(self, store: NativeStore, supervisors: JailSupervisors) -> None:
@@ -384,7 +385,7 @@ class StarterImages:
         self._loading = asyncio.Lock()
 
     async def load(self, edition: Edition) -> bytes:
-        """Return the image. The caller holds the root. Raises a WorldError or OSError if this machine fails."""
+        """Return the image, or raise a WorldError or OSError. The caller must hold the root's cache entry."""
         async with self._loading:
             if edition not in self._images:
                 path = self._store.root / f"starter-{edition.entry().split()[-1]}"
@@ -414,7 +415,7 @@ class StarterImages:
 
 
 def _read_checked(path: Path) -> bytes:
-    """Return nothing if the file is missing or damaged."""
+    """Return a stored image, or b"" if the file is missing or fails its checksum."""
     try:
         content = path.read_bytes()
     except OSError:
@@ -424,7 +425,7 @@ def _read_checked(path: Path) -> bytes:
 
 
 def _write_checked(path: Path, image: bytes) -> None:
-    """Other processes may read or write it at this moment. On a full disk, the next process compiles it again."""
+    """Store an image atomically, as other processes may use it. If that fails, the next process compiles it again."""
     draft = path.with_name(f"{path.name}.{os.urandom(8).hex()}")
     with contextlib.suppress(OSError):
         try:

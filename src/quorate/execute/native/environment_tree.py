@@ -1,6 +1,6 @@
-"""Merges the trees of a job's packages and of the root into the /usr of that job, with hard links.
+"""Merges the file trees of a job's packages and of the root into that job's /usr, with hard links.
 
-The trees are a stranger's, and this runs outside the jail. So it reads no file and follows no symbolic link.
+The packages are untrusted, and this runs outside the jail. So it reads no file and follows no symbolic link.
 """
 
 from __future__ import annotations
@@ -26,16 +26,16 @@ class SymbolicLink(NamedTuple):
 
 
 Folder: TypeAlias = "dict[str, Folder | str | SymbolicLink]"
-"""The entries of a folder by name. A string is the path of the file to which the entry will be a hard link."""
+"""The entries of a directory by name. A string is the path of the file to which the entry will be a hard link."""
 
 
 def place_of(path: str, python: str) -> str:
-    """Return the path below /usr/local of a path in the tree of a package."""
+    """Map a path in a package's tree to its path below /usr/local."""
     return f"lib/python{python}/{path}" if path.startswith(f"{ANY_SITE}/") else path
 
 
 class EnvironmentTree:
-    """Of two packages that have one path, the one that is added first wins. So wheels are added first."""
+    """The planned /usr of a job. If two packages have the same path, the first one added wins, so add wheels first."""
 
     def __init__(self, python: str) -> None:
         self.folder_count = 0
@@ -46,7 +46,7 @@ class EnvironmentTree:
         self._entry_count = 0
 
     def add_package(self, package: PinnedPackage, tree: Path, bytecode: Path | None) -> None:
-        """Add a package below /usr/local. Raises InvalidField if it cannot be part of this environment."""
+        """Add a package below /usr/local. Raise InvalidField if it cannot be part of this environment."""
         own = self._scan(str(tree))
         if bytecode is not None:
             _merge(own, self._scan(str(bytecode)), is_same_package=True)
@@ -66,7 +66,7 @@ class EnvironmentTree:
         _merge(self._top, self._scan(str(tree)), is_same_package=True)
 
     def link_programs(self) -> None:
-        """Give /usr/bin a link to each program that only /usr/local/bin has. R has `/usr/bin/which` built in."""
+        """Link each program that only /usr/local/bin has into /usr/bin, because R hard-codes `/usr/bin/which`."""
         programs = _find_folder(self._top, "bin")
         for name in _find_folder(self._local, "bin"):
             programs.setdefault(name, SymbolicLink(f"../local/bin/{name}"))
@@ -86,8 +86,8 @@ class EnvironmentTree:
         return folder
 
     def _drop_replaced_modules(self, own: Folder) -> None:
-        """pip removes the installed version of a package first. Otherwise the modules and the metadata of two versions
-        would mix. This applies to a conda package all of whose distributions are replaced by wheels."""
+        """Drop a conda package's Python modules if wheels replace all its distributions. pip would also uninstall them
+        first, because the modules and metadata of two versions must not mix."""
         site = _find_folder(own, "lib", f"python{self._python}", ANY_SITE)
         names = {re.sub(r"[_.]+", "-", found[1]).lower() for found in map(_DISTRIBUTION.fullmatch, site) if found}
         if names and names <= self._wheels:
@@ -95,7 +95,7 @@ class EnvironmentTree:
 
 
 def _find_folder(folder: Folder, *names: str) -> Folder:
-    """Return the folder at this path, or a new empty one if there is none."""
+    """Return the directory at this path, or a new empty one if there is none."""
     for name in names:
         inner = folder.get(name)
         folder = inner if isinstance(inner, dict) else {}
@@ -103,9 +103,9 @@ def _find_folder(folder: Folder, *names: str) -> Folder:
 
 
 def _merge(target: Folder, added: Folder, is_same_package: bool = False) -> None:
-    """Move into `target` what it lacks."""
+    """Recursively move the entries of `added` that `target` lacks into `target`."""
     if not is_same_package:
-        # Python does not compare these .pyc files with their sources, so one must never outlive its own source.
+        # Python does not check these .pyc files against their sources, so drop those whose source is shadowed.
         compiled = _find_folder(added, BYTECODE_FOLDER)
         for name in [name for name in compiled if f"{name.rsplit('.', 2)[0]}.py" in target]:
             del compiled[name]

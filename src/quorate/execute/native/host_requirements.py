@@ -13,11 +13,11 @@ def is_hidden() -> bool:
 
 
 def lack(*, is_own: bool = False) -> str:
-    """Return why this machine cannot run the runtime, as far as that shows without a run, or an empty string.
+    """Return why this machine cannot run the native runtime, as far as static checks can tell, or "".
 
-    Runs that are the user's own need no namespaces.
+    The user's own runs (`is_own`) need no namespaces.
     """
-    from quorate.execute.runtimes.folder import find_runtimes_folder  # a client that only sends a job needs none
+    from quorate.execute.runtimes.folder import find_runtimes_folder  # not needed just to submit a job
     from quorate.execute.sandbox import backend, host_requirements
 
     if is_hidden():

@@ -1,4 +1,4 @@
-"""Installs, mends and removes the native runtime. An interrupted install keeps its downloads."""
+"""Installs, repairs and removes the native runtime and its root file system. Downloads survive an interruption."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ from quorate.model.units import MIB
 ROOT_RECORD = CacheRecord(320 * MIB, is_permanent=True)
 PACKAGE_KINDS = ("env-", "wheel-", "conda-", "bytecode-", "tools-")
 ROOT_PARTS = 2
-"""So many jails compile the root. It is the same number everywhere, so one test shows the bytes of all machines."""
+"""The number of jails that compile the root. It is fixed, so that one test checks the bytes that all machines get."""
 PREPARE_PART = f"""
 import jailed, sys
 part = list(jailed.files_below("/usr"))[int(sys.argv[1]) :: {ROOT_PARTS}]
 jailed.files_below = lambda folder: part
 sys.exit(jailed.main("root"))
 """
-"""The files are divided from outside, because an edit of `jailed.py` could change the bytecode of released editions."""
+"""Compiles one part of the root. It patches `jailed.py`, as editing that could change released editions' bytecode."""
 
 log = logging.getLogger("quorate.node")
 
@@ -54,10 +54,10 @@ async def install_root(
     elsewhere: PackageSource | None = None,
     on_downloaded: Callable[[], None] = lambda: None,
 ) -> None:
-    """Install the root, and a back end for the jail if the system has none that fits. Raises a WorldError.
+    """Install the root, and a jail backend if the system has no suitable one, unless both are complete.
 
-    It does nothing if they are complete, and does not turn the lane on. A first install calls `on_downloaded`
-    once it no longer needs the network.
+    This does not turn the runtime on. A first install calls `on_downloaded` once it no longer needs the network. Raise
+    a WorldError on failure.
     """
     _require_machine()
     with contextlib.ExitStack() as held, store.cache.typed_faults():
@@ -66,11 +66,11 @@ async def install_root(
         if is_damaged:
             note("the runtime has lost files, so it is being rebuilt")
         if is_damaged or not store.has_root():
-            # A damaged root stays until its packages are here, so a failed download does not lose the switch.
+            # The root holds the "turned on" marker, so keep a damaged root until its packages are downloaded.
             was_turned_on = store.is_turned_on()
             await _download_root(store, note, held, elsewhere)
             note("unpacking it, once")
-            if not is_damaged:  # other work that fails would cancel the repair, and lose the switch
+            if not is_damaged:  # a failure in the callback's work would cancel the repair and lose the marker
                 on_downloaded()
             await store.cache.make(store.root.name, held, functools.partial(_fill, store))
             if was_turned_on:
@@ -78,8 +78,7 @@ async def install_root(
 
 
 async def repair_runtime(store: NativeStore, elsewhere: PackageSource | None = None) -> None:
-    """Make the root and the jail's back end again if they have lost files. A runtime that was never installed, or
-    was removed, stays absent. Raises a WorldError."""
+    """Rebuild the root and jail backend if files were lost, or raise a WorldError. An absent runtime stays absent."""
     if store.is_being_repaired() or await store.is_damaged():
         await install_root(store, log.warning, elsewhere)
 
@@ -87,7 +86,7 @@ async def repair_runtime(store: NativeStore, elsewhere: PackageSource | None = N
 async def add_native(
     store: NativeStore, note: Callable[[str], None], source: Path | None, elsewhere: PackageSource | None = None
 ) -> None:
-    """Installs or mends the root, tests it, and turns the lane on. `source` is a folder with the packages."""
+    """Install or repair the root, test it, and turn the runtime on. `source` is a directory with the packages."""
     from quorate.execute.native.selftest import self_test
 
     _require_machine()
@@ -115,16 +114,16 @@ async def add_native(
 
 
 def _discard_damaged_packages(store: NativeStore) -> int:
-    """Return their number. Only a job's lock says how to make one again."""
+    """Discard damaged packages and return their number. Rebuilding one needs a job's lock, so that is left to jobs."""
     names = (name for name in store.cache.records() if name.startswith(PACKAGE_KINDS) and not name.endswith(DRAFT))
     damaged = [name for name in names if not store.cache.is_complete(name)]
-    for name in damaged:  # only now, because the check of an environment may look at its parts
+    for name in damaged:  # discard after all checks, because an environment's check may read its packages
         store.cache.discard(name)
     return len(damaged)
 
 
 def remove_native(store: NativeStore) -> bool:
-    """Returns False if nothing of it was there. Scripts that run now keep their files."""
+    """Remove the runtime, and return whether any of it existed. Running scripts keep their files."""
     of_other_runtimes = {entry_name(sha256) for known in published() for sha256 in known.file_hashes}
     with store.cache.typed_faults():
         names = store.cache.records().keys() - of_other_runtimes
@@ -139,7 +138,7 @@ def list_root_files() -> list[PinnedPackage]:
 
 
 async def copy_root_packages(store: NativeStore, source: Path) -> None:
-    """The folder has the files under their own names, or is the store of another machine."""
+    """Add the root's packages from `source`, which holds them by file name or is another machine's store."""
     files = PackageFiles(store.folder, is_permanent=True)
     for package in list_root_files():
         places = (PackageFiles(source).path(package.sha256), source / package.file_name)
@@ -163,7 +162,7 @@ async def _download_root(
         note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")
     await _download(store, required_packages(), held, elsewhere)
     if size_bytes:
-        # This machine may not need them, but one that installs from this store or from this peer may.
+        # These are optional here, but another machine may install from this store or this peer and need them.
         with contextlib.suppress(WorldError):
             await _download(store, (*BACKEND_PACKAGES, ZSTD_WHEEL), held, elsewhere)
 
@@ -176,7 +175,7 @@ async def _download(
 
 
 def _unpack_backend(files: PackageFiles, packages: Sequence[CondaPackage], target: Path) -> None:
-    """Unpack the packages of the jail's back end in the same way as those of the root."""
+    """Unpack the packages of the jail backend in the same way as those of the root."""
     root_layout.unpack_pinned(packages, files, target)
     _normalise_tree(target)
 
@@ -208,7 +207,7 @@ def _normalise_tree(top: Path) -> None:
 
 
 def _merge(draft: Path, changed: list[Path]) -> None:
-    """Both trees get the bytecode. Only that of jobs gets the rewritten libraries."""
+    """Build the root's two trees. Both get the bytecode; only TREE, which jobs use, gets the rewritten libraries."""
     unpacked = (draft / PLAIN).rename(draft / "unpacked")
     link_trees([unpacked, *changed], draft / PLAIN)
     for folder in (unpacked, *changed):

@@ -1,11 +1,11 @@
-"""Fetches and prepares the packages of one lock, and links them into the /usr of its jobs.
+"""Fetches and prepares the packages of one lock file, and links them into the /usr of its jobs.
 
-Each package is one entry of the store, so environments share it. A package has one of two places:
+Each package is one entry of the store, so environments share it. A package goes to one of two locations:
 
-    /usr        a wheel for the root's Python, as in the first edition; `jailed.py` unpacks it
-    /usr/local  a conda package, or a wheel of a lock that brings its own Python; `jailed_local.py` unpacks it
+* /usr: a wheel for the root's Python, as in the first edition. `jailed.py` unpacks it.
+* /usr/local: a conda package, or a wheel of a lock with its own Python. `jailed_local.py` unpacks it.
 
-Released editions run in the trees of both, so each place keeps its own unpacker and its own names of entries.
+Released editions depend on both layouts, so each location keeps its own unpacker and its own entry names.
 """
 
 from __future__ import annotations
@@ -37,14 +37,14 @@ from quorate.model.serialization.codec import encode
 from quorate.model.units import MIB
 
 RECIPE = 1
-"""Part of the names of the trees for /usr/local. Released editions run in them, so another layout needs another number
-beside this one. A test compares a tree with a fixed digest."""
+"""The layout version in the entry names for /usr/local. Released editions depend on this layout, so a new layout needs
+an additional number. A test compares a tree with a fixed digest."""
 DOWNLOADS_AT_ONCE = 8
 OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(8, 1 + (len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 1))
-"""For one job. Jobs do not share these places, so a slow package holds up only those who need it."""
+"""The parallel jails per job. The limit is not shared, so a slow package delays only the jobs that need it."""
 CHARGED_JAILS_AT_ONCE = min(4, JAILS_AT_ONCE)
-"""A requester with an allowance does not get all cores of a provider."""
+"""The lower limit for a job that is charged to an allowance, so that it cannot take all of a provider's cores."""
 
 
 def name_environment(lock: EnvironmentLock) -> str:
@@ -54,7 +54,7 @@ def name_environment(lock: EnvironmentLock) -> str:
 
 
 def name_root_entry(kind: str, *wheels: Wheel) -> str:
-    """Return the name of the store's entry for one wheel of the root's Python, or for an environment of only such."""
+    """Return the store's entry name for a wheel of the root's Python, or for an environment of only such wheels."""
     parts = (wheel.sha256 + wheel.size_bytes.to_bytes(8) for wheel in wheels)
     return f"{kind}-{hashlib.sha256(root_digest() + b''.join(parts)).hexdigest()}"
 
@@ -69,8 +69,8 @@ def name_tree(lock: EnvironmentLock, package: PinnedPackage) -> str:
 
 
 class _JailQueue:
-    """Gives each free jail to the largest package that waits. Small ones arrive sooner, so in the order of arrival the
-    largest would run alone at the end."""
+    """Gives each free jail to the largest waiting package. Small packages finish downloading sooner, so in order of
+    arrival the largest would run alone at the end."""
 
     def __init__(self, count: int) -> None:
         self.count = count
@@ -93,7 +93,7 @@ class _JailQueue:
 
 
 class JobPackages:
-    """Makes the entries of the store that one lock needs."""
+    """Creates the entries of the store that one lock file needs."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class JobPackages:
             await self._make(name, held, self._link)
 
     async def _hold_parts(self, held: contextlib.ExitStack) -> None:
-        """Fetch, unpack and compile what the store lacks, side by side, and keep it until `held` is closed."""
+        """Fetch, unpack and compile what the store lacks, concurrently, and keep it until `held` is closed."""
         if self._local_packages:
             _allow_open_files()
         packages = sort_largest_first((*self._root_wheels, *self._local_packages))
@@ -200,7 +200,7 @@ class JobPackages:
     async def _make(
         self, name: str, held: contextlib.ExitStack, fill: Callable[[Path], Awaitable[CacheRecord]], size_bytes: int = 0
     ) -> None:
-        """Only the job that does the work is charged, and none that waits for it."""
+        """Create an entry with `fill`. Only the job that does the work is charged, not the jobs that wait for it."""
 
         async def fill_charged(draft: Path) -> CacheRecord:
             async with self._jails.take(size_bytes):
@@ -210,16 +210,16 @@ class JobPackages:
         await self._cache.make(name, held, fill_charged)
 
     async def _hold_tree(self, tools: Path | None, held: contextlib.ExitStack, package: PinnedPackage) -> None:
-        """Download and unpack a package. `tools` is the unpacker for /usr/local, or None for that of the root."""
+        """Download and unpack a package. `tools` is the unpacker for /usr/local, or None for a wheel at /usr."""
         with contextlib.ExitStack() as file_held:
             path = await self._files.hold(package, file_held, self._elsewhere)
             fill = functools.partial(self._unpack, tools, package, path)
             await self._make(self._name_tree(package), held, fill, package.size_bytes)
 
     async def _unpack(self, tools: Path | None, package: PinnedPackage, path: Path, draft: Path) -> CacheRecord:
-        """Unpack the file at `path` into the draft. Only the jail reads it, so the first try guesses the room."""
+        """Unpack `path` into the draft. Only the jail may parse it, so guess its size, and retry if that is too low."""
         if tools is None:
-            # A guess that is too low costs a second jail, and a high one must not use up scarce room.
+            # A guess that is too low costs a second run, and a high one must not use up scarce disk space.
             spare_bytes = min(limit_bytes(), shutil.disk_usage(draft).free) // 64
             size_bytes = min(2 * MIB + 32 * package.size_bytes, max(32 * MIB, spare_bytes))
         else:
@@ -239,7 +239,7 @@ class JobPackages:
     async def _run_unpacker(
         self, tools: Path | None, package: PinnedPackage, path: Path, target: Path, room_bytes: int
     ) -> int:
-        """Run the package's unpacker in a jail, and return the size of the tree. It stops early if room is lacking."""
+        """Run the package's unpacker in a jail, and return the tree's size. It stops early beyond `room_bytes`."""
         if tools is None:
             return await prepare(self._supervisors, self._root, target, ("jailed.py", "wheel", str(room_bytes)), path)
         kind, detail = local_tools.describe(package, self._lock)
@@ -247,7 +247,7 @@ class JobPackages:
         return await local_tools.unpack(self._supervisors, self._root, tools, path, target, words)
 
     async def _hold_bytecode(self, held: contextlib.ExitStack, package: PinnedPackage) -> None:
-        """The key covers all that the compiling jail sees, so no other package of a lock can influence the entry."""
+        """Compile a package. The cache key covers all that the jail sees, so no other package can affect the entry."""
         interpreter = next(one for one in self._lock.conda if one.package == "python")
         for needed in self._unpacking.keys() & (interpreter, package):
             await self._unpacking[needed].wait()
@@ -274,7 +274,7 @@ class JobPackages:
 
 
 def _allow_open_files() -> None:
-    """Each entry that is held takes a descriptor, and a large lock has more than the usual limit of 1,024."""
+    """Raise the open file limit: each held entry takes a descriptor, and a large lock needs more than 1,024."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, OPEN_FILES)), hard))
 

@@ -1,4 +1,4 @@
-"""Brings the large inputs of the machine's own user into a jail, and notices if one of them changes."""
+"""Mounts the local user's large input files into a jail, and detects if one of them changes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MOUNTS_MAX = 4096
 
 
 def require_unchanged(files: Sequence[LocalFile]) -> None:
-    """Raises InvalidField for a file that is not as it was when the job was drafted."""
+    """Raise InvalidField if a file is unreadable, or has changed since the job was drafted."""
     for file in files:
         try:
             found = os.stat(file.source)
@@ -37,7 +37,7 @@ def require_unchanged(files: Sequence[LocalFile]) -> None:
 
 
 def is_readable_in_place(file: LocalFile) -> bool:
-    """Return whether the tracer's jail can read the file. There, root has only the rights of an owner."""
+    """Return whether the tracer's jail can read the file. In that jail, root has no special file permissions."""
     if os.geteuid():
         return True
     rights = [(Path(file.source), stat.S_IROTH), *((folder, stat.S_IXOTH) for folder in Path(file.source).parents)]
@@ -47,8 +47,10 @@ def is_readable_in_place(file: LocalFile) -> bool:
 
 
 def mount_files(folder: Path, files: Sequence[LocalFile]) -> tuple[int, list[LocalFile]]:
-    """Return a detached tree that shows `folder` with the files mounted in it, and the files that could not be mounted.
-    The folder has a file under each path. Raises a WorldError."""
+    """Return the descriptor of a detached mount of `folder` with the files mounted in it, and the unmountable files.
+
+    `folder` must contain a mount point for each file. Raise a WorldError on failure.
+    """
     by_size = sorted(files, key=lambda file: -file.size_bytes)
     wanted = by_size[:MOUNTS_MAX]
     words = (str(folder), *(word for file in wanted for word in (file.source, file.path)))
@@ -72,7 +74,7 @@ def mount_files(folder: Path, files: Sequence[LocalFile]) -> tuple[int, list[Loc
 def mount_private_copies(
     folder: Path, files: Sequence[LocalFile], unmounted: Sequence[LocalFile], private_folder: Path
 ) -> int:
-    """Return the tree of `mount_files`, with a readable copy in `private_folder` for each file that is `unmounted`."""
+    """Return the mount of `mount_files`, using a readable copy in `private_folder` for each `unmounted` file."""
     copies = {file: private_folder / f"input-{number}" for number, file in enumerate(unmounted)}
     try:
         for file, copy in copies.items():

@@ -1,7 +1,7 @@
-"""Runs `jailed_local.py` in a jail, one package in each, and keeps what it imports as an entry of the store.
+"""Runs the unpacker `jailed_local.py` in one jail per package, and caches its code as an entry of the store.
 
-The root's Python cannot read zstd, and a released root cannot change. So the decompressor is a pinned wheel of its own,
-which a machine fetches like any other package when it first needs it.
+The root's Python cannot read zstd, and a released root cannot change. So the decompressor is a separate wheel with a
+locked version, which a machine fetches like any other package when it first needs it.
 """
 
 from __future__ import annotations
@@ -34,11 +34,12 @@ TOOLS_RECORD = CacheRecord(4 * MIB)
 SOURCES = (REWRITER, *(Path(str(module.__file__)) for module in (conda_unpack, jailed, jailed_local)))
 COMPILE = "import compileall; print(int(compileall.compile_dir('/tools', quiet=2)))"
 START = "import jailed_local, os, sys; code = jailed_local.main(*sys.argv[1:]); sys.stdout.flush(); os._exit(code)"
-"""An environment starts hundreds of these jails. So each imports bytecode, and skips the interpreter's clean-up."""
+"""Starts the unpacker. An environment needs hundreds of runs, so this uses bytecode and skips interpreter shutdown."""
 
 
 def describe(package: PinnedPackage, lock: EnvironmentLock) -> tuple[str, str]:
-    """Return the kind of the package, and the one other argument on which its tree depends."""
+    """Return the unpacker's arguments for a package: its kind, and the name or Python version that its tree depends
+    on."""
     if isinstance(package, CondaPackage) and package.is_debian:
         return "debian", package.package
     if isinstance(package, CondaPackage):
@@ -55,7 +56,7 @@ async def hold_tools(
     held: contextlib.ExitStack,
     elsewhere: PackageSource | None,
 ) -> Path:
-    """Return the folder of the tools, which stays until `held` is closed. Raises a WorldError."""
+    """Return the unpacker's directory, which is kept until `held` is closed. Raise a WorldError on failure."""
 
     async def fill(wheel: Path, draft: Path) -> CacheRecord:
         await files.cache.reserve(draft, TOOLS_RECORD, "the unpacker")
@@ -80,7 +81,7 @@ async def hold_tools(
 async def unpack(
     supervisors: JailSupervisors, root: Path, tools: Path, package: Path, target: Path, words: Sequence[str]
 ) -> int:
-    """Let `jailed_local.py` fill `target`, and return its number. Raises InvalidField if it refuses, and WorldError."""
+    """Unpack a package into `target`, and return the tree's size. Raise InvalidField if refused, or a WorldError."""
     target.mkdir()
     normalise(target, 0o755)
     out = jailed.OUT + jailed_local.PREFIX
