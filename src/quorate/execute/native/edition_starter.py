@@ -138,7 +138,7 @@ def _parts(settings: RunSettings) -> dict[str, object]:
     if settings.zone:
         parts["native_zone"] = (settings.zone_name, settings.zone)
     if settings.file_times:
-        parts["file_times"] = {one.path: one.modified_ns for one in settings.file_times}
+        parts["file_times"] = {item.path: item.modified_ns for item in settings.file_times}
     parts |= dict.fromkeys(settings.observers)
     if settings.import_folders:
         parts["project"] = (list(settings.import_folders), [])

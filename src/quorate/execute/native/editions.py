@@ -83,15 +83,17 @@ def _compute_entry(edition: Edition) -> str:
 
 def find_edition(entry: str) -> Edition | None:
     """Return the edition that this entry names, with or without a vendor, or None if this release lacks it."""
-    return next((one for one in EDITIONS if any(one.entry(maker) == entry for maker in ("", *MAKERS))), None)
+    return next(
+        (edition for edition in EDITIONS if any(edition.entry(maker) == entry for maker in ("", *MAKERS))), None
+    )
 
 
 def require_edition(entry: str) -> Edition:
     """Return the edition that this entry names. Raise OtherVersion if this release lacks it."""
     if edition := find_edition(entry):
         return edition
-    said = f"this release does not have the runtime edition {entry[:64]!a}"
-    raise OtherVersion(said, field="program", fix="use the release of Quorate that made the job")
+    message = f"this release does not have the runtime edition {entry[:64]!a}"
+    raise OtherVersion(message, field="program", fix="use the release of Quorate that made the job")
 
 
 def entry_has_starter(entry: str) -> bool:

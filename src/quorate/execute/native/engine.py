@@ -299,8 +299,8 @@ class OfferedScripts(NativeScripts):
         """Repair the runtime and run its self-test. Return the reason for a failure, or ""."""
         try:
             await self.repair()
-        except QuorateError as fault:
-            return str(fault)
+        except QuorateError as error:
+            return str(error)
         return await self_test(self.store, self.supervisors)
 
     async def _watch(self, pause_s: float) -> None:
@@ -314,19 +314,19 @@ class OfferedScripts(NativeScripts):
             self.capabilities = ()
             self.lack = "the native runtime is not turned on; fix: quorate runtime add native"
             self.failure = ""
-        elif fault := diagnose_uninstalled_backend(self.store.folder):
+        elif cause := diagnose_uninstalled_backend(self.store.folder):
             self.capabilities = ()
-            self.lack = f"{fault}; fix: quorate runtime add native"
+            self.lack = f"{cause}; fix: quorate runtime add native"
             self.failure = self.lack
         elif not self.capabilities or self._has_jail_failed:
             self._has_jail_failed = False
-            lack = host_requirements.lack() or await self._repair_and_test()
+            problem = host_requirements.lack() or await self._repair_and_test()
             self.supervisors.close()
-            if lack and lack != self.lack:
-                log.error("the native runtime is not offered: %s", lack)
-            self.lack = lack
-            self.failure = lack
-            if lack:
+            if problem and problem != self.lack:
+                log.error("the native runtime is not offered: %s", problem)
+            self.lack = problem
+            self.failure = problem
+            if problem:
                 self.capabilities = ()
                 return RETRY_S
             makers = sorted({"", host_requirements.maker()})
@@ -406,9 +406,10 @@ class StarterImages:
         with self._store.cache.guard(root):
             ended = await self._supervisors.run(self._store.folder, pinned(command, b"", edition.number))
         if ended.status is not RunStatus.SUCCESS:
-            said = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status
+            detail = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status
             raise WorldError(
-                f"the code that starts native scripts could not be compiled ({said})", fix="quorate runtime add native"
+                f"the code that starts native scripts could not be compiled ({detail})",
+                fix="quorate runtime add native",
             )
         _write_checked(path, ended.output)
         return ended.output

@@ -22,8 +22,8 @@ def lack(*, is_own: bool = False) -> str:
 
     if is_hidden():
         return f"{VARIABLE} is off; fix: unset it"
-    if fault := host_requirements.diagnose_platform():
-        return f"{fault}; fix: use the runtime python"
+    if problem := host_requirements.diagnose_platform():
+        return f"{problem}; fix: use the runtime python"
     chosen = backend.choose_own_backend() if is_own else None
     if chosen and chosen.name == backend.MACHINE:
         fix = "unset it" if backend.VARIABLE in chosen.reason else "use a machine that allows one of them"

@@ -104,10 +104,10 @@ async def add_native(
         if count := await in_thread(lambda: _discard_damaged_packages(store)):
             note(f"packages and environments that had lost files: {count}; the next job that needs one rebuilds it")
         with JailSupervisors(is_own=True) as supervisors:
-            fault = await self_test(store, supervisors)
-        if fault:
+            problem = await self_test(store, supervisors)
+        if problem:
             store.switch.unlink(missing_ok=True)
-            raise _unsupported(f"native failed its self-test: {fault}")
+            raise _unsupported(f"native failed its self-test: {problem}")
         if supervisors.is_traced:
             note(f"only your own runs can use it: {host_requirements.lack() or 'providers never use the tracer'}")
         store.switch.touch()
@@ -157,7 +157,9 @@ async def copy_root_packages(store: NativeStore, source: Path) -> None:
 async def _download_root(
     store: NativeStore, note: Callable[[str], None], held: contextlib.ExitStack, elsewhere: PackageSource | None
 ) -> None:
-    size_bytes = sum(one.size_bytes for one in required_packages() if not store.files.path(one.sha256).exists())
+    size_bytes = sum(
+        package.size_bytes for package in required_packages() if not store.files.path(package.sha256).exists()
+    )
     if size_bytes:
         note(f"downloading Python {PYTHON_VERSION} and its system libraries ({max(1, size_bytes / 1e6):.0f} MB)")
     await _download(store, required_packages(), held, elsewhere)
@@ -219,10 +221,10 @@ def _merge(draft: Path, changed: list[Path]) -> None:
 
 
 def _require_machine() -> None:
-    if lack := host_requirements.lack(is_own=True):
-        raise _unsupported(lack)
+    if problem := host_requirements.lack(is_own=True):
+        raise _unsupported(problem)
 
 
-def _unsupported(why: str) -> UnsupportedMachine:
-    message, fix = cause_and_fix(why)
+def _unsupported(reason: str) -> UnsupportedMachine:
+    message, fix = cause_and_fix(reason)
     return UnsupportedMachine(message, field="runtime", fix=fix or "see `quorate doctor`")

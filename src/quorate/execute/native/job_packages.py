@@ -49,7 +49,7 @@ CHARGED_JAILS_AT_ONCE = min(4, JAILS_AT_ONCE)
 
 def name_environment(lock: EnvironmentLock) -> str:
     """Return the name of the store's entry for a lock with conda packages. Its bytecode depends on the shim."""
-    formats = [latex_formats.SCRIPT.read_bytes()] if any(one.is_debian for one in lock.conda) else []
+    formats = [latex_formats.SCRIPT.read_bytes()] if any(item.is_debian for item in lock.conda) else []
     return _name_entry("env", encode(lock), pins_digest(bytecode.SHIM_EDITION) if lock.python else b"", *formats)
 
 
@@ -132,7 +132,7 @@ class JobPackages:
         if self._local_packages:
             _allow_open_files()
         packages = sort_largest_first((*self._root_wheels, *self._local_packages))
-        missing = [one for one in packages if not self._cache.hold(self._name_tree(one), held)]
+        missing = [item for item in packages if not self._cache.hold(self._name_tree(item), held)]
         self._unpacking = {package: asyncio.Event() for package in missing}
         tools = None
         if any(package not in self._root_wheels for package in missing):
@@ -142,7 +142,7 @@ class JobPackages:
             await self._hold_tree(None if package in self._root_wheels else tools, held, package)
             self._unpacking[package].set()
 
-        to_compile = [one for one in packages if one not in self._texlive] if self._lock.python else []
+        to_compile = [item for item in packages if item not in self._texlive] if self._lock.python else []
         await side_by_side(
             lambda: for_each(missing, unpack, max(DOWNLOADS_AT_ONCE, self._jails.count)),
             lambda: for_each(to_compile, functools.partial(self._hold_bytecode, held), self._jails.count),
@@ -232,8 +232,8 @@ class JobPackages:
             await self._cache.reserve(draft, CacheRecord(room_bytes), package.file_name)
             try:
                 size_bytes = await self._run_unpacker(tools, package, path, draft / TREE, room_bytes)
-            except InvalidField as fault:
-                raise _refuse(package, str(fault), ", or build it again" if tools is None else "") from None
+            except InvalidField as error:
+                raise _refuse(package, str(error), ", or build it again" if tools is None else "") from None
         return CacheRecord(size_bytes)
 
     async def _run_unpacker(
@@ -248,7 +248,7 @@ class JobPackages:
 
     async def _hold_bytecode(self, held: contextlib.ExitStack, package: PinnedPackage) -> None:
         """Compile a package. The cache key covers all that the jail sees, so no other package can affect the entry."""
-        interpreter = next(one for one in self._lock.conda if one.package == "python")
+        interpreter = next(item for item in self._lock.conda if item.package == "python")
         for needed in self._unpacking.keys() & (interpreter, package):
             await self._unpacking[needed].wait()
         interpreter_name, package_name = self._name_tree(interpreter), self._name_tree(package)
@@ -266,8 +266,8 @@ class JobPackages:
                 await self._cache.reserve(draft, CacheRecord(bytecode.room_for(sources)), package.file_name)
                 try:
                     return CacheRecord(await compiler.compile(self._folder(package_name), sources, draft / TREE))
-                except InvalidField as fault:
-                    raise _refuse(interpreter, f"{fault} while it compiled {package.package}") from None
+                except InvalidField as error:
+                    raise _refuse(interpreter, f"{error} while it compiled {package.package}") from None
 
             await self._make(name, held, fill, package.size_bytes)
         self._bytecode[package] = name

@@ -28,9 +28,9 @@ def require_unchanged(files: Sequence[LocalFile]) -> None:
         try:
             found = os.stat(file.source)
             os.close(os.open(file.source, os.O_RDONLY | os.O_NONBLOCK))
-        except OSError as fault:
-            said = f"{file.source} cannot be read ({fault.strerror})"
-            raise InvalidField(said, field="files", fix="restore it and run the job again") from None
+        except OSError as error:
+            message = f"{file.source} cannot be read ({error.strerror})"
+            raise InvalidField(message, field="files", fix="restore it and run the job again") from None
         if not stat.S_ISREG(found.st_mode) or (found.st_size, found.st_mtime_ns) != (file.size_bytes, file.modified_ns):
             fix = "run the job again when nothing else writes to that file"
             raise InvalidField(f"{file.source} was changed after the job had begun", field="files", fix=fix)
@@ -62,8 +62,8 @@ def mount_files(folder: Path, files: Sequence[LocalFile]) -> tuple[int, list[Loc
         ours.sendall(b"".join(os.fsencode(word) + b"\0" for word in words))
         ours.shutdown(socket.SHUT_WR)
         trees = socket.recv_fds(ours, 1, 1)[1]
-        with ours.makefile("rb") as answer:
-            mounted = answer.read()
+        with ours.makefile("rb") as response:
+            mounted = response.read()
         cause = process.communicate()[1].decode(errors="replace").strip().rpartition("\n")[2]
     if not trees:
         raise WorldError(f"the large input files cannot be mounted ({cause})", fix="allow user namespaces")
@@ -80,11 +80,11 @@ def mount_private_copies(
         for file, copy in copies.items():
             shutil.copyfile(file.source, copy)
             copy.chmod(0o444)
-    except OSError as fault:
-        raise world_error(fault, private_folder, "writing") from None
+    except OSError as error:
+        raise world_error(error, private_folder, "writing") from None
     tree, refused = mount_files(folder, [file._replace(source=str(copies.get(file, file.source))) for file in files])
     if refused:
         os.close(tree)
-        said = f"the large input {refused[0].path} cannot be mounted, not even from {private_folder}"
-        raise WorldError(said, fix="keep QUORATE_HOME on a local disk")
+        message = f"the large input {refused[0].path} cannot be mounted, not even from {private_folder}"
+        raise WorldError(message, fix="keep QUORATE_HOME on a local disk")
     return tree
