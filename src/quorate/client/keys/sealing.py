@@ -1,7 +1,7 @@
 """Seals a draft into a job, and wraps the input key for the members of a verified draw.
 
-These are protocol messages 2 and 4 (R2, R3). The job's privacy tier does the sealing. `seal` takes its randomness from
-`draw`. It sends and saves nothing.
+These are protocol messages 2 and 4 (R2, R3). The job's privacy tier does the encryption. `seal` takes its random bytes
+from its argument `draw`, and neither sends nor saves anything.
 """
 
 from __future__ import annotations
@@ -55,10 +55,10 @@ def seal(
     vault: Vault | None = None,
     modules: Sequence[SealedModule] = (),
 ) -> SealedJob:
-    """Seal `draft` with new keys each time. `modules` are those of its program that are sent encrypted.
+    """Seal `draft` with new keys. `modules` are the program's modules that are sent encrypted.
 
-    Without a `vault`, only the returned keys can open it. Raises InvalidField for a private draft that lacks one of the
-    three protections, and for one that still has `local_files`.
+    Without a `vault`, only the returned keys can open the job. Raises InvalidField if the draft still has
+    `local_files`, or is private but lacks the input commitment, encryption or the ownership proof.
     """
     draft.require_protections()
     if draft.local_files:
@@ -131,7 +131,7 @@ def _core(
 
 
 def _demands(draft: Draft) -> Demands:
-    """Return the job's demands. Unless the user names other code, a simulated enclave must run this client's."""
+    """Return the job's demands. By default, a simulated enclave must run the same code as this client."""
     if not draft.tier.simulated or draft.demands.enclave_code:
         return draft.demands
     from quorate.enclave.measurement import own_code
@@ -140,11 +140,8 @@ def _demands(draft: Draft) -> Demands:
 
 
 def wraps_of(job: Job, keys: JobKeys, drawn: Drawn) -> JobWraps:
-    """Wrap the input key and salt of `job` for each member of a verified draw.
-
-    In a tier with an enclave, they are wrapped for the key in the member's evidence, and not at all for a member
-    without any.
-    """
+    """Wrap the input key and salt of `job` for each member of a verified draw. In an enclave tier, they are wrapped for
+    the key in the member's attestation evidence, and a member without evidence gets nothing."""
     tier = tier_of(job.core)
     offers = drawn.offers
     if tier.enclave:

@@ -1,1 +1,1 @@
-"""Runs a draft on this machine, in the same sandbox as a provider would. Begin at `local_run`."""
+"""Runs a draft on this machine, in the same sandbox as a provider would. Start reading at `local_run`."""

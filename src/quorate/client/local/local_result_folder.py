@@ -1,4 +1,4 @@
-"""The folder that receives the large results of a run on this machine, until they are moved to their destination."""
+"""The directory that holds the large results of a local run until they are moved to their destination."""
 
 from __future__ import annotations
 
@@ -28,9 +28,9 @@ class PrivateFolder(NamedTuple):
 
 
 class LocalResultFolder:
-    """An empty folder at `path`, on the file system of `destination` if possible, so that a rename can deliver its
-    files. It is removed by `close`, or with the last reference to it. It is locked meanwhile, so that a later run can
-    remove what a killed one has left."""
+    """A temporary directory at `path`, on the file system of `destination` if possible, so that its files can be moved
+    by renaming. `close` or garbage collection removes it. It is locked while in use, so that a later run can recognise
+    and remove the directory of a killed run."""
 
     def __init__(self, destination: Path | PrivateFolder | None) -> None:
         parent = (
@@ -40,7 +40,7 @@ class LocalResultFolder:
         lock = None
         try:
             while lock is None:
-                with suppress(FileNotFoundError):  # another run may remove the parent, or sweep, at this moment
+                with suppress(FileNotFoundError):  # another run may be deleting these directories
                     parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                     self.path = Path(tempfile.mkdtemp(mark_of_machine(parent), dir=parent))
                     lock = locked(self.path, fcntl.LOCK_EX)
@@ -57,15 +57,13 @@ class LocalResultFolder:
 
 
 def remove_leftovers(destination: Path | None) -> None:
-    """Remove what killed runs have left where the results for `destination` wait."""
+    """Remove the result directories that killed runs left for `destination`."""
     _sweep(_choose_parent(destination))
 
 
 def _choose_parent(destination: Path | None) -> Path:
-    """Return where result folders are created: in the store of runtimes, if it is on the same file system.
-
-    Otherwise the user's own folder is used, if it is writable.
-    """
+    """Return the parent of result directories: in the runtime store if that is on the destination's file system, or
+    else in the destination's nearest existing directory if that is writable."""
     store = NativeStore().folder.absolute()
     nearest = find_nearest_folder(destination)
     is_same_device = find_nearest_folder(store).stat().st_dev == nearest.stat().st_dev
@@ -73,7 +71,7 @@ def _choose_parent(destination: Path | None) -> Path:
 
 
 def _sweep(parent: Path) -> None:
-    if parent.is_symlink():  # a stranger's project must not make this function delete other folders
+    if parent.is_symlink():  # a link in an untrusted project must not cause deletions elsewhere
         raise InvalidField(
             f"{parent} is a symbolic link, so results cannot be stored there", field="out", fix="remove the link"
         )

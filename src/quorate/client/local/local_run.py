@@ -1,7 +1,4 @@
-"""Runs a draft on this machine, as a provider would: the same task in the same jail.
-
-Nothing is sent, voted on or paid.
-"""
+"""Runs a draft on this machine, with the same task and jail as a provider. Nothing is sent, voted on or paid."""
 
 from __future__ import annotations
 
@@ -73,7 +70,7 @@ _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
 LOOK_S = 0.05
 SLOW_WHEELS_S = 1.5
 COMPILE_NOTE_S = 20
-"""When a user hears again that a module still compiles. The time doubles with each note."""
+"""The delay until the first reminder that a module is still compiling. It doubles after each reminder."""
 _Done = TypeVar("_Done")
 
 
@@ -84,10 +81,8 @@ class _RunEnds(NamedTuple):
 
 
 class RanHere(_RunEnds):
-    """The result of a local run: how each element ended, what it logged, and the total fuel.
-
-    Programs unpack it into these three, so the other attributes are no part of the tuple.
-    """
+    """The result of a local run: how each element ended, what it logged, and the total fuel. Callers unpack it into
+    these three, so the other attributes are not part of the tuple."""
 
     memory_peak_bytes = 0
     disk_peak_bytes = 0
@@ -100,17 +95,17 @@ class RanHere(_RunEnds):
 
 
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
-    """Run a draft like `arun_here`, but blocking, and with this machine's limits for those that the user left open."""
+    """Run a draft like `arun_here`, but blocking, and with default limits raised to what this machine has."""
     return run_blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
 
 
 def in_lane_here(draft: Draft) -> Draft:
-    """Return the draft of a script in the lane that this machine gives it. Raises a UserError or a WorldError."""
+    """Choose a script's runtime (native or WebAssembly) for this machine. Raises a UserError or a WorldError."""
     return run_blocking(_in_lane(draft)) if open_lanes(draft) else draft
 
 
 def can_move_to_native(draft: Draft) -> bool:
-    """Return whether the lane of a script is still open, and its options and this machine allow the runtime native."""
+    """Return whether a script's runtime is not chosen yet, and its options and this machine allow a native run."""
     if not (lanes := open_lanes(draft)) or lanes.native_loss or lanes.is_anonymous:
         return False
     try:
@@ -152,9 +147,9 @@ async def arun_here(
 ) -> RanHere:
     """Run a draft on this machine, and return how its elements ended.
 
-    Raises a UserError, or a JobError for an end that would be no vote. Only data sets need a node: the one under `home`
-    keeps their chunks. `note` is told of slow steps, unless the draft has lanes, which have their own. Large results
-    wait on the file system of `destination`, which is the current folder by default.
+    Raises a UserError, or a JobError for an outcome that providers could not vote on, such as a timeout. Only data sets
+    need a node: the node under `home` stores their chunks. `note` gets progress messages, unless `draft.lanes` has its
+    own callback. Large results are stored on the file system of `destination` (default: the current directory).
     """
     draft = runnable_here(await _in_lane(draft))
     core, guest = _admit(draft)
@@ -255,7 +250,7 @@ async def open_native_engine(draft: Draft, slots: int = 1, place: Place = HERE) 
         note = draft.lanes.note if draft.lanes else lambda line: None
         packages = await stack.enter_async_context(AsyncExitStack())
         await _hold_wheels(engine, draft, packages, note)
-        # These results are stored and published, and a confirmation would read the same damaged files.
+        # Repair modified package files: these results are published, and a confirming rerun would read them too.
         if await engine.store.delete_overwritten_files(lock_of(draft.module)):
             note(OVERWRITTEN_NOTE)
             await packages.aclose()
@@ -275,19 +270,15 @@ def _with_data_sets(guest: Guest, home: str | None, stack: AsyncExitStack) -> Gu
 
 
 def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
-    """Remove the result folder after an error, because the traceback would keep it alive.
-
-    This is called once the engine has stopped writing to it.
-    """
+    """Remove the result directory after an error, whose traceback would keep it alive. The engine has stopped by
+    now."""
     if folder and error_type:
         folder.close()
 
 
 async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple[RanHere, bool]:
-    """Call a function unless its own check confirms `expected`; return the run and whether it was confirmed.
-
-    Raises a UserError if this machine lacks the build that `engine` names.
-    """
+    """Run a provider function locally, unless its built-in check confirms the output `expected`. Return the run and
+    whether it was confirmed. Raises a UserError if this machine lacks the build that `engine` names."""
     core = core_here(draft)
     guest = guest_of(core, draft.input, (Module(draft.program.digest, draft.module),), {})._replace(engine=engine)
     task = msgspec.structs.replace(kind_of(draft.program).task(b"here", core, guest), expected=expected)
@@ -300,7 +291,7 @@ async def check_here(draft: Draft, engine: str, expected: bytes | None) -> tuple
 
 
 async def _hold_wheels(engine: NativeScripts, draft: Draft, stack: AsyncExitStack, note: Callable[[str], None]) -> None:
-    """Prepare the job's packages before the run's clock starts, and hold them until `stack` closes."""
+    """Prepare the job's packages before the run's time limit starts, and hold them until `stack` closes."""
     lock = lock_of(draft.module)
     size_mb = max(1, sum(package.size_bytes for package in lock.packages) / 1e6)
     line = ProgressNote(f"preparing its {'packages' if lock.conda else 'wheels'} ({size_mb:,.0f} MB), once")
@@ -396,7 +387,7 @@ def _choose_native_engine(slots: int, note: Callable[[str], None], place: Place)
 
 @asynccontextmanager
 async def open_own_engine(place: Place) -> AsyncIterator[Engine]:
-    """Yield the engine that a rerun of a native script gets in this place."""
+    """Yield a started engine for rerunning a native script at `place`."""
     engine = _choose_native_engine(1, lambda line: None, place)
     try:
         await engine.start()
@@ -406,7 +397,7 @@ async def open_own_engine(place: Place) -> AsyncIterator[Engine]:
 
 
 def require_providers_sandbox(draft: Draft) -> None:
-    """Raise UnsupportedMachine unless the draft, which is the code of another party, gets a provider's sandbox."""
+    """Raise UnsupportedMachine unless this machine can run the untrusted draft in a provider's full sandbox."""
     is_native = open_lanes(draft) or kind_of(draft.program).has_wheels
     if is_native and (backend := choose_own_backend()).name != NAMESPACES:
         cause, fix = cause_and_fix(host_requirements.lack() or f"{backend.reason}; fix: use namespaces")
@@ -416,7 +407,7 @@ def require_providers_sandbox(draft: Draft) -> None:
 
 
 def _build_pool(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[str], None]) -> Engine:
-    """Return the engine of a program that is no native script. Its code is imported here, so scripts do not wait."""
+    """Return the engine for any program but a native script. The imports are local so that scripts start faster."""
     from quorate.execute.containers.engine import OwnContainers
     from quorate.execute.containers.task import ContainerTask
     from quorate.execute.functions.task import FunctionTask
@@ -440,10 +431,8 @@ def _build_pool(task: Task, slots: int, stack: AsyncExitStack, note: Callable[[s
 def describe_execution(
     execution: Execution, run_ms: int, folder: LocalResultFolder | None = None, *, keeps_folder: bool = False
 ) -> RanHere:
-    """Return the result of a run, or raise an error if it ended by the clock or by a failure of this machine.
-
-    The `folder` is removed if the result has no large files, unless the caller `keeps_folder`.
-    """
+    """Return the result of a run, or raise an error if it timed out or this machine failed. The `folder` is removed if
+    the result has no large files, unless `keeps_folder` is set."""
     if execution.status is RunStatus.WALL_CLOCK:
         fix = "increase --hours" + (", with --runtime native" if run_ms == LIMITS_MAX.run_ms else "")
         raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
@@ -475,12 +464,9 @@ def describe_execution(
     return ran
 
 
-# Presents local files as a data set, for a program in WebAssembly that runs on this machine.
-
-
 def with_local_data(guest: Guest, files: Sequence[LocalFile]) -> Guest:
-    """Return the guest with one more data set, whose blocks are read from `files`. Nothing is sealed, so its key and
-    its digests are zeros. Raises TooLarge."""
+    """Present local `files` to the guest as one more data set, for a program that cannot mount them. Nothing is sealed,
+    so the set's key and digests are zeros. Raises TooLarge."""
     starts = [0, *accumulate(file.size_bytes for file in files)]
     if starts[-1] > DATA_BYTES_MAX:
         raise TooLarge(

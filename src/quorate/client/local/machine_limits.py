@@ -1,4 +1,4 @@
-"""Raises the limits that the user has left open to what this machine has, for a run that stays on it."""
+"""Raises the default limits of a local run to what this machine has."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from quorate.model.units import LARGE_MEMORY_BYTES_MAX, MIB
 
 
 def machine_memory_bytes(runs: int = 1) -> int:
-    """Return the memory for each of so many concurrent runs: a share of the machine's, or of its control group's."""
+    """Return the memory for each of `runs` concurrent runs: a share of the machine's or its control group's memory."""
     return max(MEMORY_BYTES, memory_for_a_guest(runs, 1))
 
 
@@ -35,7 +35,7 @@ def find_engine_caps(draft: Draft) -> JobLimits:
 
 
 def find_machine_caps(draft: Draft, destination: Path | None = None) -> JobLimits:
-    """Return the most that this machine can give the draft. A script can always move to the runtime native for that."""
+    """Return the highest limits that this machine can give the draft, assuming that a script may run natively."""
     caps = find_engine_caps(draft)
     caps = _large_caps(draft) if draft.lanes and caps is LIMITS_MAX else caps
     memory_bytes = min(caps.memory_bytes, machine_memory_bytes(min(draft.elements, slots_default())))
@@ -47,23 +47,23 @@ def find_machine_caps(draft: Draft, destination: Path | None = None) -> JobLimit
 
 
 def with_machine_limits(draft: Draft, destination: Path | None = None) -> Draft:
-    """Return the draft, whose lane is chosen, with this machine's memory, the free space at `destination` for its
-    results, and the longest time. Models, functions for sale and modules without files keep their own defaults."""
+    """Raise the draft's default limits to this machine's memory, the free space at `destination`, and the longest time.
+    Its runtime must be chosen. Models, provider functions and modules without files keep their own defaults."""
     if draft.input_media != RUN_INPUT or draft.program.function or draft.model:
         return draft
     engine = find_engine_caps(draft)
     if engine.output_bytes > LIMITS_MAX.output_bytes:
-        remove_leftovers(destination)  # their space is free for this run
+        remove_leftovers(destination)  # frees their space for this run
     machine = find_machine_caps(draft, destination)
     raised = {name: min(getattr(machine, name), getattr(engine, name)) for name in JobLimits.__struct_fields__}
     if draft.elements > 1:
         del raised["output_bytes"]  # the default is already a share of what all elements may return
         raised["fuel"] = max(FUEL, raised["fuel"] // draft.elements)
     if draft.resources.storage_bytes:
-        raised.pop("output_bytes", None)  # the storage that the user has named covers the default
+        raised.pop("output_bytes", None)  # the default must keep fitting the storage that the user set
     limits = msgspec.structs.replace(draft.limits, **{name: raised[name] for name in raised.keys() & draft.left_open})
     timeouts = draft.timeouts
-    if timeouts.run_ms == draft.limits.run_ms:  # otherwise the user has named a time for the whole array
+    if timeouts.run_ms == draft.limits.run_ms:  # otherwise the user set a time for the whole array
         timeouts = msgspec.structs.replace(timeouts, run_ms=limits.run_ms)
     return replace(draft, limits=limits, timeouts=timeouts)
 
@@ -74,7 +74,7 @@ def count_slots(cores: int, memory_bytes: int) -> int:
 
 
 def slots_of_cores(cores: int) -> int:
-    """Return how many runs with so many cores this process may have at once."""
+    """Return how many runs with `cores` cores each this process can have at once."""
     return max(1, len(os.sched_getaffinity(0)) // cores)
 
 

@@ -1,4 +1,4 @@
-"""Bounds the runs of a script that finds out, one run after another, which files it lacks."""
+"""Limits the reruns of a script whose missing files are discovered one run at a time."""
 
 from __future__ import annotations
 
@@ -26,11 +26,8 @@ PRICE_WAIT_S = 30.0
 
 @dataclass
 class RunAllowance:
-    """Tracks the number and the cost of a script's repeated runs.
-
-    `budget_micro`, `files` and `folders` are what the user gave. `paid_micro` has the price of each run so far, or None
-    for one that is not paid yet.
-    """
+    """Tracks the number and cost of a script's runs. `budget_micro`, `files` and `folders` are the user's original
+    options. `paid_micro` has the price of each run so far, or None for a run that is not paid yet."""
 
     budget_micro: int | None
     files: Sequence[Named]
@@ -39,12 +36,10 @@ class RunAllowance:
     count: int = 0
 
     def next_budget(self, request: RunRequest) -> int | None:
-        """Count a run that lacked files, and return the budget left for the next, or None if the user set none.
-
-        Raises UnsentFiles if no further run may start.
-        """
+        """Count a run that lacked files, and return the budget left for the next, or None if the user set none. Raises
+        UnsentFiles if no further run may start."""
         self.count += 1
-        # The user has said yes to this very run, unless --fetch has answered for them.
+        # In this mode the user confirms each paid rerun, so their number is not limited. --fetch skips that prompt.
         is_agreed = bool(request.readers) and request.needed == "ask" and not request.fetch
         if not is_agreed and self.count >= (PAID_RUNS_MAX if request.readers else FREE_RUNS_MAX):
             raise UnsentFiles(f"each of {self.count} runs was missing further files", fix=self._fix(request))
@@ -104,8 +99,5 @@ def _names(named: Sequence[Named]) -> list[str]:
 
 
 def _folder_of(file: str) -> str:
-    """Return the folder that could be sent in place of `file`.
-
-    It is empty if that would not send the file under this name, or would send the whole working folder.
-    """
+    """Return the directory to send instead of `file`, or "" if it would miss the file or be the working directory."""
     return "" if "=" in file or os.path.islink(file) or is_secret(Path(file), Path()) else posixpath.dirname(file)

@@ -32,7 +32,7 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
     error = bad_end(terms, caps, parts, log, draft.origin)
     if error and parts[0].status == RunStatus.OUTPUT_LIMIT and limits.output_bytes >= caps.output_bytes:
-        from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # a run that succeeds should not wait for this
+        from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # slow to import
 
         if caps.output_bytes < find_engine_caps(draft).output_bytes and TOO_MUCH_PRINTED not in log:
             error.fix = MORE_DISK

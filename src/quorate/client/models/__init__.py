@@ -1,2 +1,2 @@
-"""What a client does with the result of a model: `results` opens and checks it, and `formatting` words it.
-`split_files` keeps the budgets and tails of split models, and `split_results` runs the tail."""
+"""Handles the results of model jobs: `results` decrypts and checks them, and `formatting` displays them. For split
+models, `split_files` stores privacy budgets and tails (the last layers), and `split_results` runs the tail."""

@@ -1,4 +1,4 @@
-"""The outputs of a model for people: one line each, and a .npy file for what does not fit into a line."""
+"""Formats a model's outputs for display: one line each, and a .npy file for an output that does not fit a line."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ JSON_NUMBERS_MAX = 4096
 
 
 class ShownOutputs(NamedTuple):
-    """`element` has the lines as its output, and the files. `facts` are for JSON."""
+    """Formatted outputs. `element` has the text lines as its output, and the .npy files. `facts` is the JSON form."""
 
     element: Element
     facts: dict[str, Any]
 
 
 def shown_outputs(run: Element, labels: Sequence[str], *, save_all: bool = False) -> ShownOutputs:
-    """A run that has failed stays as it is. Raises MalformedBytes or MissingExtra."""
+    """Format a run's outputs. A failed run is returned unchanged. Raises MalformedBytes or MissingExtra."""
     if not run.ok:
         return ShownOutputs(run, {})
     arrays = arrays_in(run.written)
@@ -49,7 +49,7 @@ def shown_outputs(run: Element, labels: Sequence[str], *, save_all: bool = False
 
 
 def _chosen(array: Any, labels: Sequence[str]) -> list[str]:
-    """For each row of scores, the label of the highest."""
+    """Return the label of the highest score in each row, or [] if the array is not a table of class scores."""
     if len(labels) < 2 or array.dtype.kind != "f" or array.shape[-1:] != (len(labels),):
         return []
     rows = array.reshape(-1, len(labels))
@@ -73,7 +73,7 @@ def _summary(array: Any) -> str:
 
 
 def _file_name(name: str, taken: Mapping[str, bytes]) -> str:
-    """The provider has chosen `name`."""
+    """Return a safe and unused file name for an output, whose `name` comes from the untrusted provider."""
     stem = re.sub(r"[^A-Za-z0-9_]+", "_", name[:80]).strip("_") or "output"
     return f"{stem}.npy" if f"{stem}.npy" not in taken else f"{stem}-{len(taken)}.npy"
 

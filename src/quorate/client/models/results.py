@@ -1,7 +1,7 @@
-"""The result of a job with a model: its arrays, and the client's own check of them.
+"""The result of a model job: its arrays, and the client's own check of them.
 
-Where providers do not vote on it, the client runs some jobs again itself. It draws which ones as for every spot check
-(`client/submission/spot_checks.py`), and keeps their inputs when it submits them.
+If providers do not vote on the result, the client reruns a random sample of jobs itself. It picks them as for every
+spot check (`client/submission/spot_checks.py`), and stores their inputs when it submits them.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from quorate.privacy.sealed_programs import open_modules
 from quorate.privacy.tier import JobKeys
 
 TOLERANCE = {"float16": 2e-2, "float32": 1e-3, "float64": 1e-3}
-"""How far a number may be off, as a share of the largest number of its output. Whole numbers must be equal."""
+"""The allowed error of a number, relative to the largest magnitude in its output. Integers must be equal."""
 SMALLEST = 1e-3
-"""An output that is all zeros in theory holds only rounding errors. So its largest number counts as at least this."""
+"""The minimum for that largest magnitude, because an output that should be all zeros holds only rounding errors."""
 _FAILED = b"failed"
-"""No output has this digest. So a node cannot show a failure first, and numbers once the input is gone."""
+"""Stored as the checked digest after a failure, so that a node cannot later present unchecked numbers as the result."""
 
 
 class ModelResult(Result):
-    """`labels` name the classes of the model. `is_checked` says that this machine got the same numbers, and
-    `check_line` says in words whether it did."""
+    """A model's result. `labels` names the model's classes. `is_checked` is true if this machine computed the same
+    numbers, and `check_line` describes the outcome of that check."""
 
     checks_itself = True
 
@@ -44,7 +44,7 @@ class ModelResult(Result):
         self.check_line = "not checked"
 
     def value(self) -> dict[str, Any]:
-        """The outputs of the model as numpy arrays, by their names. Raises JobFailed, WrongResult, and the errors of
+        """Return the model's outputs as numpy arrays, by name. Raises JobFailed, WrongResult or an error of
         `decrypt`."""
         output = self.decrypt()
         if not self.ok:
@@ -54,7 +54,7 @@ class ModelResult(Result):
         return arrays_in(output)
 
     def arrays(self) -> tuple[Any, ...]:
-        """The same, in the order of the model."""
+        """Return the model's outputs as numpy arrays, in the model's order."""
         return tuple(self.value().values())
 
 
@@ -69,11 +69,11 @@ def arrays_in(output: bytes) -> dict[str, Any]:
 async def model_result(
     outcome: Outcome, output: Output, keyring: Keyring, fetch: FetchBlob, keys: JobKeys | None = None
 ) -> ModelResult:
-    """If the job was drawn for a check, it is run here the first time that its result is opened."""
+    """Build a model job's result. A job picked for a spot check is rerun here when its result is first opened."""
     job = JobId(outcome.job)
     try:
         kept = keyring.model(job)
-    except MissingKey:  # another device has submitted it
+    except MissingKey:  # the job was submitted from another device
         return ModelResult(outcome, output, None)
     result = ModelResult(outcome, output, kept)
     if not result.ok and kept.tensors:
@@ -81,7 +81,7 @@ async def model_result(
     if not result.ok or not (kept.tensors or kept.passed):
         return result
     if kept.tensors:
-        # The node sees the draw by this question. If it could refuse the model, it could turn the check off.
+        # This download reveals the check to the node, so a failure must raise, or the node could disable the check.
         model = await _fetch_model(kept, fetch, keys)
         try:
             own = await _run_again(kept, model)
@@ -130,7 +130,7 @@ async def _run_again(kept: KeptModel, model: bytes) -> Execution:
 
 
 def difference(output: bytes, own: Execution) -> str:
-    """How the provider's output differs from the client's own. Empty if it is within the tolerance."""
+    """Describe how the provider's output differs from the client's own, or return "" if it is within tolerance."""
     if own.status is not RunStatus.SUCCESS:
         return "it gives no result for this input"
     expected = arrays_in(own.output)

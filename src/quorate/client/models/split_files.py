@@ -1,9 +1,9 @@
-"""What the client keeps of split jobs. No file is ever overwritten.
+"""The client's files for jobs on split models. No file is ever overwritten.
 
-client/budgets/<model>/<n>   the epsilon that the first n jobs on this model have spent together
-client/tails/<digest>        the last layers of a model
-client/splits/<job>          which tail finishes this job, and what else it needs
-inversions/<cut>/<samples>   what the inversion test has found
+client/budgets/<model>/<n>   the privacy budget (epsilon) that the first n jobs on this model have spent together
+client/tails/<digest>        the tail, or last layers, of a model
+client/splits/<job>          the tail that finishes this job, and that tail's other inputs
+inversions/<cut>/<samples>   how well a test could reconstruct the sample inputs from the activations at this cut
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from quorate.model.units import MIB, Count, Digest, Hash, JobId
 
 BUDGET_MILLI = 1_000_000
 JOBS_MAX = 1000
-"""The deltas add up too. After so many jobs their sum is 1 in 100."""
+"""The limit of jobs per model. The privacy parameter delta adds up too, and reaches 1 in 100 after this many."""
 TAIL_BYTES_MAX = 2048 * MIB
 _Kept = TypeVar("_Kept")
 
 
 class Spent(NamedTuple):
-    """The account of one model. Epsilons are simply added, which always holds and is never too little."""
+    """The privacy budget spent on one model. Epsilons are simply added, which never underestimates the loss."""
 
     jobs: int
     epsilon_milli: int
@@ -48,8 +48,8 @@ class KeptSplit(msgspec.Struct, frozen=True):
 
 
 class OwnSplits:
-    """The files in the folder of one identity. Pseudonyms and tickets draw on the budgets of their owner: the inputs
-    are the same person's."""
+    """The split-model files of one identity. Pseudonyms and tickets use their owner's budgets, because the inputs
+    belong to the same person."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
@@ -61,7 +61,7 @@ class OwnSplits:
         return Spent(jobs, _read(folder / str(jobs), Count) if jobs else 0)
 
     def affordable(self, model: Digest, epsilon_milli: int) -> Spent:
-        """The account after one more job. Raises BudgetSpent."""
+        """Return the total that would be spent after one more job. Raises BudgetSpent if that exceeds the budget."""
         before = self.spent(model)
         if epsilon_milli > before.left_milli:
             left = epsilon_text(before.left_milli)
@@ -79,7 +79,8 @@ class OwnSplits:
         return Spent(before.jobs + 1, before.epsilon_milli + epsilon_milli)
 
     def spend(self, model: Digest, epsilon_milli: int) -> None:
-        """Only one process can make the next file of an account, so two never spend the same rest."""
+        """Charge a job to the budget. Only one process can create the next file, so concurrent jobs cannot
+        overspend."""
         while True:
             after = self.affordable(model, epsilon_milli)
             path = self._budgets / model.hex() / str(after.jobs)
@@ -90,7 +91,7 @@ class OwnSplits:
                     raise
 
     def begin(self, job: JobId, ends: SplitEnds) -> None:
-        """Call it before anything of the job is sent. What is spent never comes back, even if the job fails."""
+        """Charge the budget and store the tail. Call this before sending the job; a failed job is not refunded."""
         if ends.terms.epsilon_milli:
             self.spend(ends.model, ends.terms.epsilon_milli)
         if not (path := self._folder / "tails" / ends.tail_digest.hex()).exists():
@@ -100,14 +101,14 @@ class OwnSplits:
         write_secret(self._folder / "splits" / job.hex(), kept, TAIL_BYTES_MAX)
 
     def of_job(self, job: JobId) -> KeptSplit:
-        """Raises MissingTail."""
+        """Return the record of a split job. Raises MissingTail."""
         try:
             return _read(self._folder / "splits" / job.hex(), KeptSplit)
         except MissingKey:
             raise _missing() from None
 
     def tail(self, digest: Digest) -> bytes:
-        """Raises MissingTail."""
+        """Return the stored tail with this digest. Raises MissingTail."""
         with contextlib.suppress(MissingKey):
             if blob_digest(tail := read_secret(self._folder / "tails" / digest.hex(), TAIL_BYTES_MAX)) == digest:
                 return tail
@@ -125,7 +126,7 @@ def _missing() -> MissingTail:
 
 
 def recoveries(home: Path, cut: Digest) -> dict[str, Recovery]:
-    """The figures of a cut, by the digest of their samples."""
+    """Return the stored results of the input reconstruction test for a cut, by the digest of their samples."""
     return {path.name: _read(path, Recovery) for path in (home / "inversions" / cut.hex()).glob("[0-9a-f]" * 64)}
 
 

@@ -1,4 +1,5 @@
-"""The result of a split job: the client runs the tail, in its jailed worker, on what the provider has returned."""
+"""The result of a split job. The client runs the tail (the last layers) on the provider's output, in a jailed
+worker."""
 
 from __future__ import annotations
 
@@ -19,8 +20,8 @@ TAIL_S = 120.0
 
 
 class SplitResult(ModelResult):
-    """Its value is that of the whole model. Without the tail it has none: then only `activations` answers.
-    `left_milli` is what is left of the model's budget, in thousandths of epsilon."""
+    """The result of the whole model. If the tail is missing, only `activations` works. `left_milli` is the model's
+    remaining privacy budget, in thousandths of epsilon."""
 
     def __init__(self, middle: ModelResult, terms: SplitTerms, opened: Output | QuorateError, left_milli: int) -> None:
         super().__init__(middle.outcome, opened, None)
@@ -32,7 +33,7 @@ class SplitResult(ModelResult):
         self._middle = middle
 
     def activations(self) -> dict[str, Any]:
-        """What the provider has returned."""
+        """Return the intermediate arrays that the provider computed."""
         return self._middle.value()
 
 

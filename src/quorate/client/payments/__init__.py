@@ -1,1 +1,1 @@
-"""What a user signs to move money: transfers, payment channels and reservations."""
+"""Signs the user's orders that move money: transfers, payment channels and reservations."""

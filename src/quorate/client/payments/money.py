@@ -1,7 +1,4 @@
-"""Signs the orders that move money.
-
-The key stays with the client, so any member's node can bring the order to the ledger.
-"""
+"""Signs the orders that move money. The key stays with the client, so any node can relay an order to the ledger."""
 
 from __future__ import annotations
 
@@ -23,7 +20,7 @@ if TYPE_CHECKING:
     from quorate.model.services.service import ChangeService, OpenService
 
 VALID_MS = 2 * CLOCK_SKEW_MS_MAX
-"""How long an order is valid. If its answer is lost, the user is in doubt for this long at most."""
+"""How long an order is valid. If the response is lost, the outcome is uncertain for at most this long."""
 
 
 def checked_amount(amount_micro: int) -> MicroCredits:

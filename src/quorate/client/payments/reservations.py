@@ -1,4 +1,4 @@
-"""Reserves machines for a user. It opens the channel that pays for them, so the user need not know of channels."""
+"""Reserves machines for a user, and automatically opens the payment channel that pays for them."""
 
 from __future__ import annotations
 
