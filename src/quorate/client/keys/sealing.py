@@ -62,8 +62,8 @@ def seal(
     """
     draft.require_protections()
     if draft.local_files:
-        said = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
-        raise InvalidField(said, field="files", fix="submit the draft with a client, which sends such files first")
+        message = f"{draft.local_files[0].path} is too large to be sealed with the job, and is in no data set yet"
+        raise InvalidField(message, field="files", fix="submit the draft with a client, which sends such files first")
     nonce = draw(KEY_BYTES)
     vault = vault or Vault.generate(draw)
     blobs = tuple(module.blob for module in modules)

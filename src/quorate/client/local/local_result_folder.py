@@ -44,15 +44,17 @@ class LocalResultFolder:
                     parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                     self.path = Path(tempfile.mkdtemp(mark_of_machine(parent), dir=parent))
                     lock = locked(self.path, fcntl.LOCK_EX)
-        except OSError as fault:
-            said = f"{parent}: {fault.strerror}"
-            if fault.errno in DISK_FULL_CODES:
-                raise DiskFull(said, field="out", fix="free some space, and run it again") from None
+        except OSError as error:
+            message = f"{parent}: {error.strerror}"
+            if error.errno in DISK_FULL_CODES:
+                raise DiskFull(message, field="out", fix="free some space, and run it again") from None
             if parent.parent == NativeStore().folder.absolute():
                 variable = VARIABLE if os.environ.get(VARIABLE) else "XDG_CACHE_HOME"
                 fix = f"make the cache writable, or set {variable} to a directory that you can write to"
-                raise InvalidField(said, field="cache", fix=fix) from None
-            raise InvalidField(said, field="out", fix="choose a directory that you can write to: --out DIR") from None
+                raise InvalidField(message, field="cache", fix=fix) from None
+            raise InvalidField(
+                message, field="out", fix="choose a directory that you can write to: --out DIR"
+            ) from None
         self.close = weakref.finalize(self, _remove, self.path, lock, os.getpid())
 
 

@@ -101,7 +101,7 @@ def run_here(draft: Draft, home: str | None = None) -> RanHere:
 
 def in_lane_here(draft: Draft) -> Draft:
     """Choose a script's runtime (native or WebAssembly) for this machine. Raises a UserError or a WorldError."""
-    return run_blocking(_in_lane(draft)) if open_lanes(draft) else draft
+    return run_blocking(_choose_runtime(draft)) if open_lanes(draft) else draft
 
 
 def can_move_to_native(draft: Draft) -> bool:
@@ -115,7 +115,7 @@ def can_move_to_native(draft: Draft) -> bool:
     return True
 
 
-async def _in_lane(draft: Draft) -> Draft:
+async def _choose_runtime(draft: Draft) -> Draft:
     async def operators(variant: Draft) -> set[str]:
         runtime = runtime_of(variant.program.digest)
         return {"here"} if runtime is None or _is_installed(runtime) else set()
@@ -151,7 +151,7 @@ async def arun_here(
     need a node: the node under `home` stores their chunks. `note` gets progress messages, unless `draft.lanes` has its
     own callback. Large results are stored on the file system of `destination` (default: the current directory).
     """
-    draft = runnable_here(await _in_lane(draft))
+    draft = runnable_here(await _choose_runtime(draft))
     core, guest = _admit(draft)
     kind = kind_of(draft.program)
     slots = min(draft.elements, slots_default())
@@ -198,11 +198,11 @@ async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None]
         return
     note(ProgressNote(f"compiling its module ({size_bytes / 1e6:,.0f} MB), which takes a few seconds for each MB"))
     began_s = time.monotonic()
-    due_s = COMPILE_NOTE_S
+    next_note_s = COMPILE_NOTE_S
     while glimpse() is None:
-        if time.monotonic() - began_s >= due_s:
-            note(ProgressNote(f"still compiling after {due_s} s"))
-            due_s *= 2
+        if time.monotonic() - began_s >= next_note_s:
+            note(ProgressNote(f"still compiling after {next_note_s} s"))
+            next_note_s *= 2
         await asyncio.sleep(LOOK_S)
 
 
@@ -336,14 +336,14 @@ def runnable_here(draft: Draft) -> Draft:
     caps = find_engine_caps(draft)
     for name in caps.__struct_fields__:
         asked = getattr(draft.limits, name)
-        most = getattr(caps, name)
-        if asked > most:
+        maximum = getattr(caps, name)
+        if asked > maximum:
             is_for_native = caps is LIMITS_MAX and name.endswith("_bytes") and draft.origin and draft.origin.script
             fix = "lower the limit, or use the runtime native" if is_for_native else "lower the limit"
             raise AboveCap(
                 f"the requested limit of {asked} is above the maximum for a run on this machine",
                 field=name,
-                limit=str(most),
+                limit=str(maximum),
                 fix=fix,
             )
     for variant in draft.variants:
@@ -437,9 +437,9 @@ def describe_execution(
         fix = "increase --hours" + (", with --runtime native" if run_ms == LIMITS_MAX.run_ms else "")
         raise RunTimeout("the program ran out of time", field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if execution.status is RunStatus.CPU_SHARE:
-        said = "the program ran out of time within its CPU share"
+        message = "the program ran out of time within its CPU share"
         fix = "increase --hours or --cpu-cores"
-        raise RunTimeout(said, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
+        raise RunTimeout(message, field="here", limit=f"{run_ms / 1000:g} s", fix=fix)
     if execution.failure:
         cause, fix = cause_and_fix(execution.failure)
         raise WorldError(cause, field="here", fix=fix)
@@ -501,9 +501,9 @@ def _read_block(files: Sequence[LocalFile], starts: Sequence[int], number: int) 
             with open(files[index].source, "rb") as stream:
                 stream.seek(position - starts[index])
                 parts.append(stream.read(size_bytes))
-        except OSError as fault:
-            said = f"{files[index].source}: {fault.strerror}"
-            raise UnreadableFile(said, field="data", fix="make the file readable") from None
+        except OSError as error:
+            message = f"{files[index].source}: {error.strerror}"
+            raise UnreadableFile(message, field="data", fix="make the file readable") from None
         require_unchanged([files[index]])
         position += size_bytes
     return b"".join(parts)

@@ -35,7 +35,7 @@ def shown_outputs(run: Element, labels: Sequence[str], *, save_all: bool = False
     files: dict[str, bytes] = {}
     facts = {}
     for name, array in arrays.items():
-        chosen = _chosen(array, labels)
+        chosen = _top_labels(array, labels)
         short = _short(array, chosen) if len(lines) < LINES_MAX else ""
         if save_all or not short:
             files[_file_name(name, files)] = _npy(array)
@@ -48,7 +48,7 @@ def shown_outputs(run: Element, labels: Sequence[str], *, save_all: bool = False
     return ShownOutputs(Element(run.place, run.status, run.exit_code, text.encode(), files), facts)
 
 
-def _chosen(array: Any, labels: Sequence[str]) -> list[str]:
+def _top_labels(array: Any, labels: Sequence[str]) -> list[str]:
     """Return the label of the highest score in each row, or [] if the array is not a table of class scores."""
     if len(labels) < 2 or array.dtype.kind != "f" or array.shape[-1:] != (len(labels),):
         return []

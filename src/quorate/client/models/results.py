@@ -85,8 +85,8 @@ async def model_result(
         model = await _fetch_model(kept, fetch, keys)
         try:
             own = await _run_again(kept, model)
-        except QuorateError as fault:
-            result.check_line = f"not checked, because the run on this machine failed ({fault.message})"
+        except QuorateError as error:
+            result.check_line = f"not checked, because the run on this machine failed ({error.message})"
             return result
         if wrong := difference(output.stdout, own):
             return _refused(outcome, kept, wrong)
@@ -113,8 +113,8 @@ def _refused(outcome: Outcome, kept: KeptModel, wrong: str) -> ModelResult:
     fix = (
         f"do not use the result; quorate explain {outcome.job.hex()[:12]} shows the provider, and --operators avoids it"
     )
-    fault = WrongResult(f"this machine has run the model again, and {wrong}", field="result", fix=fix)
-    return ModelResult(outcome, fault, kept)
+    error = WrongResult(f"this machine has run the model again, and {wrong}", field="result", fix=fix)
+    return ModelResult(outcome, error, kept)
 
 
 async def _run_again(kept: KeptModel, model: bytes) -> Execution:
@@ -140,14 +140,14 @@ def difference(output: bytes, own: Execution) -> str:
         given = {}
     if _forms(given) != _forms(expected):
         return "the provider's arrays have other names, shapes or types"
-    return next(filter(None, (_off(name, given[name], array) for name, array in expected.items())), "")
+    return next(filter(None, (_compare_array(name, given[name], array) for name, array in expected.items())), "")
 
 
 def _forms(arrays: Mapping[str, Any]) -> list[object]:
     return [(name, array.dtype, array.shape) for name, array in arrays.items()]
 
 
-def _off(name: str, given: Any, expected: Any) -> str:
+def _compare_array(name: str, given: Any, expected: Any) -> str:
     import numpy as np
 
     if tolerance := TOLERANCE.get(expected.dtype.name):

@@ -65,7 +65,7 @@ class OwnSplits:
         before = self.spent(model)
         if epsilon_milli > before.left_milli:
             left = epsilon_text(before.left_milli)
-            said = (
+            message = (
                 f"{before.jobs} jobs on this model have left {left} of its privacy budget (epsilon), and this one "
                 f"needs {epsilon_text(epsilon_milli)}"
             )
@@ -75,7 +75,7 @@ class OwnSplits:
                 if before.left_milli
                 else "run it with --here, because each further job would reveal more"
             )
-            raise BudgetSpent(said, field="epsilon", limit=limit, fix=fix)
+            raise BudgetSpent(message, field="epsilon", limit=limit, fix=fix)
         return Spent(before.jobs + 1, before.epsilon_milli + epsilon_milli)
 
     def spend(self, model: Digest, epsilon_milli: int) -> None:
@@ -116,12 +116,14 @@ class OwnSplits:
 
 
 def _missing() -> MissingTail:
-    said = (
+    message = (
         "the result contains intermediate activations, not the model's output, and the model's last layers are not on "
         "this device"
     )
     return MissingTail(
-        said, field="result", fix="open it on the device that submitted the job; in Python, activations() returns them"
+        message,
+        field="result",
+        fix="open it on the device that submitted the job; in Python, activations() returns them",
     )
 
 

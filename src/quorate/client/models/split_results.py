@@ -43,8 +43,8 @@ async def split_result(middle: ModelResult, terms: SplitTerms, own: OwnSplits) -
     try:
         kept = own.of_job(JobId(middle.outcome.job))
         answer = await _through_tail(middle.decrypt(), kept, own)
-    except (MissingTail, MalformedBytes, MissingExtra) as fault:
-        return SplitResult(middle, terms, fault, 0)
+    except (MissingTail, MalformedBytes, MissingExtra) as error:
+        return SplitResult(middle, terms, error, 0)
     output = Output(status=middle.status, exit_code=0, stdout=answer, files=())
     return SplitResult(middle, terms, output, own.spent(kept.model).left_milli)
 
@@ -71,6 +71,6 @@ async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> byt
 
     ended = await asyncio.wrap_future(with_worker(kept.tail, 0, work))
     if ended.status is not RunStatus.SUCCESS:
-        said = f"the last layers cannot run on the provider's activations ({ended.status.replace('_', ' ')})"
-        raise MalformedBytes(said, field="result", fix="run quorate explain to see which provider returned them")
+        message = f"the last layers cannot run on the provider's activations ({ended.status.replace('_', ' ')})"
+        raise MalformedBytes(message, field="result", fix="run quorate explain to see which provider returned them")
     return ended.output

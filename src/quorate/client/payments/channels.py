@@ -51,7 +51,7 @@ class Channels:
             UnknownAccount: There is no such provider.
             TooFewCredits: Your free balance is less than the amount.
         """
-        wish = OpenChannel(
+        order = OpenChannel(
             network=self._parties.network,
             node=self._parties.node,
             amount_micro=checked_amount(amount_micro),
@@ -59,7 +59,7 @@ class Channels:
             expires_ms=Millis(self._now_ms() + VALID_MS),
             nonce=self._draw(DIGEST_BYTES),
         )
-        return await self._api.ask(open_channel, order_of(self._draw_verifier, wish))
+        return await self._api.ask(open_channel, order_of(self._draw_verifier, order))
 
     async def list(self) -> tuple[ChannelView, ...]:
         """Return your channels that have not ended, oldest first."""
@@ -81,9 +81,9 @@ class Channels:
         known = (await self._api.ask(monitoring.providers, None)).providers
         found = [one for one in known if one.name == text or (len(text) >= ID_DIGITS_MIN and one.node.startswith(text))]
         if len(found) != 1:
-            said = f"{text[:64]!a} matches {len(found) or 'none'} of the providers"
+            message = f"{text[:64]!a} matches {len(found) or 'none'} of the providers"
             names = ", ".join(one.name for one in known[:NAMED_MAX]) or "those of quorate network members"
-            raise UnknownAccount(said, field="provider", fix=f"pass a full id, or a name such as {names}")
+            raise UnknownAccount(message, field="provider", fix=f"pass a full id, or a name such as {names}")
         return NodeId(bytes.fromhex(found[0].node))
 
 

@@ -76,10 +76,12 @@ class Reservations:
             )
         return await self._api.ask(reservations.end_reservation, reservations.ReservationName(reservation))
 
-    async def _add(self, wish: ReservationWish, budget_micro: int) -> ReservationView:
+    async def _add(self, request: ReservationWish, budget_micro: int) -> ReservationView:
         now_ms = self._now_ms()
-        require_bookable(Hold("reserved", Millis(wish.from_ms or now_ms), Millis(wish.until_ms), wish.machines), now_ms)
-        offer = await self._api.ask(reservations.reservation_offer, wish)
+        require_bookable(
+            Hold("reserved", Millis(request.from_ms or now_ms), Millis(request.until_ms), request.machines), now_ms
+        )
+        offer = await self._api.ask(reservations.reservation_offer, request)
         if budget_micro and offer.total_micro > budget_micro:
             what = f"the reservation costs {in_credits(offer.total_micro)}, which is more than the budget"
             limit = f"{in_credits(budget_micro)}"
