@@ -1,5 +1,5 @@
-"""Finds the packages that a project always installs, for a runtime in WebAssembly. A library may use one of them by
-itself, and may compute something else without it."""
+"""Finds the packages that a project always installs, for a WebAssembly runtime. They matter even if the script does not
+import them: a library may use one when it is present, and compute a different result without it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lets resolvelib choose versions that fit each other and a runtime. What the runtime has is fixed."""
+"""Uses resolvelib to choose package versions that fit each other and a runtime, whose own packages are fixed."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ from quorate.errors import MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime
 
 VERSIONS_MAX = 30
-"""Of one package. Each costs a download."""
+"""The most versions to try for one package. Each costs a download."""
 COMPILED_VERSIONS_MAX = 6
-"""Of a package that needs a compiled one, each of another minor release. Older ones suit few scripts."""
+"""The most minor releases to try for a package that needs a compiled one. Older releases suit few scripts."""
 ROUNDS_MAX = 2000
 _Key = tuple[str, frozenset[str]]
-"""A package with extras is a node of its own, which needs the same version without them."""
+"""A name and extras. A package with extras is resolved separately, and depends on the same version without them."""
 
 
 class Supply(NamedTuple):
     """The sources of package versions for the resolver.
 
-    The `fixed` packages are already part of the job. `bounds` apply only to a package that is needed. `installed` gives
-    the user's pure copy of a package, which is used if the index has no wheel.
+    The `fixed` packages are already part of the job. `bounds` apply only to a package that is needed. `installed`
+    returns the user's pure copy of a package, which is used if the index has no wheel.
     """
 
     wheels: Index
@@ -47,10 +47,7 @@ class Supply(NamedTuple):
 
 
 def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dict[str, Package]:
-    """Return the packages that a job must carry to meet the needs of `wanting`.
-
-    `wanting` stands for a script or a project. Raises MissingPackage.
-    """
+    """Return the packages to send with a job for `wanting`, a script or a project. Raises MissingPackage."""
     provider = _Provider(runtime, supply)
     try:
         result = Resolver(provider, BaseReporter()).resolve(wanting.needs_in(runtime), max_rounds=ROUNDS_MAX)
@@ -192,7 +189,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         return UnfitPackage(f"pip did not find {name}{bounds}: {said}", fix=fix, packages=[name])
 
     def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
-        """Return the error for the first package that cannot be resolved, which says who needs which version."""
+        """Return the error for the first package that cannot be resolved. It lists the conflicting requirements."""
         for _, need in causes:
             if name_of(need) in self._compiled_ones:
                 return self._compiled_ones[name_of(need)]

@@ -1,5 +1,4 @@
-"""Makes a wheel of a pure package that has only a source archive. It follows the metadata that setuptools left in the
-archive, and runs none of its code."""
+"""Makes a wheel from the source archive of a pure package, using its setuptools metadata without running its code."""
 
 from __future__ import annotations
 
@@ -29,10 +28,10 @@ _BUILD_STEP = re.compile(
 
 
 def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) -> Path | None:
-    """Download and unpack a source archive with uv, and return its folder, or None if that fails.
+    """Download and unpack a source archive with uv, and return its directory, or None if that fails.
 
     pip would run its setup.py. uv unpacks it to look for metadata, and may then fail because it must not build. The
-    user's settings for uv are ignored, because one that asks for the source of a package would allow a build.
+    user's settings for uv are ignored, because a setting that requests a package's source would allow a build.
     """
     command = [find_uv_bin(), "pip", "compile", "-", "--no-build", "--no-deps", "--no-config", "--no-python-downloads"]
     command.append(f"--python={sys.executable}")
@@ -45,10 +44,7 @@ def unpacked_source(name: str, address: str, scratch: Path, timeout_s: float) ->
 
 
 def as_wheel(source: Path, name: str, folder: Path) -> Path | None:
-    """Write a wheel of the unpacked `source` into the temporary `folder`, and return its path.
-
-    Returns None if only a build could tell what to install.
-    """
+    """Write a wheel of the unpacked `source` into `folder` and return its path, or None if it needs a real build."""
     try:
         members = _members(source)
         stem = f"{name.replace('-', '_')}-{Version(described(members['PKG-INFO'].decode()).version)}"
@@ -70,7 +66,7 @@ def _members(source: Path) -> dict[str, bytes]:
 
 
 def installed_files(members: dict[str, bytes], info: str, folder: Path) -> dict[str, bytes]:
-    """Return what to install of an archive. Raises ValueError or KeyError if only a build could tell."""
+    """Return the files to install from an archive. Raises ValueError or KeyError if the archive needs a real build."""
     recipe = b"\n".join(members.get(name, b"") for name in ("setup.py", "setup.cfg", "pyproject.toml"))
     if _BUILD_STEP.search(recipe) or any(path.endswith(_COMPILED) for path in members):
         raise ValueError("needs a build")
@@ -79,7 +75,7 @@ def installed_files(members: dict[str, bytes], info: str, folder: Path) -> dict[
     beside = _below(egg.removesuffix(posixpath.basename(egg)), members)
     tops = {one.partition("/")[0] for one in about["top_level.txt"].decode().split()}
     files = {path: content for path, content in beside.items() if _top(path) in tops}
-    # A backport would hide the standard library.
+    # Backports are refused too, because they would shadow the standard library.
     if not tops or tops != set(map(_top, files)) or tops & sys.stdlib_module_names or any(map(path_fault, files)):
         raise ValueError("its modules are not where the metadata says")
     for shared in about.get("namespace_packages.txt", b"").decode().split():
@@ -97,7 +93,7 @@ def _top(path: str) -> str:
 
 
 def _metadata(about: dict[str, bytes], folder: Path) -> bytes:
-    """Return the METADATA for the wheel: PKG-INFO, plus the needs that older archives have only in requires.txt."""
+    """Return the wheel's METADATA: PKG-INFO, plus the dependencies that older archives list only in requires.txt."""
     for name in ("PKG-INFO", "requires.txt"):
         (folder / name).write_bytes(about.get(name, b""))
     needs = [] if b"\nRequires-Dist:" in about["PKG-INFO"] else PathDistribution(folder).requires or []

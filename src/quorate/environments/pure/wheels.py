@@ -1,7 +1,7 @@
-"""Fetches pure wheels from the index that the user's pip is set up for.
+"""Fetches pure wheels from the index that the user's pip is configured for.
 
-pip fetches one wheel at a time, because it would resolve for this machine: it knows neither the platform of a runtime
-nor the packages in it. Its answers are cached, even failures, so a repeated resolution needs no pip and no network.
+pip fetches one wheel at a time, because it would resolve dependencies for this machine, and not for the runtime's
+platform and packages. Its results are cached, even failures, so a repeated resolution needs no pip and no network.
 """
 
 from __future__ import annotations
@@ -41,13 +41,13 @@ from quorate.model.runs.workspace import path_fault
 PIP_S = 300
 _LIST = ("index", "versions", "-vv", "--ignore-requires-python")
 COMPILED_S = 3600
-"""For so long, a package that was compiled is not asked for again."""
+"""How long a cached result that a package is compiled counts as up to date."""
 
 
 class NoWheel(msgspec.Struct):
     """The reason why pip fetched no wheel.
 
-    `said` is pip's last line of errors. `source` is the source archive's address, if no version has a wheel.
+    `said` is pip's last error line. `source` is the URL of the source archive, if no version has a wheel.
     """
 
     cause: Literal["compiled", "python", "absent", "unreachable"]
@@ -57,10 +57,9 @@ class NoWheel(msgspec.Struct):
 
 
 class Index:
-    """Fetches pure wheels with pip, and caches each answer.
+    """Fetches pure wheels with pip, and caches each result.
 
-    With `asks_again`, the failures of earlier runs are ignored. `has_old_no` says whether a cached failure was used
-    that may be out of date.
+    `asks_again` ignores cached failures. `has_old_no` is set once a possibly outdated cached failure has been used.
     """
 
     def __init__(self, *, asks_again: bool = False) -> None:
@@ -100,7 +99,7 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
     pure = ["--only-binary=:all:", "--platform=any", "--abi=none", f"--python-version={python}"]
     if re.search(r"[/\\]", name + bounds):
         return NoWheel("absent", "a version cannot be a path")
-    wanted = f"{name} ({bounds})" if bounds else name  # pip would build a file that is called like `name===1.zip`
+    wanted = f"{name} ({bounds})" if bounds else name  # pip would treat `name===1.zip` as a file and build it
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
         log = Path(partial, "pip.log")
@@ -153,9 +152,9 @@ def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
 
 
 def _only_source(name: str, version: str, listing: str) -> str:
-    """Return the address of the version's source archive, or an empty string if the package has any wheel.
+    """Return the URL of the version's source archive, or an empty string if the package has any wheel.
 
-    A package with wheels is compiled, or has a pure version that serves better.
+    A package with wheels is either compiled, or has a pure wheel in another version, which is preferable.
     """
     wheel = rf"(?i)/{re.sub('[-_.]', '[-_.]', name)}-\d[^/\s]*(?<!-py2-none-any)\.whl"
     link = re.search(rf"(?m)Found link (\S+?)(?: .*)?, version: {re.escape(version)}$", listing)
@@ -166,7 +165,7 @@ def _unpacked(name: str, address: str, folder: Path) -> Path | NoWheel:
     folder.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
         if not (source := unpacked_source(name, address, Path(partial), PIP_S)):
-            return NoWheel("compiled")  # not kept, as the next download may succeed
+            return NoWheel("compiled")  # not cached, as the next download may succeed
         wheel = as_wheel(source, name, Path(partial))
         return wheel.replace(folder / wheel.name) if wheel else _remembered(NoWheel("compiled"), folder)
 
@@ -211,7 +210,7 @@ def package_in(wheel: Path) -> Package:
 def _placed(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:
     """Return the files of a wheel by the paths from which Python imports them.
 
-    A job reads no .pth file, so the contents of the folders that one names are moved to the top level.
+    A job ignores .pth files, so the contents of the directories that they name are moved to the top level.
     """
     entries = {re.sub(r"^[^/]+\.data/(pure|plat)lib/", "", each.filename): each for each in archive.infolist()}
     entries = {

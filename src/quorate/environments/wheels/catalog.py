@@ -1,6 +1,5 @@
-"""Lists the files that the package indexes have of a package. uv tells only which wheels it would install on one
-Python, but the choice of that Python, source archives and nearest versions need the whole list. The lists are kept, so
-a second use needs no network."""
+"""Lists a package's files on the package indexes, and caches the lists. uv reports only the wheels that it would
+install on one Python, but choosing that Python, a source archive or the nearest version needs the whole list."""
 
 from __future__ import annotations
 
@@ -35,7 +34,7 @@ from quorate.files.user_cache import cache_folder
 SOURCE_SUFFIXES = (".tar.gz", ".zip", ".tar.bz2", ".tgz")
 PAGES_AT_ONCE = 8
 BEST_MATCH = "--index-strategy=unsafe-best-match"
-"""With this option the newest version on any index counts, as for pip. Otherwise the first index with the name does."""
+"""Makes uv use the newest version on any index, as pip does. By default uv uses the first index that has the name."""
 _FOR_JOBS = re.compile(r"(-any|manylinux\w*_x86_64|-linux_x86_64)\.whl$")
 _ANCHOR = re.compile(r"(?is)<a\s((?:[^>\"']|\"[^\"]*\"|'[^']*')*)>")
 _ATTRIBUTE = re.compile(r"""([\w-]+)(?:\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+)))?""")
@@ -44,8 +43,8 @@ _ATTRIBUTE = re.compile(r"""([\w-]+)(?:\s*=\s*(?:"([^"]*)"|'([^']*)'|([^\s>]+)))
 class IndexFile(msgspec.Struct, frozen=True, array_like=True):
     """One file that a package index lists.
 
-    An index may leave out any field but `name` and `address`. `yanked` is the reason why the file was withdrawn.
-    Providers are expected to find a file that `is_shared` on their own indexes.
+    An index may omit any field but `name` and `address`. `yanked` is the reason why the file was withdrawn. `is_shared`
+    means that providers are expected to find the file on their own indexes.
     """
 
     name: str
@@ -87,10 +86,7 @@ class Catalog:
         self.has_remembered = False
 
     def releases(self, name: str, bounds: str, index: str = "") -> list[Release]:
-        """Return the releases of a package within the bounds, the newest first.
-
-        If an `index` is given, only that one is asked. Raises WorldError.
-        """
+        """Return a package's releases within the bounds, newest first, only from `index` if set. Raises WorldError."""
         key = (name, bounds, index)
         if key not in self._releases:
             self._releases[key] = self._recall(*key) or self.list_again(*key)
@@ -108,12 +104,12 @@ class Catalog:
                 by_version.setdefault(version, []).extend([file] if is_useful else [])
         versions = sorted(SpecifierSet(bounds).filter(by_version), reverse=True)
         found = [Release(str(version), tuple(map(_with_local_hash, by_version[version]))) for version in versions]
-        if found and name not in self._doubtful:  # with a password, the list may be another
+        if found and name not in self._doubtful:  # not if an index returned 403 and may hide releases
             store_json(self.path_of(name, bounds, index), found)
         return found
 
     def has_failed(self, attempt: str) -> bool:
-        """Return whether a build or a search on conda-forge failed in an earlier run. A repeat would take seconds."""
+        """Return whether a build or a conda-forge search failed in an earlier run. Repeating it would take seconds."""
         is_kept = self.remembers and self.path_of("failed", attempt, "").exists()
         self.has_remembered |= is_kept
         return is_kept
@@ -134,12 +130,12 @@ class Catalog:
         return not self._is_private_source(source, ())
 
     def list_indexes(self) -> list[str]:
-        """Return the project's indexes in the order in which uv asks them."""
+        """Return the project's indexes in the order in which uv queries them."""
         sources = self._list_sources(self._options)
         return [address for kind in ("--extra-index-url", "--index-url") for each, address in sources if each == kind]
 
     def list_all_sources(self) -> list[str]:
-        """Return the project's pages of links, and then its indexes."""
+        """Return the project's --find-links locations, and then its indexes."""
         links = [address for kind, address in self._list_sources(self._options) if kind == "--find-links"]
         return [*links, *self.list_indexes()]
 
@@ -148,7 +144,7 @@ class Catalog:
         is_index = source in self.list_indexes()
         files = self._list_unless_forbidden(source, name) if is_index else self._list_page(source, False)
         if is_index and name in self._doubtful and not self.downloads().is_open(source):
-            files = self._list_index(source, name)  # a refusal that may hide the package is an error here
+            files = self._list_index(source, name)  # raises, because the 403 may hide the package
         by_version: dict[Version, list[IndexFile]] = {}
         for file in files:
             if version := _version_in(file.name, name):
@@ -156,8 +152,8 @@ class Catalog:
         return [Release(str(version), tuple(by_version[version])) for version in sorted(by_version, reverse=True)]
 
     def find_private(self, wheels: Mapping[str, tuple[FoundWheel, str]], mirrors: Sequence[str]) -> list[str]:
-        """Return the packages whose version a private index has. Each wheel comes with the only index that may serve
-        it, if there is one. The user has declared the `mirrors` public. Raises WorldError."""
+        """Return the packages whose chosen version is on a private index. Raises WorldError. Each wheel is paired with
+        the index to which it is bound, or "". `mirrors` are the indexes that the user has declared public."""
         if not wheels:
             return []
         asked = [(name, found.wheel.sha256, without_login(index)) for name, (found, index) in wheels.items()]
@@ -183,10 +179,7 @@ class Catalog:
         return self._downloads[index]
 
     def _is_private_source(self, address: str, mirrors: Sequence[str]) -> bool:
-        """Return whether the address is that of a private index.
-
-        A folder on this machine is not one. Its wheels are announced as local ones.
-        """
+        """Return whether the address is a private index. A local directory is not: its wheels are reported as local."""
         if not address.startswith(("http:", "https:")) or any(is_same_index(address, one) for one in mirrors):
             return False
         defaults = [one for kind, one in self._list_sources([]) if kind == "--index-url"]
@@ -198,18 +191,18 @@ class Catalog:
     def _may_have_served(self, kind: str, address: str, name: str, found: FoundWheel) -> bool:
         """Return whether the wheel may have come from this source, judging by the versions that it lists.
 
-        uv does not say which index it has used, and an index may keep its files on another host.
+        uv does not report which index it used, and an index may keep its files on another host.
         """
         try:
             files = self._list_page(address, False) if kind == "--find-links" else self._list_index(address, name)
-        except WorldError:  # some indexes refuse every name that they lack
+        except WorldError:  # some indexes deny access to every name that they lack
             if kind != "--find-links" and self._has_come_from_another(address, name, found):
                 return False
             return not found.address or urlsplit(found.address).netloc == urlsplit(without_login(address)).netloc
         return any(_version_in(file.name, name) == Version(found.wheel.version) for file in files)
 
     def _has_come_from_another(self, index: str, name: str, found: FoundWheel) -> bool:
-        """Return whether this index forbids the name, and another one lists the wheel or its source."""
+        """Return whether this index denies access to the name, and another one lists the wheel or its source."""
         skipped = (HTTPStatus.FORBIDDEN, *self.downloads().list_ignored_statuses(index))
         if self.downloads().ask_status(index, name) not in skipped:
             return False
@@ -233,7 +226,7 @@ class Catalog:
         return []
 
     def path_of(self, name: str, bounds: str, index: str) -> Path:
-        """Return where an answer is stored. Other settings of the indexes give another path."""
+        """Return the cache file for a query. The path also depends on the index settings."""
         key = hashlib.sha256(self._settings + f"{name} {bounds} {without_login(index)}".encode()).hexdigest()
         return cache_folder() / "locks" / f"releases-{key}.json"
 
@@ -266,9 +259,9 @@ class Catalog:
         return files + [file for address in links for file in self._list_page(address, False)]
 
     def _list_unless_forbidden(self, index: str, name: str) -> list[IndexFile]:
-        """List a package on one of the indexes, and skip a refusal where uv or pip would.
+        """List a package's files on an index, treating a denial of access as "not found" where uv or pip would.
 
-        `check_skipped_by_uv` judges a doubtful case.
+        If the denial may hide a private package, the name is marked as doubtful, and `check_skipped_by_uv` decides.
         """
         downloads = self.downloads()
         try:
@@ -304,7 +297,7 @@ class Catalog:
         return self._pages[address]
 
     def _read_page(self, address: str) -> Iterator[tuple[str, dict[str, Any]]]:
-        """Yield the address of the page, and each file as the JSON form of an index describes it."""
+        """Yield the page's base URL with each file that the page lists, in the format of the JSON index API."""
         if address.startswith("file:"):
             place = Path(unquote(urlsplit(address).path))
             page = place if place.is_file() else place / "index.html"

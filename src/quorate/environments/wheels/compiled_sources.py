@@ -1,4 +1,4 @@
-"""Builds a Python package that needs a compiler from its source archive. As for R, each machine builds it itself."""
+"""Builds a Python package that needs a compiler from its source archive. As with R, each machine does its own build."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class CompiledSource(NamedTuple):
 
 
 class SourceCompiler:
-    """Builds packages for the Python of a conda lock that has the tools for that."""
+    """Builds packages from source, with the Python and the build tools of a conda lock."""
 
     def __init__(self, uv: Uv, note: Callable[[str], None]) -> None:
         self._uv = uv
@@ -61,7 +61,7 @@ class SourceCompiler:
     def build(self, source: CompiledSource, conda: CondaLock, numpy: str) -> PackageBuild:
         """Build the package, or find its earlier build. Raises MissingPackage.
 
-        A compiled module needs the numpy that it was built with, so `numpy` has the job's bounds on that.
+        `numpy` is the job's version bound for numpy, because a compiled module needs the numpy that it was built with.
         """
         sha256, size_bytes = bytes.fromhex(hash_of(source.path)), source.path.stat().st_size
         archive = SourceArchive("pypi", source.name, source.version, source.file.name, "", sha256, size_bytes)
@@ -94,8 +94,8 @@ class SourceCompiler:
             await engine.close()
 
     def _lock_tools(self, source: CompiledSource, conda: CondaLock, numpy: str) -> tuple[Wheel, ...]:
-        """Return the wheels that the build needs. They are those of the release's day if they can be, because later
-        versions of setuptools and Cython refuse much old code."""
+        """Return the wheels that the build needs, in the versions of the package's release date if possible. Newer
+        versions of setuptools and Cython reject much old code."""
         usable = f"{USABLE_SINCE[minor_of(conda.python)]}T00:00:00Z"
         for as_of in dict.fromkeys((source.file.uploaded and max(source.file.uploaded, usable), "")):
             question = UvQuestion(
@@ -127,7 +127,7 @@ def _require_identity(source: SourceArchive, metadata: bytes) -> None:
 
 
 def _read_build_requirements(archive: Path) -> list[str]:
-    """Return what the source needs for a build. One with an address is left out, because a build has no network."""
+    """Return the archive's build requirements, except those with a URL, because a build has no network."""
     texts = {}
     with suppress(*_FAULTS):  # the build reports a damaged archive
         texts = {path: content.decode(errors="replace") for path, content in read_members(archive).items()}

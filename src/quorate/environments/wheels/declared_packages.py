@@ -39,7 +39,7 @@ _JOB = {
     "platform_machine": "x86_64",
 }
 _CONDA_BUILD = re.compile(r"file://.*[_-]\d{10,13}/work(/.*)?")
-"""`pip freeze` writes such addresses in an environment of conda."""
+"""Matches conda's build directories, which `pip freeze` writes in place of versions in a conda environment."""
 _parse_requirement = cache(Requirement)
 
 
@@ -52,10 +52,10 @@ class Hashes(NamedTuple):
 
 
 class Declarations:
-    """The declarations of a job, for any version of Python: the project's `files`, and the scripts with `blocks`.
+    """A job's declarations for any version of Python: the project's `files`, and the scripts with inline `blocks`.
 
-    Without a `folder`, nothing on this machine counts. With `nearest`, a line that cannot be read is only a warning.
-    The `unneeded` packages are not required although they are listed.
+    Without a `folder`, no local paths or passwords are used. With `nearest`, an invalid line only causes a warning. The
+    `unneeded` packages are not required although they are listed.
     """
 
     def __init__(
@@ -87,9 +87,9 @@ class Declarations:
         return self.for_python(root_python(), is_checked=False).options
 
     def for_python(self, python: str, *, is_checked: bool = True) -> DeclaredPackages:
-        """Return the declared packages for a full version of Python, on which markers depend.
+        """Return the declared packages for a full version of Python, which is needed to evaluate markers.
 
-        Raises a UserError for an invalid declaration and, if `is_checked`, for files that disagree.
+        Raises a UserError for an invalid declaration and, if `is_checked`, for files that contradict each other.
         """
         if python not in self._by_python:
             self._by_python[python] = DeclaredPackages(self, python)
@@ -103,8 +103,9 @@ class DeclaredPackages:
     """The packages that a job declares for one version of Python.
 
     `block` has the packages of the script blocks and of `--package`, and `required` those that the project always
-    installs. `bounds` hold for any package that is locked, and `places` has the file that limits each most. `addresses`
-    has the packages that come from no index, and `options` the lines that name indexes. `entries` are those of a lock.
+    installs. `bounds` has the version bounds of each package, and `places` the file with its pin or first bound.
+    `addresses` has the URL of each package that comes from no index, `options` the index options, and `entries` the
+    lock entries.
     """
 
     def __init__(self, declarations: Declarations, python: str) -> None:
@@ -112,7 +113,7 @@ class DeclaredPackages:
         self.project = declarations.files.project
         self.folder = declarations.folder
         self.is_closed = bool(declarations.blocks) and not declarations.files.folders
-        """Whether the blocks alone decide on versions, as for `uv run`."""
+        """Whether only the script blocks determine the versions, as with `uv run`."""
         self.block: list[str] = []
         self.required: list[str] = []
         self.bounds: dict[str, list[Requirement]] = {}
@@ -120,7 +121,7 @@ class DeclaredPackages:
         self.addresses: dict[str, str] = {}
         self.options: list[str] = []
         self.own_indexes: dict[str, str] = {}
-        """For each package that only one index may serve."""
+        """The index URL for each package that must come from one particular index."""
         self.overrides: list[str] = []
         self.entries: dict[str, LockEntry] = {}
         self.hashes: dict[str, Hashes] = {}
@@ -162,11 +163,11 @@ class DeclaredPackages:
         return bool(re.search("<|==|~=", self.limits(name)))
 
     def has_locked_needs(self, name: str) -> bool:
-        """Return whether a lock file says what the package needs, so that its metadata does not count."""
+        """Return whether a lock file lists the package's dependencies, which then override its metadata."""
         return name in self.entries and self.entries[name].needs is not None
 
     def pin(self, name: str) -> str:
-        """Return the one version that is allowed, if there is only one."""
+        """Return the exact version to which the package is pinned, or an empty string."""
         return max((_pin_in(need) for need in self.bounds.get(name, ())), default="", key=len)
 
     def set_pin(self, name: str, version: str) -> None:
@@ -180,11 +181,11 @@ class DeclaredPackages:
         return {extra for need in self.bounds.get(name, ()) for extra in need.extras}
 
     def index_of(self, name: str) -> str:
-        """Return the only index that may serve a package, if there is one."""
+        """Return the index from which the package must come, or an empty string."""
         return self.own_indexes.get(name) or (self.entries[name].index_address if name in self.entries else "")
 
     def with_locked_needs(self, roots: Iterable[str]) -> set[str]:
-        """Return the packages with all that they need according to the lock."""
+        """Return the `roots` and all their direct and indirect dependencies according to the lock."""
         due = [(name, extra) for name in roots for extra in ("", *map(normalised, self.extras_of(name)))]
         seen = set(due)
         for name, extra in due:
@@ -216,7 +217,7 @@ class DeclaredPackages:
             )
         self._index_names |= project.index_names
         for name in dict.fromkeys((*project.lines, *project.constraints)):
-            if name in (project.name, "quorate"):  # an extra such as `all` names the others, with their tools for tests
+            if name in (project.name, "quorate"):  # a project's extra such as `all` may list the project itself
                 continue
             lines = project.lines.get(name, ())
             is_wanted = [self._add_line(line, project.line_places[line]) for line in lines]
@@ -236,7 +237,7 @@ class DeclaredPackages:
         self.warnings += [f"{path.name} is not read in full: {reason}" for path, reason in project.faults]
 
     def _read_lock(self, lock: LockFile) -> None:
-        """Add the pins, origins and hashes of a lock. A further lock must agree with the first, and fills its gaps."""
+        """Add a lock's pins, origins and hashes. A second lock must agree with the first, and only adds to it."""
         self._index_names |= lock.indexes
         place = lock.path.name
         has_roots = bool(self.required or self.block or (self.project and self.project.name))
@@ -244,7 +245,7 @@ class DeclaredPackages:
         for name, entry in lock.entries_for(self.holds).items():
             if name in (own_name, "quorate") or entry.address == ".":
                 continue
-            if name in HEADLESS:  # the hashes are those of the edition with windows
+            if name in HEADLESS:  # the lock's hashes belong to the variant with a GUI
                 name = HEADLESS[name]
                 entry = entry._replace(name=name, text="")
             if entry.address:
@@ -262,7 +263,7 @@ class DeclaredPackages:
                 self.required.append(name)
 
     def require_agreement(self) -> None:
-        """Raises UnmetPin if a pin contradicts another line."""
+        """Raise UnmetPin if a pin contradicts another line."""
         for name, bounds in self.bounds.items():
             pairs = list(zip(bounds, self._bound_places[name], strict=True)) if len(bounds) > 1 else []
             for (pinned, pin_place), (other, place) in permutations(pairs, 2):
@@ -274,10 +275,7 @@ class DeclaredPackages:
                     raise UnmetPin(what, field="dependencies", fix=f"correct one of them{choose}")
 
     def _leave_out_other_systems(self) -> None:
-        """Drop the required packages that exist only for other systems, with a warning.
-
-        `pip freeze` writes no markers, so its list has packages that exist only on the author's system.
-        """
+        """Drop packages for other operating systems, with a warning. `pip freeze` lists them without markers."""
         if others := sorted({name for name in self.required if OF_OTHER_SYSTEMS.fullmatch(name)}):
             self.warnings.append(f"these packages exist only for other systems, and are left out: {', '.join(others)}")
         self.required = [name for name in dict.fromkeys(self.required) if name not in others]
