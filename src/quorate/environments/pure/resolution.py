@@ -51,8 +51,8 @@ def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dic
     provider = _Provider(runtime, supply)
     try:
         result = Resolver(provider, BaseReporter()).resolve(wanting.needs_in(runtime), max_rounds=ROUNDS_MAX)
-    except ResolutionImpossible as fault:
-        raise provider.refusal([(cause.parent or wanting, cause.requirement) for cause in fault.causes]) from None
+    except ResolutionImpossible as error:
+        raise provider.refusal([(cause.parent or wanting, cause.requirement) for cause in error.causes]) from None
     except ResolutionTooDeep:
         what = f"the search for compatible versions of the packages of {wanting} gave up after {ROUNDS_MAX:,} rounds"
         raise MissingPackage(what, field="dependencies", fix="specify a minimum version for each package") from None
@@ -122,7 +122,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         bounds = {str(bound) for need in needs for bound in need.specifier}
         tried = [each for each in seen.values() if all(allows(need, each.version) for need in needs)]
         yield from tried
-        while not tried or (not any(map(_is_exact, bounds)) and self._goes_back(tried)):
+        while not tried or (not any(map(_is_exact, bounds)) and self._may_try_older(tried)):
             others = sorted(bounds | {self._excluding(each) for each in tried})
             found = self._supply.wheels.newest(name, ",".join(others), python)
             if isinstance(found, NoWheel):
@@ -139,7 +139,7 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
     def _needs_compiled(self, package: Package) -> bool:
         return any(name_of(need) in self._compiled_ones for need in package.needs_in(self._runtime))
 
-    def _goes_back(self, tried: list[Package]) -> bool:
+    def _may_try_older(self, tried: list[Package]) -> bool:
         return len(tried) < (COMPILED_VERSIONS_MAX if self._needs_compiled(tried[-1]) else VERSIONS_MAX)
 
     def _excluding(self, package: Package) -> str:
@@ -161,17 +161,17 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
                     return True
         return False
 
-    def _without_wheel(self, name: str, needs: list[Requirement], no: NoWheel) -> list[Package]:
+    def _without_wheel(self, name: str, needs: list[Requirement], failure: NoWheel) -> list[Package]:
         copy = self._supply.installed(name)
         if copy and all(allows(need, copy.version) for need in needs):
             return [copy] if copy.pythons.contains(self._runtime.runtime.version) else []
-        made = self._supply.wheels.from_source(name, no.source) if no.source else no
+        made = self._supply.wheels.from_source(name, failure.source) if failure.source else failure
         if isinstance(made, Package) and made.name == name and made.pythons.contains(self._runtime.runtime.version):
             return [made]
-        if no.cause == "compiled":
+        if failure.cause == "compiled":
             self._compiled_ones.setdefault(name, self._compiled(name, COMPILED_FIX))
-        self._lacking[name] = no
-        if no.cause == "unreachable":
+        self._lacking[name] = failure
+        if failure.cause == "unreachable":
             raise self._not_found(name, needs)
         return []
 
@@ -185,8 +185,8 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
     def _not_found(self, name: str, needs: Iterable[Requirement]) -> MissingPackage:
         bounds = ",".join(sorted({str(bound) for need in needs for bound in need.specifier}))
         fix = "check its name and version, and that pip reaches its index"
-        said = self._lacking[name].said
-        return UnfitPackage(f"pip did not find {name}{bounds}: {said}", fix=fix, packages=[name])
+        detail = self._lacking[name].said
+        return UnfitPackage(f"pip did not find {name}{bounds}: {detail}", fix=fix, packages=[name])
 
     def refusal(self, causes: list[tuple[Package, Requirement]]) -> MissingPackage:
         """Return the error for the first package that cannot be resolved. It lists the conflicting requirements."""
@@ -196,8 +196,8 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
         name = name_of(causes[0][1])
         causes = [(user, need) for user, need in causes if name_of(need) == name]
         newest = {user.name: f"{user} needs {name}{need.specifier}" for user, need in reversed(causes)}
-        wishes = [f"{user} needs {name}{need.specifier}" for user, need in causes if not user.version]
-        wishes = list(dict.fromkeys([*wishes, *reversed(newest.values())]))
+        reasons = [f"{user} needs {name}{need.specifier}" for user, need in causes if not user.version]
+        reasons = list(dict.fromkeys([*reasons, *reversed(newest.values())]))
         if name in self._runtime.packages:
             version = self._runtime.packages[name]
             user, need = next((cause for cause in causes if not allows(cause[1], version)), causes[0])
@@ -207,17 +207,17 @@ class _Provider(AbstractProvider[Requirement, Package, _Key]):
             )
             what = f"{what}, but the runtime {self._runtime.name} has {version}"
             return UnfitPackage(what, fix=fix, packages=[name, user.name])
-        wishes += [f"the project allows {name}{bound.specifier}" for bound in self._bounds(name) if bound.specifier]
+        reasons += [f"the project allows {name}{bound.specifier}" for bound in self._bounds(name) if bound.specifier]
         if name in self._fixed:
-            wishes.append(f"{self._fixed[name]} is chosen already")
+            reasons.append(f"{self._fixed[name]} is chosen already")
         users = [user.name for user, _ in causes]
-        no = self._lacking.get(name)
-        if no and no.cause == "python":
-            what = f"{wishes[0]}, which does not run on the runtime {self._runtime.title}"
+        failure = self._lacking.get(name)
+        if failure and failure.cause == "python":
+            what = f"{reasons[0]}, which does not run on the runtime {self._runtime.title}"
             return UnfitPackage(what, fix="allow another version of it", packages=[*users[:1], name])
-        if no and len(wishes) == 1:
+        if failure and len(reasons) == 1:
             return self._not_found(name, [need for _, need in causes])
-        what = f"no version of {name} fits: {', and '.join(wishes)}"
+        what = f"no version of {name} fits: {', and '.join(reasons)}"
         return UnfitPackage(what, fix="allow more versions of one of them", packages=[name, *users])
 
 

@@ -68,7 +68,7 @@ class Index:
         self.has_old_no = False
 
     def newest(self, name: str, bounds: str, python: str) -> Package | NoWheel:
-        return self._answer(name, f"{bounds} {python}", lambda folder: _fetched(name, bounds, python, folder))
+        return self._answer(name, f"{bounds} {python}", lambda folder: _fetch_wheel(name, bounds, python, folder))
 
     def from_source(self, name: str, address: str) -> Package | NoWheel:
         return self._answer(name, f" @ {address}", lambda folder: _unpacked(name, address, folder))
@@ -78,8 +78,8 @@ class Index:
         if folder not in self._answers:
             try:
                 answer = self._kept(folder) or fetch(folder)
-            except (OSError, subprocess.TimeoutExpired) as fault:
-                what = f"{name} could not be fetched: {fault}"
+            except (OSError, subprocess.TimeoutExpired) as error:
+                what = f"{name} could not be fetched: {error}"
                 raise WorldError(what, field="dependencies", fix="try again") from None
             self._answers[folder] = package_in(answer) if isinstance(answer, Path) else answer
         return self._answers[folder]
@@ -95,7 +95,7 @@ class Index:
         return no
 
 
-def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWheel:
+def _fetch_wheel(name: str, bounds: str, python: str, folder: Path) -> Path | NoWheel:
     pure = ["--only-binary=:all:", "--platform=any", "--abi=none", f"--python-version={python}"]
     if re.search(r"[/\\]", name + bounds):
         return NoWheel("absent", "a version cannot be a path")
@@ -104,9 +104,9 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
     with tempfile.TemporaryDirectory(dir=folder.parent) as partial:
         log = Path(partial, "pip.log")
         done = run_pip("download", "--no-deps", *pure, "--dest", partial, f"--log={log}", wanted, timeout_s=PIP_S)
-        said = log.read_text(errors="replace") if log.exists() else ""
-        if "Could not fetch URL" in said and not (done.returncode and "Retrying (" in done.stderr):
-            _check_skipped_indexes(name, said, has_wheel=not done.returncode)
+        log_text = log.read_text(errors="replace") if log.exists() else ""
+        if "Could not fetch URL" in log_text and not (done.returncode and "Retrying (" in done.stderr):
+            _check_skipped_indexes(name, log_text, has_wheel=not done.returncode)
         for wheel in () if done.returncode else Path(partial).glob("*.whl"):
             return wheel.replace(folder / wheel.name)
     no = NoWheel("absent", done.stderr.strip().rpartition("\n")[2].removeprefix("ERROR: ")[:160])
@@ -118,7 +118,7 @@ def _fetched(name: str, bounds: str, python: str, folder: Path) -> Path | NoWhee
         version = next(iter(SpecifierSet(bounds).filter(listed[1].split(", "))), "")
         no.cause = "compiled" if version else "absent"
         no.source = _only_source(name, version, listed.string)
-    return _remembered(no, folder)
+    return _cache_failure(no, folder)
 
 
 def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
@@ -167,10 +167,10 @@ def _unpacked(name: str, address: str, folder: Path) -> Path | NoWheel:
         if not (source := unpacked_source(name, address, Path(partial), PIP_S)):
             return NoWheel("compiled")  # not cached, as the next download may succeed
         wheel = as_wheel(source, name, Path(partial))
-        return wheel.replace(folder / wheel.name) if wheel else _remembered(NoWheel("compiled"), folder)
+        return wheel.replace(folder / wheel.name) if wheel else _cache_failure(NoWheel("compiled"), folder)
 
 
-def _remembered(no: NoWheel, folder: Path) -> NoWheel:
+def _cache_failure(no: NoWheel, folder: Path) -> NoWheel:
     (folder / "no.json").write_bytes(msgspec.json.encode(no))
     return no
 
@@ -180,15 +180,15 @@ def _opened(wheel: Path) -> Iterator[zipfile.ZipFile]:
     try:
         with zipfile.ZipFile(wheel) as archive:
             yield archive
-    except (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error) as fault:
+    except (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error) as error:
         raise MissingPackage(
-            f"the package file {wheel.name} is damaged: {fault}", field="dependencies", fix=f"remove {wheel}"
+            f"the package file {wheel.name} is damaged: {error}", field="dependencies", fix=f"remove {wheel}"
         ) from None
 
 
 def package_in(wheel: Path) -> Package:
     with _opened(wheel) as archive:
-        entries = _placed(archive)
+        entries = _list_entries(archive)
         (about,) = (entry for path, entry in entries.items() if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
         package = described(archive.open(about).read(2**20).decode(errors="replace").replace("\r\n", "\n"))
     for path in entries:
@@ -196,8 +196,8 @@ def package_in(wheel: Path) -> Package:
             raise CompiledPackage(
                 f"{path[:80]!r} in {wheel.name} is compiled", fix=COMPILED_FIX, packages=[package.name]
             )
-        if fault := path_fault(f"packages/{path}"):
-            raise MissingPackage(f"{path[:80]!r} in {wheel.name} {fault}", field="dependencies", fix=COMPILED_FIX)
+        if problem := path_fault(f"packages/{path}"):
+            raise MissingPackage(f"{path[:80]!r} in {wheel.name} {problem}", field="dependencies", fix=COMPILED_FIX)
 
     def read() -> dict[str, bytes]:
         with _opened(wheel) as archive:
@@ -207,7 +207,7 @@ def package_in(wheel: Path) -> Package:
     return replace(package, sizes=sizes, read=read, sha256=hashlib.sha256(wheel.read_bytes()).hexdigest())
 
 
-def _placed(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:
+def _list_entries(archive: zipfile.ZipFile) -> dict[str, zipfile.ZipInfo]:
     """Return the files of a wheel by the paths from which Python imports them.
 
     A job ignores .pth files, so the contents of the directories that they name are moved to the top level.

@@ -89,11 +89,11 @@ class Catalog:
         """Return a package's releases within the bounds, newest first, only from `index` if set. Raises WorldError."""
         key = (name, bounds, index)
         if key not in self._releases:
-            self._releases[key] = self._recall(*key) or self.list_again(*key)
+            self._releases[key] = self._load_cached(*key) or self.list_again(*key)
         return self._releases[key]
 
     def is_known(self, name: str, bounds: str, index: str = "") -> bool:
-        return (name, bounds, index) in self._releases or bool(self._recall(name, bounds, index))
+        return (name, bounds, index) in self._releases or bool(self._load_cached(name, bounds, index))
 
     def list_again(self, name: str, bounds: str, index: str = "") -> list[Release]:
         by_version: dict[Version, list[IndexFile]] = {}
@@ -216,7 +216,7 @@ class Catalog:
             return any(file.sha256 in ("", wheel.sha256.hex()) for file in namesakes)
         return any(file.is_source for file in files) and (name not in self._doubtful or self.downloads().is_open(index))
 
-    def _recall(self, name: str, bounds: str, index: str) -> list[Release]:
+    def _load_cached(self, name: str, bounds: str, index: str) -> list[Release]:
         with suppress(OSError, msgspec.MsgspecError):
             if self.remembers:
                 found = msgspec.json.decode(self.path_of(name, bounds, index).read_bytes(), type=list[Release])
@@ -292,8 +292,8 @@ class Catalog:
             try:
                 self._pages[address] = [_file_of(table, base, is_shared) for base, table in self._read_page(address)]
             except (ValueError, LookupError, TypeError, AttributeError, OSError):
-                what = f"the list of files at {hide_logins(address)[:120]} cannot be read"
-                raise WorldError(what, field="dependencies", fix=INDEX_FIX) from None
+                message = f"the list of files at {hide_logins(address)[:120]} cannot be read"
+                raise WorldError(message, field="dependencies", fix=INDEX_FIX) from None
         return self._pages[address]
 
     def _read_page(self, address: str) -> Iterator[tuple[str, dict[str, Any]]]:

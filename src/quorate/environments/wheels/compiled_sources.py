@@ -37,7 +37,7 @@ from quorate.model.locks.source_lock import PackageBuild, SourceArchive, select_
 from quorate.model.locks.wheel_lock import Wheel
 from quorate.model.units import MIB
 
-_FAULTS = (OSError, EOFError, RuntimeError, ValueError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
+_ARCHIVE_ERRORS = (OSError, EOFError, RuntimeError, ValueError, tarfile.TarError, zipfile.BadZipFile, zlib.error)
 _METADATA = re.compile(r"lib/python[\d.]+/site-packages/[^/]+\.dist-info/METADATA")
 
 
@@ -73,14 +73,14 @@ class SourceCompiler:
 
     def read_needs(self, build: PackageBuild) -> tuple[str, ...]:
         """Return the requirements in the metadata of a package that was built."""
-        with suppress(*_FAULTS), tarfile.open(self._store.files.path(build.sha256), "r|bz2") as archive:
+        with suppress(*_ARCHIVE_ERRORS), tarfile.open(self._store.files.path(build.sha256), "r|bz2") as archive:
             for member in archive:
                 if _METADATA.fullmatch(member.name) and (file := archive.extractfile(member)):
                     metadata = file.read(MIB)
                     _require_identity(build.source, metadata)
                     return list_needs(metadata)
-        said = f"the build of {build.source.package} {build.source.version} has not listed its dependencies"
-        raise MissingPackage(said, fix="pin another version of it")
+        message = f"the build of {build.source.package} {build.source.version} has not listed its dependencies"
+        raise MissingPackage(message, fix="pin another version of it")
 
     async def _run(self, recipe: BuildRecipe, path: Path) -> CondaPackage:
         if not has_failed(recipe):
@@ -114,22 +114,22 @@ class SourceCompiler:
                 return tuple(found[0].wheel for _, found in sorted(answer.packages.items()))
         refusal = Refusal(answer.refusal)
         lacking = next(iter((*refusal.without_wheel, *refusal.absent)), "its tools")
-        said = f"{source.name} {source.version} could not be built: the index has no wheel of {lacking} that fits"
-        raise MissingPackage(said, fix="pin another version of it")
+        message = f"{source.name} {source.version} could not be built: the index has no wheel of {lacking} that fits"
+        raise MissingPackage(message, fix="pin another version of it")
 
 
 def _require_identity(source: SourceArchive, metadata: bytes) -> None:
     fields = BytesHeaderParser().parsebytes(metadata)
     name, version = normalised(str(fields["Name"])), str(fields["Version"])
     if name != source.package or canonicalize_version(version) != canonicalize_version(source.version):
-        said = f"the source of {source.package} {source.version} is that of {f'{name} {version}'[:80]!a}"
-        raise MissingPackage(said, fix="pin another version of it")
+        message = f"the source of {source.package} {source.version} is that of {f'{name} {version}'[:80]!a}"
+        raise MissingPackage(message, fix="pin another version of it")
 
 
 def _read_build_requirements(archive: Path) -> list[str]:
     """Return the archive's build requirements, except those with a URL, because a build has no network."""
     texts = {}
-    with suppress(*_FAULTS):  # the build reports a damaged archive
+    with suppress(*_ARCHIVE_ERRORS):  # the build reports a damaged archive
         texts = {path: content.decode(errors="replace") for path, content in read_members(archive).items()}
     lines = []
     for line in OwnPackage(Path(), texts.get(SETUP, ""), texts.get("pyproject.toml", "")).build_requirements:

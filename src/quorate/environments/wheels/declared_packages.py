@@ -186,14 +186,14 @@ class DeclaredPackages:
 
     def with_locked_needs(self, roots: Iterable[str]) -> set[str]:
         """Return the `roots` and all their direct and indirect dependencies according to the lock."""
-        due = [(name, extra) for name in roots for extra in ("", *map(normalised, self.extras_of(name)))]
-        seen = set(due)
-        for name, extra in due:
+        queue = [(name, extra) for name in roots for extra in ("", *map(normalised, self.extras_of(name)))]
+        seen = set(queue)
+        for name, extra in queue:
             for need in (self.entries[name].needs or ()) if name in self.entries else ():
                 other = HEADLESS.get(need.name, need.name)
                 if need.extra == extra and other in self.entries and self.holds(need.marker, [extra]):
                     new = {(other, each) for each in ("", *need.extras)} - seen
-                    due += sorted(new)
+                    queue += sorted(new)
                     seen |= new
         return {name for name, _ in seen}
 
@@ -334,9 +334,9 @@ class DeclaredPackages:
                 raise UnmetPin(what, field=place, fix=Fix("write it with `pip list --format=freeze`, or add ", NEAREST))
             self.warnings.append(f"{place}: lines that list conda's build directories limit no version")
             need = Requirement(need.name)
-        if counts := self.holds(need.marker):
+        if is_applicable := self.holds(need.marker):
             self._add(need, place)
-        return counts
+        return is_applicable
 
     def _add(self, need: Requirement, place: str) -> str:
         name = HEADLESS.get(name_of(need), name_of(need))
