@@ -1,4 +1,4 @@
-"""Reads whom a reader names with `--signer`: one key, or a file of public SSH keys or allowed signers."""
+"""Parses the value of `--signer`: one key, or a file of public SSH keys or of OpenSSH's allowed signers."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ FILE_BYTES_MAX = MIB
 _FINGERPRINT = re.compile(r"SHA256:[A-Za-z0-9+/]{43}")
 _WORD = r'(?:[^\s"]|"[^"]*")+'
 _LINE = re.compile(rf"(?:({_WORD})\s+(?:({_WORD})\s+)??)??((?:ssh|ecdsa|sk)-\S+)\s+(AAAA\S+)(?:\s.*)?")
-"""Optional principals, optional options, the type of the key, the key, and a comment."""
+"""Matches a line of a key file: optional principals, optional options, the key type, the key, and a comment."""
 
 
 class TrustedKeys(NamedTuple):
-    """Keys of which one must confirm a bundle. `label` is what the reader typed.
+    """A set of keys, one of which must have signed the bundle. `label` is the value of `--signer`.
 
-    `names` has what the reader's file calls each key, by its id. `excluded` says why its other keys do not count.
+    `names` maps a key's id to its name in the key file. `excluded` maps each other key to why it does not count.
     """
 
     label: str
@@ -36,7 +36,7 @@ class TrustedKeys(NamedTuple):
 
 
 def read_trusted_keys(text: str) -> TrustedKeys:
-    """Return the keys that one `--signer` names. Raises a UserError."""
+    """Return the keys that one `--signer` value names. Raises a UserError."""
     if _FINGERPRINT.fullmatch(key := text.strip()):
         return TrustedKeys(key, {key: ""})
     if key.startswith("did:"):
@@ -60,7 +60,7 @@ def parse_key_file(text: str, label: str, now: datetime) -> TrustedKeys:
         try:
             principals, options, fingerprint = _parse_line(line)
             obstacles = [said for option in options if (said := _find_obstacle(option, now))]
-        except (ValueError, OverflowError):  # the line is not quoted, because it may be part of a private key
+        except (ValueError, OverflowError):  # The error omits the line, which may be part of a private key.
             raise InvalidField(f"line {number} of {label} is not a public SSH key", field="signer", fix=fix) from None
         if obstacles:
             excluded[fingerprint] = f"line {number} {obstacles[0]}"
@@ -78,16 +78,16 @@ def _parse_line(line: str) -> tuple[str, list[str], str]:
     key = base64.b64decode(encoded, validate=True)
     if base64.b64encode(key).decode() != encoded:
         raise ValueError
-    is_certificate = "-cert-" in kind  # it has other fields than strings, and it never matches a signer
+    is_certificate = "-cert-" in kind  # Not all of a certificate's fields are strings. It never matches a signer.
     if re.search("^[@!]|=|^cert-authority$", principals) or not (
         is_certificate or split_fields(key)[0] == kind.encode()
     ):
-        raise ValueError  # such as `@revoked`, or options without principals
+        raise ValueError  # For example `@revoked`, or options without principals.
     return principals.strip('"'), re.findall(r'(?:[^,"]|"[^"]*")+', options), fingerprint_of(key)
 
 
 def _find_obstacle(option: str, now: datetime) -> str:
-    """Return why an option keeps its key from confirming a bundle, or an empty text. Raises ValueError."""
+    """Return why an option excludes its key from confirming a bundle, or an empty string. Raises ValueError."""
     name, _, value = option.replace('"', "").partition("=")
     if (name := name.lower()) == "namespaces":
         patterns = value.replace("[", "[[]").split(",")
@@ -99,5 +99,5 @@ def _find_obstacle(option: str, now: datetime) -> str:
     if not (found := re.fullmatch(r"([0-9]{8})([0-9]{4}|[0-9]{6})?(Z?)", value.upper())):
         raise ValueError
     moment = datetime.fromisoformat(f"{found[1]}T{found[2] or '00'}{found[3]}").astimezone(UTC)
-    # The time of a signature is only its signer's claim, so a thief could backdate it.
+    # Compare with the current time. The signer chooses a signature's time, so a key thief could backdate it.
     return "" if (now >= moment if name == "valid-after" else now <= moment) else f"has {name}={value}"

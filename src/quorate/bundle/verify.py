@@ -59,17 +59,17 @@ SUBSTITUTES = {
     "QUORATE_RENDER_TO": "any document was rendered to {} in place of the formats that it asks for",
     "QUORATE_R_STARTUP": "before the script, R ran any .Rprofile, _output.yml or _site.yml among the code",
 }
-"""What readers are told about the variables that change what runs. `{}` stands for the value."""
+"""The notice that the report shows for each variable that changes what runs. `{}` stands for the value."""
 SEPARATE_STEPS_INPUT = InputFile(SEPARATE_STEPS_FILE, sha256_of(), 0)
-"""It is a setting, so no list shows it. A file of that name with any content is code."""
+"""An empty file that acts as a setting, so the report omits it. A non-empty file of that name counts as code."""
 
 
 class ReaderTrust(NamedTuple):
-    """Whom the reader trusts.
+    """The signers and the network that the reader trusts, and the reader's other requirements for a bundle.
 
-    Each of the `signers` (a key or a key file) must confirm the bundle. Receipts of `network` count, and there must
-    be one if `needs_network` is true. `review_receipt` may replace the report on a receipt, for example to reject it.
-    The bundle must have this `id`, if there is one, and each file in `has` among its results.
+    Each of the `signers` (a key or a key file) must confirm the bundle. Receipts of `network` count, and there must be
+    one if `needs_network` is true. `review_receipt` may replace the report on a receipt, for example to reject it. The
+    bundle must have this `id`, if there is one, and each file in `has` among its results.
     """
 
     signers: Sequence[str] = ()
@@ -92,8 +92,10 @@ class Package(msgspec.Struct, frozen=True):
 
 
 class LargeFileCheck(msgspec.Struct, frozen=True):
-    """A file that belongs beside the bundle, at `place`. `name` is `in/PATH` or `out/PATH`. If it `is_checked`, it is
-    there and has its digest. If it `is_untied`, a receipt of the bundle could not be compared with its content."""
+    """The status of a large file that belongs beside the bundle, at `place`. `name` is `in/PATH` or `out/PATH`.
+
+    `is_checked`: it is present and matches its digest. `is_untied`: it could not be compared with a receipt.
+    """
 
     name: str
     size_bytes: int
@@ -182,7 +184,6 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
         return self.outcome == "valid"
 
     def to_dict(self) -> dict[str, Any]:
-        """Return the report as JSON-compatible dictionaries and tuples."""
         plain: dict[str, Any] = msgspec.to_builtins(self)
         return plain
 
@@ -210,7 +211,7 @@ def verify_found(found: FoundBundle, trust: ReaderTrust) -> BundleCheck:
     if not found.inner:
         return report
     line = printable(f"{report.line}; only the bundle {found.inner[-200:]!r} inside was checked")
-    folder = locate_large_folder(Path(found.inner))  # that of `found.path` may be a temporary one
+    folder = locate_large_folder(Path(found.inner))  # `found.path` may be in a temporary directory.
     large_files = tuple(replace(one, place=str(folder / Path(one.place).name)) for one in report.large_files)
     return replace(report, line=line, inner=found.inner, large_files=large_files)
 
@@ -233,7 +234,7 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
     signers = tuple(sorted((check_signature(bundle, name) for name in bundle.signatures), key=_signer_order))
     names = {did: name for keys in required for did, name in keys.names.items() if name}
     signers = tuple(replace(signer, name=names.get(signer.did, "")) for signer in signers)
-    # Of several receipts of one job, a settled one counts.
+    # If a job has several receipts, prefer a settled one.
     checked = sorted(_check_receipts(bundle, trust), key=lambda report: report.settled)
     receipts = tuple({report.job: report for report in checked}.values())
     outcome, reason = _decide_outcome(signers, receipts, trust, required)
@@ -298,14 +299,14 @@ def require_publishable(recipe: Recipe) -> None:
 
 
 def _check_placeholders(bundle: Bundle, paths: set[str]) -> tuple[InputFile, ...]:
-    """Return the inputs that the report calls placeholders. Raises BadBundle if one may have any content.
+    """Return the inputs that the author lists as placeholders. Raises BadBundle if one is withheld or not all zeros.
 
-    They are listed neither as code nor as data, so an author could otherwise hide a file among them.
+    Placeholders are listed neither as code nor as data, so an author could otherwise hide a file among them.
     """
     placeholders = tuple(file for file in bundle.recipe.inputs if file.path in paths)
     for file in placeholders:
         name = INPUTS + file.path
-        if file.beside:  # an absent one is reported as not checked
+        if file.beside:  # An absent large file is reported as not checked.
             blocks = bundle.large_copies[name].read_blocks() if name in bundle.large_copies else iter(())
         else:
             blocks = bundle.blocks(name)
@@ -322,10 +323,7 @@ def _find_copies(bundle: Bundle, inputs: Sequence[InputFile]) -> tuple[CopiedOut
 
 
 def _check_large_files(bundle: Bundle) -> tuple[LargeFileCheck, ...]:
-    """Return for each large file of a bundle whether it is present, and could be compared with the receipts.
-
-    Raises BadBundle if one is present and has other content.
-    """
+    """Return the status of each large file. Raises BadBundle if one is present but does not match its digest."""
     if not bundle.large_files:
         return ()
     untied = {INPUTS + path for name in bundle.receipts for path in list_untied_inputs(bundle, name)}
@@ -345,7 +343,7 @@ def _list_members(bundle: Bundle, wheel: str) -> list[str]:
     """Return the paths in a wheel that the bundle contains. Raises BadBundle if it is not a valid zip."""
 
     def refuse(fault: str, name: str, limit: str) -> BadBundle:
-        """Return the error for a damaged wheel. `fault` and `limit` say what is wrong with its entry `name`."""
+        """Return the error for a damaged wheel. `problem` and `limit` describe what is wrong with its entry `name`."""
         return BadBundle(
             printable(f"the file is not a valid wheel: {name[-200:] or 'it'} {fault}"), field=wheel, limit=limit
         )
@@ -368,15 +366,13 @@ def describe_steps(recipe: Recipe) -> tuple[str, ...]:
 
 
 def _build_command(step: RecipeStep) -> list[str]:
-    """Return the command line of a step, for display."""
     program = {"make": ["make"], "module": ["-m", step.module]}.get(step.kind, [name_of(step.path)])
-    # The name of a file without a suffix does not say what runs it.
+    # Show the interpreter if the file has no suffix that implies it.
     interpreter = [] if "." in step.path.rpartition("/")[2] else _INTERPRETERS.get(step.kind, [])
     return [*interpreter, *program, *step.arguments]
 
 
 def _describe_runtime(recipe: Recipe) -> str:
-    """Return the name of the recipe's runtime, for display."""
     if isinstance(recipe.runtime, NativeRuntime):
         return f"native, {recipe.runtime.edition}"
     return f"{find_runtime(recipe.runtime).title} in WebAssembly"
@@ -429,7 +425,7 @@ def _check_receipts(bundle: Bundle, trust: ReaderTrust) -> list[ReceiptCheck]:
 
 
 def _require_signer(keys: TrustedKeys, signers: Sequence[Signer]) -> Signer:
-    """Return the first signer with one of these keys. Raises BadBundle if there is none, or if one dissents."""
+    """Return the first signer with one of these keys. Raises BadBundle if there is none, or one got another result."""
     own = [signer for signer in signers if signer.did in keys.names]
     if other := next((signer for signer in own if not signer.agrees), None):
         said = f"the required signer {other.did} has run the recipe and got another result than the bundle records"
@@ -443,7 +439,7 @@ def _require_signer(keys: TrustedKeys, signers: Sequence[Signer]) -> Signer:
 
 
 def _describe_witnesses(signers: Sequence[Signer]) -> str:
-    """Return a phrase for the signers that the reader has named, which tells an author from someone who reran."""
+    """Return a phrase for the signers that the reader named, which says whether each made, reran or exported it."""
     roles = [f"{signer.name or ('one' if signers[1:] else 'who')} {_ROLES[signer.action]}" for signer in signers]
     return f"the {'signers' if signers[1:] else 'signer'} that you named ({', '.join(roles)})"
 

@@ -1,7 +1,8 @@
-"""Takes the starter out of a job in WebAssembly, and puts it back.
+"""Removes the starter from a WebAssembly job for storage in a bundle, and rebuilds it for a rerun.
 
-Such a job carries its starter, which runs before the script. A bundle has only the id of a known starter and its
-settings. The settings become part of the starter's code, so nothing but a plain literal of known values is accepted.
+The starter is Quorate's startup script, which launches the user's script. A job includes it, but a bundle stores only
+the id of a released starter and its settings. The settings become part of the starter's code, so only a plain literal
+of known values is accepted.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ SETTINGS_LENGTH_MAX = 8 * MIB
 SETTINGS_VALUES_MAX = 100_000
 SETTINGS_DEPTH_MAX = 5
 _END = "'sources': {}, 'patterns': []}}"
-"""How the settings of each starter end."""
+"""The end of every starter's settings. `{}` stands for the embedded source code, or for None in a bundle."""
 _TOKEN = re.compile(
     r"""(?P<value>None|-?[0-9]{1,100}"""
     r"""|'(?:[^'\\]++|\\[\\'nrtxuU])*+'|"(?:[^"\\]++|\\[\\nrtxuU])*+\""""
@@ -35,9 +36,8 @@ _Check: TypeAlias = Callable[[Any], bool]
 
 
 def split_starter(starter: bytes) -> tuple[str, str]:
-    """Split the starter, the script that runs before a WebAssembly job's own, into what a bundle stores of it.
+    """Return the id of a job's starter, and its settings as a Python literal without the embedded source code.
 
-    Returns the id of the released starter, and its settings as a Python literal without the embedded source code.
     Raises OtherVersion if this release does not know the starter.
     """
     text = starter.decode("latin-1")
@@ -108,7 +108,7 @@ def _find_starter(runtime: WasmRuntime) -> KnownStarter:
 
 
 def _build_settings_error(fault: str) -> BadBundle:
-    """Return the error for invalid settings of a bundle's startup script. `fault` ends the message."""
+    """Return the error for invalid settings of a bundle's startup script. `problem` ends the message."""
     return BadBundle(f"the settings of the starter {fault}", field=RECIPE)
 
 
@@ -160,12 +160,10 @@ def _require_runnable_main(main: object) -> None:
 
 
 def _is_none(value: object) -> bool:
-    """Return whether the value is None."""
     return value is None
 
 
 def _is_text(value: object) -> bool:
-    """Return whether the value is exactly a `str`."""
     return type(value) is str
 
 
@@ -183,7 +181,6 @@ def _tuple_of(*checks: _Check) -> _Check:
     """Return the check for a tuple that has one item for each of the `checks`."""
 
     def is_valid(value: object) -> bool:
-        """Return whether the value is a tuple with one item for each check, which that item passes."""
         if type(value) is not tuple or len(value) != len(checks):
             return False
         return all(check(item) for check, item in zip(checks, value, strict=True))
@@ -200,7 +197,6 @@ def _some_of(checks: dict[str, _Check]) -> _Check:
     """Return a predicate for a dictionary with only keys of `checks`, in order, and values that pass them."""
 
     def is_valid(value: object) -> bool:
-        """Return whether the value is a dictionary with only allowed keys, in order, whose values pass their checks."""
         if type(value) is not dict or list(value) != [name for name in checks if name in value]:
             return False
         return all(checks[name](item) for name, item in value.items())
@@ -230,7 +226,7 @@ _PARTS: dict[str, _Check] = {
     "project": _tuple_of(_is_text_list, _is_text_list),
     "lookups": _is_none,
 }
-"""The parts of the starter, in the order in which they begin."""
+"""The validator for the settings of each part of the starter, in the order in which the parts are started."""
 
 
 def _list_checks(known: KnownStarter) -> dict[str, _Check]:

@@ -23,7 +23,7 @@ from quorate.files.zip_archives import ZipEntry, write_zip
 
 _MODE = 0o644
 _FIRST = (layout.RECIPE, layout.OUTCOME)
-"""These come first, so that even a zip that was cut off is recognised as a bundle."""
+"""These files come first in the zip, so that even a truncated one is recognised as a bundle."""
 
 
 def write_bundle(path: Path, files: Mapping[str, bytes]) -> None:
@@ -85,7 +85,7 @@ def require_room(count: int, folder: str) -> None:
 
 
 def _may_compress(data: bytes) -> bool:
-    """Return whether `data` may be compressed. Readers reject a large zip that shrinks too well as a zip bomb."""
+    """Return whether `data` may be compressed. Readers treat a large zip with a very high ratio as a zip bomb."""
     return len(zlib.compress(data, 1)) * UNPACKED_RATIO_MAX > 8 * len(data)
 
 
@@ -101,8 +101,8 @@ def _write_entries(path: Path, entries: Iterable[ZipEntry]) -> None:
 def _replace_file(path: Path, beside: Path) -> Iterator[IO[bytes]]:
     """Yield a temporary file that replaces `path` atomically at the end. Raises DiskFull or InvalidField.
 
-    It is created in the directory `beside` if possible, because one that a crash leaves inside a bundle would make that
-    invalid.
+    The file is created in the directory `beside` if possible. Inside a bundle's directory, a temporary file left by a
+    crash would make the bundle invalid.
     """
     is_usable = os.access(beside, os.W_OK) and path.parent.parent.stat().st_dev == beside.stat().st_dev
     draft = (beside if is_usable else path.parent) / name_draft()

@@ -1,39 +1,32 @@
-"""Makes bundles from runs and jobs, and runs them again. `quorate.bundle` has the format and its offline checks.
+"""Makes bundles from runs and jobs, and reruns them. `quorate.bundle` has the format and its offline checks.
 
-Nothing here prints. Functions return values, and tell a `Progress` what happens meanwhile.
+Nothing here prints. Functions return values, and report their progress through a `Progress` callback.
 
-public.py          `quorate.make_bundle`, `verify_bundle` and `rerun_bundle`
-recipes.py         makes the recipe of every run, from typed options, `quorate.toml` and defaults
-project_runs.py    runs the user's own project, observes each step, and skips unchanged ones. Begin here
-project_view.py    the files that such a run sees
-step_results.py    what the result of a step depends on
-project_record.py  what earlier runs have found, in the user's cache
-project_results.py saves the results, and reports on old ones; `author_results` compares them with the author's own
-project_jobs.py    turns such a run into one job for providers
-project_lock.py    what every copy of the project knows; `lock_file` has the format of `quorate.lock`
-project_packages.py the exact packages in that file
-project_bundles.py from such a run to a bundle of the files that it read
-confirmation.py    runs each step again as a reader will; `probes` tells its data from old results
-bundle_contents.py divides the files into public and private ones, and names them
-version_changes.py what readers are told of versions that are not the project's
-disclosure.py      asks for consent; `notebooks` removes stored outputs
-decisions.py       what the author withholds from all bundles; `saved_command` reads and writes `quorate.toml`
-saved_permissions.py keeps a stranger's `quorate.toml` from reaching beyond the project
-derived_outputs.py finds the outputs that derive from withheld files, and asks about them
-making.py          signs and writes; also makes the bundles of requests and of WebAssembly, which observe nothing
-rerunning.py       from a bundle to a comparison; `rerun_inputs` and `checkouts` supply the reader's own files
-writing.py         writes the zip, also for a job that providers have voted on
-recipe_runs.py     translates between a job and a recipe; `open_editions` warns if no release can rerun it
-withholding.py     keeps files and secrets out of a bundle; `leaks/` finds their data in other files
-large_copies.py    the directory of large files beside the zip
-needed_limits.py   the memory, time and space that a recipe records
-packages.py        gets the runtime and packages of a recipe, and archives them; `first_use` does it as a pipeline
-differences.py     says where two runs differ; `bundle_diff` compares two bundles
-rerun_report.py    the page about a rerun; `seed_effect` says what another seed has shown
-citation.py        title and authors
-adoption.py        signs what the user's own host has computed; `host_checks` finds files that the host has missed
-array_checks.py    checks the results of an array
-processors.py      tells whether the processor can explain a difference
-progress.py        the callback that reports progress
-signing_key.py     the author's key; `ssh_signing` adds their SSH key
+- `public`: `quorate.make_bundle`, `verify_bundle` and `rerun_bundle`.
+- `projects/`: runs the user's own project step by step, and makes its bundle. Begin at `projects/project_runs`.
+- `reruns/`: reruns the recipe of a bundle, and reports what differs.
+- `private_data/`: keeps private files out of a bundle, and asks for consent to publish the others.
+- `leaks/`: finds the data of withheld tables in other files.
+- `recipes`: builds the recipe of every run from the options, `quorate.toml` and defaults.
+- `recipe_runs`: converts between a job and a recipe.
+- `needed_limits`: chooses the memory, time and storage limits that a recipe records.
+- `saved_command`: reads and writes `quorate.toml`.
+- `saved_permissions`: keeps an untrusted `quorate.toml` from accessing anything outside the project.
+- `lock_file`: reads and writes `quorate.lock`, which has a project's results and exact packages.
+- `project_view`: chooses the files that a project run can see.
+- `project_record`: caches what earlier runs of the project have found.
+- `packages`: gets the runtime and the packages of a recipe, and archives them.
+- `carried_sources`, `licenses`: choose the source archives that a bundle includes.
+- `version_changes`: reports package versions that differ from the project's.
+- `open_editions`: warns if a bundle names an edition that no release has.
+- `notebooks`: removes stored outputs from notebooks.
+- `citation`: reads the title and the authors.
+- `making`: signs and writes a bundle; also makes those of requests and of WebAssembly jobs.
+- `writing`: writes the zip, for a local run or for a job that providers have voted on.
+- `large_copies`: manages the directory of large files beside the zip.
+- `adoption`: checks and signs a bundle that the user's own remote host has computed.
+- `signing_key`, `ssh_signing`: load the author's key, and add a signature with their SSH key.
+- `differences`, `bundle_diff`: compare two runs, or two bundles.
+- `processors`: checks whether the processor can explain a difference.
+- `progress`: defines the progress callback.
 """

@@ -1,4 +1,4 @@
-"""Signs what the user's own host has computed. The host never gets the key, and it cannot ask the user for consent."""
+"""Checks and signs bundles from the user's own remote host, which has no signing key and cannot ask for consent."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ from quorate.publishing.writing import keep_signatures, require_free_place
 
 
 class LocalProject(NamedTuple):
-    """`sent` has the SHA-256 of each file that the host got. `named` has the job's paths of the named files."""
+    """The files sent to the host. `sent` has their SHA-256; `named` has the job paths of those that the user named."""
 
     sent: Mapping[Path, str]
     named: Collection[str]
@@ -56,7 +56,8 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
             "made"
         ] or bundle.large_files.keys() != bundle.large_copies.keys():
             raise BadBundle("the host has returned an incomplete bundle", field="bundle", fix="repeat the command")
-        if report.citation and not read_citation(consent.private_names, lambda label, text: None):  # as for a pseudonym
+        # For example, under a pseudonym.
+        if report.citation and not read_citation(consent.private_names, lambda label, text: None):
             said = "the host's bundle names the authors, which a bundle of this machine would not do"
             raise PolicyRefused(said, field="bundle", fix=f"add --withhold {CITATION_FILE}")
         public = list(_list_public_files(bundle, project))
@@ -89,7 +90,7 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
 
 
 def adopt_signature(path: Path, bundle_id: str, of_host: bytes) -> None:
-    """Add the host's statement about a rerun to the bundle, with the user's signature. Raises a UserError."""
+    """Sign the host's statement about a rerun with the user's key, and add it to the bundle. Raises a UserError."""
     signature = sign_again(of_host, load_signing_key())
     name = name_by_content(layout.SIGNATURES, signature)
     with open_bundle(path) as bundle:
@@ -102,7 +103,7 @@ def adopt_signature(path: Path, bundle_id: str, of_host: bytes) -> None:
 
 
 def _list_public_files(bundle: Bundle, project: LocalProject) -> Iterator[PublicFile]:
-    """The standard output and the log come last."""
+    """Yield the files that the bundle would publish. The standard output and the log come last."""
 
     def read_head(name: str) -> bytes:
         if large := bundle.large_copies.get(name):
@@ -148,7 +149,10 @@ def _decide_derived(bundle: Bundle, consent: Consent, progress: Progress) -> lis
 
 
 def _require_withheld(public: Sequence[PublicFile], withheld: Sequence[str]) -> None:
-    """The host cannot know that a named link leads to a withheld file outside the project. A placeholder is empty."""
+    """Raise PolicyRefused if a public file resolves to a withheld path. Placeholders (empty or all zeros) are exempt.
+
+    The host cannot detect that a symbolic link leads to a withheld file outside the project.
+    """
     tops = [Path(name).expanduser().resolve() for name in withheld]
     for file in public:
         if file.source and file.head.strip(b"\0") and any(map(file.source.resolve().is_relative_to, tops)):
@@ -157,7 +161,7 @@ def _require_withheld(public: Sequence[PublicFile], withheld: Sequence[str]) -> 
 
 
 def _add_salts(fetched: Path, own: Path) -> None:
-    """The host has begun with the user's salts, and returns them only if it has added some."""
+    """Merge the host's salts for withheld files into the user's. The host returns a file only if it added salts."""
     if fetched.exists():
         salts = withholding.read_salts(fetched)
         known = withholding.choose_salts(own, ())

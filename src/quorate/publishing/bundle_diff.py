@@ -1,4 +1,4 @@
-"""Compares two bundles, and runs neither. `quorate diff` calls this."""
+"""Compares two bundles without running them. `quorate diff` calls this."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Part(msgspec.Struct, frozen=True):
 
 
 class ComparedBundle(msgspec.Struct, frozen=True):
-    """A bundle's id, its place inside an archive, the keys that made it, and its absent large files."""
+    """A bundle's id, its name inside an archive, the keys that made or exported it, and its absent large files."""
 
     bundle: str
     inner: str
@@ -55,7 +55,7 @@ class ComparedBundle(msgspec.Struct, frozen=True):
 
 
 class BundleDiff(msgspec.Struct, frozen=True):
-    """The comparison. It is `same` if none of its `parts` has a change, not even an unknown one."""
+    """The comparison of two bundles. `same` is true if no part has a change, not even one of state `unknown`."""
 
     same: bool
     old: ComparedBundle
@@ -83,7 +83,7 @@ class _Side(NamedTuple):
         return files | {layout.OUTPUTS + file.path: file for file in self.report.outputs}
 
     def find_content(self, name: str, file: InputFile | OutputFile) -> bytes | Path | None:
-        """Return a small file's bytes, a large one's place, or None if that is absent."""
+        """Return the bytes of a small file, the path of a large file, or None if the large file is absent."""
         if not file.beside:
             return self.bundle.read(name)
         copy = self.bundle.large_copies.get(name)
@@ -96,7 +96,7 @@ class _Side(NamedTuple):
 
 
 def diff_bundles(old_path: Path, new_path: Path) -> BundleDiff:
-    """Check both bundles, and return what has changed. Raises a UserError that names the bundle at fault."""
+    """Check both bundles, and return what has changed. Raises a UserError that names the invalid bundle."""
     with contextlib.ExitStack() as stack:
         old = _open_side(old_path, stack)
         new = _open_side(new_path, stack)
@@ -196,7 +196,7 @@ def _compare_packages(old: _Side, new: _Side) -> Part:
 
 
 def _list_packages(side: _Side) -> Iterator[tuple[str, str, str]]:
-    """Yield the name, the version and the digest of each package. That of a built one covers its whole build."""
+    """Yield the name, version and digest of each package. A built package's digest covers its whole build record."""
     plain = (msgspec.structs.replace(one, carried=msgspec.UNSET) for one in side.report.builds)
     builds = {one.source.sha256: layout.sha256_of(msgspec.json.encode(one)) for one in plain}
     for package in side.report.packages:
@@ -204,7 +204,7 @@ def _list_packages(side: _Side) -> Iterator[tuple[str, str, str]]:
 
 
 def _list_settings(side: _Side) -> dict[str, object]:
-    """Return all of the recipe that is neither a file nor a package."""
+    """Return the recipe's settings by display name: everything except its files and packages."""
     recipe = side.bundle.recipe
     runtime = recipe.runtime
     settings: dict[str, object] = {"command": ", then ".join(side.report.steps), "runtime": side.report.runtime}
@@ -238,7 +238,7 @@ def _list_citation(report: BundleCheck) -> dict[str, str]:
 
 
 def _list_remarks(report: BundleCheck) -> dict[str, str]:
-    """Return what the author reports about the run, and equal bytes do not show."""
+    """Return the caveats that the author reported about the run, which a comparison of files would not reveal."""
     fields = {
         "failed processes": [one.command for one in report.failed],
         "earlier results": [name_of(path) for path in report.earlier_results],

@@ -22,16 +22,16 @@ _NAME_PARTS = ("given-names", "name-particle", "family-names", "name-suffix")
 
 
 def find_citation_file() -> Path | None:
-    """Return the file of the working directory, or else the nearest one above it in the same git repository."""
+    """Return the `CITATION.cff` in the working directory, or the nearest one above it in the same git repository."""
     folders = [Path.cwd(), *Path.cwd().parents]
     top = next((place for place, folder in enumerate(folders) if os.path.lexists(folder / ".git")), 0)
     return next((one / CITATION_FILE for one in folders[: top + 1] if os.path.isfile(one / CITATION_FILE)), None)
 
 
 def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | None:
-    """Return the project's citation, unless the author withholds it, lets git ignore it, or acts under a pseudonym.
+    """Return the project's citation, or None if it is missing, withheld or git-ignored, or the user has a pseudonym.
 
-    A faulty file gives only a note, because earlier releases made bundles of such a project.
+    An invalid file only causes a note, because earlier releases made bundles of such a project.
     """
     from quorate.client.keys.keyring import AS_VARIABLE
 
@@ -60,10 +60,10 @@ def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | Non
 
 def parse_citation(text: str) -> Citation:
     """Return the citation of the work itself, and not the `preferred-citation` of a paper. Raises InvalidField."""
-    import yaml  # most projects have no such file, and the import takes 20 ms
+    import yaml  # Most projects have no such file, and the import takes 20 ms.
 
     try:
-        fields = yaml.load(text, yaml.BaseLoader)  # it keeps a version such as 1.10 as text
+        fields = yaml.load(text, yaml.BaseLoader)  # BaseLoader keeps a version such as 1.10 as text.
     except (yaml.YAMLError, RecursionError) as fault:
         mark = getattr(fault, "problem_mark", None)
         raise InvalidField("the file is not valid YAML" + (f" in line {mark.line + 1}" if mark else "")) from None
