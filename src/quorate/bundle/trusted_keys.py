@@ -42,9 +42,9 @@ def read_trusted_keys(text: str) -> TrustedKeys:
     if key.startswith("did:"):
         return TrustedKeys(key, {parse_signer(key): ""})
     if not os.path.exists(text):
-        said = f"{text[:80]!a} is not the did:key of a signer, an SSH fingerprint or a file"
+        message = f"{text[:80]!a} is not the did:key of a signer, an SSH fingerprint or a file"
         fix = "ask the signer for the line that `quorate key signer` prints, or for their public SSH key"
-        raise InvalidField(said, field="signer", fix=fix)
+        raise InvalidField(message, field="signer", fix=fix)
     data = read_bytes(text, "signer", FILE_BYTES_MAX)
     return parse_key_file(plain_bytes(data).decode(errors="replace"), text, datetime.now(UTC))
 
@@ -59,11 +59,11 @@ def parse_key_file(text: str, label: str, now: datetime) -> TrustedKeys:
             continue
         try:
             principals, options, fingerprint = _parse_line(line)
-            obstacles = [said for option in options if (said := _find_obstacle(option, now))]
+            reasons = [reason for option in options if (reason := _explain_exclusion(option, now))]
         except (ValueError, OverflowError):  # The error omits the line, which may be part of a private key.
             raise InvalidField(f"line {number} of {label} is not a public SSH key", field="signer", fix=fix) from None
-        if obstacles:
-            excluded[fingerprint] = f"line {number} {obstacles[0]}"
+        if reasons:
+            excluded[fingerprint] = f"line {number} {reasons[0]}"
         else:
             names.setdefault(fingerprint, principals or f"a key of {label}")
     if not names and not excluded:
@@ -86,7 +86,7 @@ def _parse_line(line: str) -> tuple[str, list[str], str]:
     return principals.strip('"'), re.findall(r'(?:[^,"]|"[^"]*")+', options), fingerprint_of(key)
 
 
-def _find_obstacle(option: str, now: datetime) -> str:
+def _explain_exclusion(option: str, now: datetime) -> str:
     """Return why an option excludes its key from confirming a bundle, or an empty string. Raises ValueError."""
     name, _, value = option.replace('"', "").partition("=")
     if (name := name.lower()) == "namespaces":

@@ -206,8 +206,8 @@ def verify_found(found: FoundBundle, trust: ReaderTrust) -> BundleCheck:
     try:
         with open_bundle(found.path) as bundle:
             report = check_bundle(bundle, trust)
-    except BadBundle as fault:
-        report = BundleCheck(outcome="invalid", line=printable(f"INVALID: {fault}"))
+    except BadBundle as error:
+        report = BundleCheck(outcome="invalid", line=printable(f"INVALID: {error}"))
     if not found.inner:
         return report
     line = printable(f"{report.line}; only the bundle {found.inner[-200:]!r} inside was checked")
@@ -223,8 +223,8 @@ def check_bundle(bundle: Bundle, trust: ReaderTrust = NO_TRUST) -> BundleCheck:
     """
     required = list({keys.label: keys for keys in map(read_trusted_keys, trust.signers)}.values())
     if trust.id is not None and digest_named(trust.id.strip().lower(), "id").hex() != bundle.id:
-        said = f"this is not the version that you named, but the bundle {bundle.id}"
-        raise BadBundle(said, field="id", fix="get the version that the paper cites")
+        message = f"this is not the version that you named, but the bundle {bundle.id}"
+        raise BadBundle(message, field="id", fix="get the version that the paper cites")
     recipe = bundle.recipe
     require_publishable(recipe)
     if bundle.large_files and not isinstance(recipe.runtime, NativeRuntime):
@@ -428,17 +428,17 @@ def _require_signer(keys: TrustedKeys, signers: Sequence[Signer]) -> Signer:
     """Return the first signer with one of these keys. Raises BadBundle if there is none, or one got another result."""
     own = [signer for signer in signers if signer.did in keys.names]
     if other := next((signer for signer in own if not signer.agrees), None):
-        said = f"the required signer {other.did} has run the recipe and got another result than the bundle records"
-        raise BadBundle(said, field="signer")
+        message = f"the required signer {other.did} has run the recipe and got another result than the bundle records"
+        raise BadBundle(message, field="signer")
     if own:
         return own[0]
-    if obstacle := next((keys.excluded[signer.did] for signer in signers if signer.did in keys.excluded), ""):
-        raise BadBundle(f"a key of {keys.label} has signed, but does not count, because {obstacle}", field="signer")
+    if reason := next((keys.excluded[signer.did] for signer in signers if signer.did in keys.excluded), ""):
+        raise BadBundle(f"a key of {keys.label} has signed, but does not count, because {reason}", field="signer")
     subject = f"{keys.label} has not" if keys.label in keys.names else f"no key of {keys.label} has"
     raise BadBundle(f"{subject} signed this bundle", field="signer")
 
 
-def _describe_witnesses(signers: Sequence[Signer]) -> str:
+def _describe_signers(signers: Sequence[Signer]) -> str:
     """Return a phrase for the signers that the reader named, which says whether each made, reran or exported it."""
     roles = [f"{signer.name or ('one' if signers[1:] else 'who')} {_ROLES[signer.action]}" for signer in signers]
     return f"the {'signers' if signers[1:] else 'signer'} that you named ({', '.join(roles)})"
@@ -459,23 +459,23 @@ def _decide_outcome(
             "nobody has signed this outcome, so it or a signature was changed or removed from the bundle",
             field="bundle",
         )
-    witnesses = [_require_signer(keys, signers) for keys in required]
-    pinned = [report for report in receipts if trust.network and report.network == trust.network.hex()]
-    if trust.needs_network and not pinned:
+    named = [_require_signer(keys, signers) for keys in required]
+    trusted = [report for report in receipts if trust.network and report.network == trust.network.hex()]
+    if trust.needs_network and not trusted:
         raise BadBundle("the bundle has no receipt of this network", field="network-id")
-    verdicts = {report.outcome for report in pinned}
-    dissent = f"; {len(dissenting)} of its signers got ANOTHER RESULT" if dissenting else ""
+    verdicts = {report.outcome for report in trusted}
+    warning = f"; {len(dissenting)} of its signers got ANOTHER RESULT" if dissenting else ""
     # Anybody can create a key or a network. So only signers and a network that the reader named make a bundle valid.
-    confirmed = [_describe_witnesses(witnesses)] if witnesses else []
+    confirmed = [_describe_signers(named)] if named else []
     confirmed += ["a receipt of your network"] if "valid" in verdicts else []
     confirmed += ["the id that you named"] if trust.id else []
     if trust.needs_network and not verdicts & {"valid", "valid_simulated"}:
-        return "unauthenticated", f"consistent, unauthenticated: its receipt does not show the settlement yet{dissent}"
+        return "unauthenticated", f"consistent, unauthenticated: its receipt does not show the settlement yet{warning}"
     if confirmed and ("valid" in verdicts or not trust.needs_network):
-        return "valid", f"valid: the files are unchanged, and confirmed by {' and '.join(confirmed)}{dissent}"
+        return "valid", f"valid: the files are unchanged, and confirmed by {' and '.join(confirmed)}{warning}"
     if "valid_simulated" in verdicts:
-        return "valid_simulated", f"SIMULATED PARTS. valid: the files are those of a receipt of your network{dissent}"
+        return "valid_simulated", f"SIMULATED PARTS. valid: the files are those of a receipt of your network{warning}"
     line = (
         "consistent, unauthenticated: the files are as signed, but you have named no signer or network that you trust"
     )
-    return "unauthenticated", line + dissent
+    return "unauthenticated", line + warning

@@ -107,9 +107,9 @@ def _find_starter(runtime: WasmRuntime) -> KnownStarter:
     raise OtherVersion(message, field=RECIPE, fix="upgrade Quorate")
 
 
-def _build_settings_error(fault: str) -> BadBundle:
+def _build_settings_error(problem: str) -> BadBundle:
     """Return the error for invalid settings of a bundle's startup script. `problem` ends the message."""
-    return BadBundle(f"the settings of the starter {fault}", field=RECIPE)
+    return BadBundle(f"the settings of the starter {problem}", field=RECIPE)
 
 
 def _parse_literal(text: str) -> object:

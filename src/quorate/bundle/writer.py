@@ -112,8 +112,8 @@ def _replace_file(path: Path, beside: Path) -> Iterator[IO[bytes]]:
             yield file
             if path.exists():
                 draft.chmod(stat.S_IMODE(path.stat().st_mode))
-    except OSError as fault:
-        if fault.errno in DISK_FULL_CODES:
-            raise DiskFull(f"cannot write {path}: {fault.strerror}", field="bundle", fix="free some space") from None
+    except OSError as error:
+        if error.errno in DISK_FULL_CODES:
+            raise DiskFull(f"cannot write {path}: {error.strerror}", field="bundle", fix="free some space") from None
         fix = "choose a file in a directory that you can write to"
-        raise InvalidField(f"cannot write {path}: {fault.strerror}", field="bundle", fix=fix) from None
+        raise InvalidField(f"cannot write {path}: {error.strerror}", field="bundle", fix=fix) from None

@@ -58,8 +58,8 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
             raise BadBundle("the host has returned an incomplete bundle", field="bundle", fix="repeat the command")
         # For example, under a pseudonym.
         if report.citation and not read_citation(consent.private_names, lambda label, text: None):
-            said = "the host's bundle names the authors, which a bundle of this machine would not do"
-            raise PolicyRefused(said, field="bundle", fix=f"add --withhold {CITATION_FILE}")
+            message = "the host's bundle names the authors, which a bundle of this machine would not do"
+            raise PolicyRefused(message, field="bundle", fix=f"add --withhold {CITATION_FILE}")
         public = list(_list_public_files(bundle, project))
         _require_withheld(public, consent.private_names)
         outputs = [name_of(file.path) for file in bundle.outcome.withheld if file.path != layout.WITHHELD_STDOUT]
@@ -89,9 +89,9 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
     )
 
 
-def adopt_signature(path: Path, bundle_id: str, of_host: bytes) -> None:
+def adopt_signature(path: Path, bundle_id: str, host_signature: bytes) -> None:
     """Sign the host's statement about a rerun with the user's key, and add it to the bundle. Raises a UserError."""
-    signature = sign_again(of_host, load_signing_key())
+    signature = sign_again(host_signature, load_signing_key())
     name = name_by_content(layout.SIGNATURES, signature)
     with open_bundle(path) as bundle:
         own = check_signature(bundle.with_evidence(name, signature), name)
@@ -143,8 +143,8 @@ def _decide_derived(bundle: Bundle, consent: Consent, progress: Progress) -> lis
         decisions.save_answers(answers.private, answers.public, progress)
         private = answers.private
     if private:
-        said = f"no bundle was written, because the host has made it before you withheld {some(private)}"
-        raise PolicyRefused(said, field="withhold", fix="repeat the command; the host skips the finished steps")
+        message = f"no bundle was written, because the host has made it before you withheld {some(private)}"
+        raise PolicyRefused(message, field="withhold", fix="repeat the command; the host skips the finished steps")
     return derived
 
 

@@ -120,9 +120,9 @@ def _open_side(path: Path, stack: contextlib.ExitStack) -> _Side:
         bundle.require_size_of_job()
         report = check_bundle(bundle)
         return _Side(bundle, report, found.inner, frozenset(report.placeholders))
-    except errors.QuorateError as fault:
-        if str(path) not in str(fault):
-            fault.field = printable(f"{path}: {fault.field}" if fault.field else str(path))
+    except errors.QuorateError as error:
+        if str(path) not in str(error):
+            error.field = printable(f"{path}: {error.field}" if error.field else str(path))
         raise
 
 
@@ -172,11 +172,11 @@ def _compare_values(old: Mapping[str, object], new: Mapping[str, object]) -> Par
     for name in names:
         if name not in old or name not in new or old[name] != new[name]:
             state: State = "added" if name not in old else "removed" if name not in new else "changed"
-            changes.append(Change(name, state, _write_value(old.get(name, "")), _write_value(new.get(name, ""))))
+            changes.append(Change(name, state, _format_value(old.get(name, "")), _format_value(new.get(name, ""))))
     return Part(tuple(changes), len(names) - len(changes))
 
 
-def _write_value(value: object) -> str:
+def _format_value(value: object) -> str:
     return value if isinstance(value, str) else ascii(value)
 
 

@@ -49,8 +49,8 @@ def read_citation(withheld: Sequence[str], progress: Progress) -> Citation | Non
         return None
     try:
         citation = parse_citation(read_text(path, name, MIB))
-    except UserError as fault:
-        progress("note", ImportantNote(f"the bundle has no title and no authors: {name}: {fault.message}"))
+    except UserError as error:
+        progress("note", ImportantNote(f"the bundle has no title and no authors: {name}: {error.message}"))
         return None
     progress(
         "public", f"the title and the authors of {name}; for an anonymous review, add --withhold {quote_word(name)}"
@@ -64,8 +64,8 @@ def parse_citation(text: str) -> Citation:
 
     try:
         fields = yaml.load(text, yaml.BaseLoader)  # BaseLoader keeps a version such as 1.10 as text.
-    except (yaml.YAMLError, RecursionError) as fault:
-        mark = getattr(fault, "problem_mark", None)
+    except (yaml.YAMLError, RecursionError) as error:
+        mark = getattr(error, "problem_mark", None)
         raise InvalidField("the file is not valid YAML" + (f" in line {mark.line + 1}" if mark else "")) from None
     if not isinstance(fields, dict):
         raise InvalidField("the file has no fields such as `title:`")
@@ -83,8 +83,8 @@ def parse_citation(text: str) -> Citation:
         raise InvalidField("the file needs a title, and authors with names")
     try:
         return msgspec.json.decode(msgspec.json.encode(citation), type=Citation)
-    except (msgspec.ValidationError, UnicodeError) as fault:
-        raise InvalidField(f"a field is too long, or is not text: {fault}") from None
+    except (msgspec.ValidationError, UnicodeError) as error:
+        raise InvalidField(f"a field is too long, or is not text: {error}") from None
 
 
 def _read_author(fields: object) -> Author:
