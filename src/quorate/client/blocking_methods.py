@@ -1,9 +1,9 @@
-"""Makes plain methods of asynchronous ones, with their types, signatures and docstrings.
+"""Wraps asynchronous methods as blocking ones, and keeps their types, signatures and docstrings.
 
     class BlockingChannels(Blocking[Channels]):
         open = blocking(Channels.open)
 
-The coroutines run on a thread of their own, so the methods also work in a notebook, which has a running loop.
+The coroutines run on a separate thread, so the methods also work in a notebook, which already has a running loop.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class LoopThread:
         return self._thread.is_alive()
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Waits for `work`. An interruption of the caller cancels it."""
+        """Run `work` on the loop and return its result. If the caller is interrupted, `work` is cancelled."""
         under_way = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
             return under_way.result()
@@ -43,7 +43,7 @@ class LoopThread:
             raise
 
     def iterate(self, items: AsyncGenerator[T, None]) -> Iterator[T]:
-        # A generator belongs to the loop of the thread that first steps it.
+        # Use coroutines, because an async generator is bound to the loop of the thread that first advances it.
         async def following() -> T | None:
             return await anext(items, None)
 
@@ -64,7 +64,7 @@ class LoopThread:
 
 
 class Blocking(Generic[C_co]):
-    """The base of a class whose methods are made by `blocking`."""
+    """The base class for classes whose methods are created by `blocking`."""
 
     def __init__(self, client: C_co, loop: LoopThread) -> None:
         self._client = client
@@ -83,18 +83,18 @@ def blocking(
 @overload
 def blocking(method: Callable[Concatenate[C, P], T]) -> Callable[Concatenate[Blocking[C], P], T]: ...
 def blocking(method: Callable[..., Any]) -> Callable[..., Any]:
-    """A coroutine is waited for, an asynchronous generator becomes an iterator, and a plain method is passed on."""
+    """Wrap `method` so that a coroutine is awaited and an async generator becomes an ordinary iterator."""
     is_generator = inspect.isasyncgenfunction(method)
 
     @wraps(method)
     def call(self: Blocking[Any], /, *args: Any, **kwargs: Any) -> Any:
-        # By name, because the client may be of a subclass that overrides the method.
+        # Look it up by name, because the client may be an instance of a subclass that overrides the method.
         answer = getattr(self._client, method.__name__)(*args, **kwargs)
         if is_generator:
             return self._loop.iterate(answer)
         return self._run(answer) if inspect.iscoroutine(answer) else answer
 
-    if is_generator:  # `help` would promise an AsyncIterator
+    if is_generator:  # otherwise `help` would show an AsyncIterator
         signature = inspect.signature(method)
         returned = signature.return_annotation.removeprefix("Async")
         call.__signature__ = signature.replace(return_annotation=returned)  # type: ignore[attr-defined]

@@ -1,14 +1,14 @@
-"""The Python client of a network: `quorate.connect()` for plain code, `await quorate.aconnect()` for asyncio. Both have
-the same methods.
+"""The Python client: `quorate.connect()` for blocking code, `await quorate.aconnect()` for asyncio. Both have the same
+methods.
 
     compute = quorate.connect()
     job = compute.submit(draft)
     plaintext = compute.wait(job).decrypt()
 
-Keys never leave the client's files: the client seals jobs, verifies draws and opens results itself. The node belongs to
-the user, but it learns only what it needs.
+Keys never leave the client's files: the client encrypts jobs, verifies draws and decrypts results itself. The node
+belongs to the user, but still receives only what it needs.
 
-What a plain job does not need is imported at its first use, because every command waits for this module.
+Modules that an ordinary job does not need are imported lazily, because every command imports this module.
 """
 
 from __future__ import annotations
@@ -358,7 +358,7 @@ class Client(ProductNamespaces):
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
     async def _ready(self, draft: Draft, key: str = "") -> Draft:
-        """The draft in its lane or with its build, and with its reservation if it buys one."""
+        """Choose the draft's runtime, bind it to one build of its function if needed, and buy any reservation."""
         draft = await self.lanes.chosen(draft, key)
         if depends_on_build(draft) and not (await self.placer.placed([draft]))[0].is_here:
             draft = await with_one_build(draft, self.quote)
@@ -429,7 +429,7 @@ class Client(ProductNamespaces):
         return await self._explained(await status_of(self.api, _named(job).job))
 
     async def _explained(self, view: JobView) -> JobView:
-        """Add to a view what needs the job's keys: the count of failed runs, or the cause and fix of a split vote."""
+        """Add the details that need the job's keys: the count of failed runs, or the cause and fix of a split vote."""
         if view.detail != DISAGREE:
             return await self._run_counter.count(view)
         from quorate.client.results.split_votes import explain_split
@@ -439,7 +439,7 @@ class Client(ProductNamespaces):
             cause, fix = await explain_split(await self.receipt(view.job), keys, self.api.get)
         except errors.QuorateError:
             return view
-        # A provider's text must not pass for the fix.
+        # Text from a provider must not be able to pose as Quorate's suggested fix.
         return replace(view, detail=f"{DISAGREE}: {cause.replace('; fix:', ', fix:')}; fix: {fix}")
 
     async def explain(self, job: str) -> Explanation:
@@ -590,7 +590,7 @@ class Client(ProductNamespaces):
         Raises:
             NoNetwork: The node went away. Call the method again with the last cursor.
         """
-        while True:  # a stream ends with its session
+        while True:  # the stream ends when the API session does, so reopen it
             async with contextlib.aclosing(
                 self.api.changes(monitoring.changes, monitoring.EventPlace(after))
             ) as stream:
@@ -650,7 +650,7 @@ class Client(ProductNamespaces):
         until = None if timeout_s is None else time.monotonic() + timeout_s
         named = _named(job).job
         job_id = _id(named if len(named) == 2 * DIGEST_BYTES else (await self.status(named)).job)
-        # If another process submitted the job, the node may still wait for wrapped keys: ask that first.
+        # If another process submitted the job, the node may still need wrapped keys, so first poll without waiting.
         left_ms = _left_ms(until) if self._submitter.has_finished(job_id) else 0
         while True:
             listing = await self._listing(Await(jobs=(job_id,), wait_ms=max(0, left_ms), final=final, results=results))
@@ -685,7 +685,7 @@ class Client(ProductNamespaces):
         return tuple([await self._run_counter.count(views[job.hex()]) for job in ids])
 
     async def _listing(self, request: Await) -> JobList:
-        """Waits for the jobs, also while the node restarts."""
+        """Long-poll the state of the jobs, and retry if the node restarts."""
         while True:
             try:
                 return await self.api.ask(endpoints.wait, request, request.wait_ms)
@@ -709,7 +709,7 @@ class Client(ProductNamespaces):
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
         found = await self._spot.checked(view, await self._opened(view, ready))
-        if type(found) is Result:  # A model, or a job on shares, has one run.
+        if type(found) is Result:  # A subclass, as for a model or a job on shares, has only one run.
             self._run_counter.note_result(found)
         earlier = [await self.status(job) for job in self._keyring.earlier_legs(_id(view.job))]
         whole = found.after(tuple([await self._opened(leg, ()) for leg in earlier]))
@@ -719,7 +719,7 @@ class Client(ProductNamespaces):
         return whole
 
     async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:
-        """Opens and checks the result. Fetches it from the node unless it is in `ready`."""
+        """Decrypt and check the result. It is fetched from the node unless it is in `ready`."""
         if ready:
             found = decode(ready[0].result, Outcome)
         else:
@@ -736,9 +736,9 @@ class Client(ProductNamespaces):
                 return await hook.finish(found, keys, fetch)
             if self._job_keys.is_proved(_id(view.job)):
                 return await self._proved(Result(found, await read_output(found, keys, fetch)))
-            is_own_model = self._keyring.has_model(_id(view.job))  # the view is only the node's word
+            is_own_model = self._keyring.has_model(_id(view.job))  # the node's view is not trusted
             if view.elements > 1 and not is_own_model:
-                # An array is often opened twice in a row: to count its failed runs, and then for its output.
+                # An array is often decrypted twice in a row: to count its failed runs, and then for its output.
                 agreed = (found.job, found.accepted.tag)
                 array = self._last_array.get(agreed) or await read_array(found, keys, fetch, view.elements)
                 self._last_array = {agreed: array}
@@ -792,7 +792,7 @@ class Client(ProductNamespaces):
         found = await self.api.ask(endpoints.result, JobName(view.job))
         keys = await self._keys(view)
         if keys and keys.job.parts:
-            return (b"",)  # a plan prints nothing
+            return (b"",)  # a job on secret shares has no log
         if view.elements > 1:
             return await read_array_log(found, keys, self.api.get, view.elements)
         return ((await read_log(found, keys, self.api.get)).stderr,)
@@ -845,7 +845,8 @@ class Client(ProductNamespaces):
         return await self._for_evm(job, refuted=True)
 
     async def _for_evm(self, job: str, *, refuted: bool) -> EvmReceipt:
-        """A contract believes its constructor for ever. So that is made here, from the genesis of this client."""
+        """Build an EVM receipt or refutation. A contract trusts its constructor arguments forever, so they are derived
+        from this client's genesis and not taken from the node."""
         from quorate.receipt.evm import build_evm_receipt
 
         named = _named(job)
@@ -1379,12 +1380,12 @@ class Client(ProductNamespaces):
 
 
 def _left_ms(until: float | None) -> int:
-    """How long the next request may wait for its answer. Negative when the time is over."""
+    """Return how long the next request may wait for its response. It is negative after the deadline `until`."""
     return WAIT_MS if until is None else min(WAIT_MS, int(1000 * (until - time.monotonic())))
 
 
 def _named(job: str) -> JobName:
-    """Checks that `job` can be an id before it becomes part of a path."""
+    """Normalise and validate a job id or prefix, before it becomes part of a URL path."""
     text = job.strip().lower()
     require_job_id(text)
     return JobName(text)

@@ -1,5 +1,4 @@
-"""A draft is a job before it is sealed. It is immutable and belongs to no network yet. `client/drafting/builder.py`
-makes it."""
+"""Defines `Draft`, an immutable job before it is sealed or bound to a network. See `client/drafting/builder.py`."""
 
 from __future__ import annotations
 
@@ -92,8 +91,11 @@ class ResourceLimits(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass(frozen=True, kw_only=True)
 class SplitEnds:
-    """What stays with the client when a job is the middle of a model. `model` names the budget that the job draws on.
-    `tail` has the last layers, and `needs` what else they need. `fingerprint` stands for the input before its noise."""
+    """The parts of a split model that stay with the client, while a job runs the middle layers.
+
+    `model` identifies the privacy budget that the job uses. `tail` holds the last layers, and `needs` their other
+    inputs. `fingerprint` identifies the input before noise was added to it.
+    """
 
     terms: SplitTerms
     model: Digest
@@ -104,15 +106,16 @@ class SplitEnds:
 
 
 class ModelTerms(msgspec.Struct, frozen=True):
-    """What only the client knows about a job with a model: the names of its classes, and that it runs one job in
-    `one_in` again itself. 0 means never."""
+    """The settings of a model job that only the client has: the names of the model's classes, and the spot check rate.
+    The client reruns one in `one_in` jobs itself, or none if that is 0."""
 
     labels: tuple[str, ...] = ()
     one_in: int = 0
 
 
 class ModelVote(NamedTuple):
-    """Asks for a vote on a model. A client then makes a native job of it (`drafting/voted_models.py`)."""
+    """Requests that providers vote on a model's result, which needs a native job (`drafting/voted_models.py`).
+    `has_named_clock` is true if the user has set the transfer timeout or the expiry."""
 
     has_named_clock: bool
     more_memory_bytes: int
@@ -237,7 +240,7 @@ class Draft:
         self.require_protections()
         checked_name(self.listed_name)
         require_labels(self.cause, self.labels)
-        if self.tier.is_split != (self.split is not None):  # `tier` refuses one that is not built
+        if self.tier.is_split != (self.split is not None):  # `tier` raises for an unsupported tier
             fix = "pass an .onnx file; in Python, use quorate.Split(model).draft(input)"
             raise ContradictoryOptions(
                 "the privacy tier split and a model that was cut into parts can only be used together",
@@ -246,7 +249,7 @@ class Draft:
             )
         if self.data:
             kind_of(self.program).require_data_use(self.program, private=self.private)
-        elif self.local_files:  # on this machine, a public job can read them too
+        elif self.local_files:  # in a local run, a public job can read them too
             kind_of(self.program).require_data_use(self.program, private=True)
 
     @property
@@ -362,7 +365,7 @@ class Draft:
         It covers the plaintext, so it never leaves this machine. It does not cover `left_open`, because the network may
         have changed by the next submission.
         """
-        if self.slot_wait:  # releases up to 0.6.0 had no such wait, and a key must name its job after an upgrade
+        if self.slot_wait:  # ignored, so that idempotency keys from 0.6.0 and earlier still match
             return self.without_slot_wait().fingerprint
         older = tuple(choice for choice in self.choices if not is_revised(choice[0]))
         if 0 < len(older) < len(self.choices):
@@ -378,7 +381,7 @@ class Draft:
             del rest["local_files"]
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
-        # A preloaded edition changes with the starter, and a key must name its job also after an upgrade.
+        # A preloaded edition changes between releases, but an idempotency key must still match after an upgrade.
         rest["choices"] = tuple(choice for choice in self.choices if not is_preloaded(choice[0]))
         rest["program"] = replace(self, choices=rest["choices"]).variants[0].program
         limits = msgspec.structs.asdict(self.limits)
@@ -388,7 +391,7 @@ class Draft:
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)
 
     def _build_unrevised(self, choices: tuple[tuple[Program, bytes], ...]) -> Draft:
-        """Return the draft of a container as release 0.5.0 made it, so that a key names its job after an upgrade."""
+        """Return a container's draft as release 0.5.0 built it, so that its idempotency key still matches."""
         given = decode(self.input, RunInput)
         variables = tuple(one for one in given.workspace.environment if not one.startswith(f"{START_VARIABLE}="))
         workspace = msgspec.structs.replace(given.workspace, environment=variables)
@@ -396,8 +399,9 @@ class Draft:
         return replace(self, program=choices[0][0], choices=choices if choices[1:] else (), input=content)
 
     def _own_input(self) -> bytes:
-        """The input without a script's starter, which changes with each release and with the times of the files.
-        Of the `RunSettings` of a native job, only the steps count, because nothing else names them."""
+        """Return the input without the starter (Quorate's code that launches a script), which changes with each release
+        and with file times. Of a native job's `RunSettings`, only the steps are kept, as no other field records
+        them."""
         if not (self.origin and self.origin.script):
             return self.input
         given = decode(self.input, RunInput)

@@ -12,7 +12,8 @@ from quorate.model.locks.wheel_lock import Wheel
 
 PYTHON_VERSION = "3.13"
 RECIPE = 1
-"""Increment this if the same packages yield a different tree or command. Old and new must not share a vote."""
+"""Increment this if the same packages yield a different tree or command, because providers whose roots differ must not
+vote on the same job."""
 PINS = Path(__file__).with_name("root.toml")
 REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"
 

@@ -6,7 +6,7 @@ import os
 
 
 def slots_default() -> int:
-    """Return the number of usable cores, at most four. The minimum is two, so short jobs can pass a long one."""
+    """Return the number of usable cores, at most four. It is at least two, so a long job cannot block all others."""
     return min(4, max(2, count_cores()))
 
 

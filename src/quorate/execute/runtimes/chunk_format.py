@@ -20,7 +20,8 @@ class CallChunk(NamedTuple):
 
 
 def chunk_in(stdin: bytes) -> CallChunk | None:
-    """Parse a chunk, or return None for other input. Its time limit is unused: fuel ends calls, sleeps are free."""
+    """Parse a chunk, or return None for any other input. The chunk's time limit is ignored, because fuel already ends a
+    call, and a sleep takes no real time."""
     start = COPIES + _head(b"t", 4) + b"l"
     offset = len(start) + 4
     count = int.from_bytes(stdin[len(start) : offset])
