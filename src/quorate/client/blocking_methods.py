@@ -35,11 +35,11 @@ class LoopThread:
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
         """Run `work` on the loop and return its result. If the caller is interrupted, `work` is cancelled."""
-        under_way = asyncio.run_coroutine_threadsafe(work, self._loop)
+        future = asyncio.run_coroutine_threadsafe(work, self._loop)
         try:
-            return under_way.result()
+            return future.result()
         except BaseException:
-            under_way.cancel()
+            future.cancel()
             raise
 
     def iterate(self, items: AsyncGenerator[T, None]) -> Iterator[T]:

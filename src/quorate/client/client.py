@@ -152,8 +152,8 @@ async def aconnect(home: Home = None, user: str = USER) -> Client:
     genesis = load_genesis(folder)
     if user == USER and spans_machines(str(folder)) and not (folder / USER).exists():
         fix = "under another QUORATE_HOME, run: quorate node join INVITATION --role requester, or both"
-        said = f"the node under {folder} has not joined as a requester, so it cannot submit jobs"
-        raise errors.MissingKey(said, field="QUORATE_HOME", fix=fix)
+        message = f"the node under {folder} has not joined as a requester, so it cannot submit jobs"
+        raise errors.MissingKey(message, field="QUORATE_HOME", fix=fix)
     keyring = keyring_of(folder, user)
     draw_verifier = DrawVerifier(keyring.identity(), genesis, secrets.token_bytes)
     api = api_client_for(folder, user)
@@ -343,7 +343,7 @@ class Client(ProductNamespaces):
             UnaffordableJob: Your balance or the job's budget does not cover the price.
             IdempotencyConflict: `key` was already used for a different job.
         """
-        return (await self._submitter.submit(await self._ready(draft, key), key)).hex()
+        return (await self._submitter.submit(await self._prepare_draft(draft, key), key)).hex()
 
     async def submit_many(self, drafts: Sequence[Draft]) -> tuple[str, ...]:
         """Submit many jobs in batches, which is faster than one at a time.
@@ -354,10 +354,10 @@ class Client(ProductNamespaces):
         Returns:
             The job ids, in the same order. If no providers are found for a job, its `status` reports that.
         """
-        drafts = [await self._ready(draft) for draft in drafts]
+        drafts = [await self._prepare_draft(draft) for draft in drafts]
         return tuple(job.hex() for job in await self._submitter.submit_many(drafts))
 
-    async def _ready(self, draft: Draft, key: str = "") -> Draft:
+    async def _prepare_draft(self, draft: Draft, key: str = "") -> Draft:
         """Choose the draft's runtime, bind it to one build of its function if needed, and buy any reservation."""
         draft = await self.lanes.chosen(draft, key)
         if depends_on_build(draft) and not (await self.placer.placed([draft]))[0].is_here:
@@ -426,7 +426,7 @@ class Client(ProductNamespaces):
         Raises:
             UnknownJob: The node has no such job.
         """
-        return await self._explained(await status_of(self.api, _named(job).job))
+        return await self._explained(await status_of(self.api, _parse_job_name(job).job))
 
     async def _explained(self, view: JobView) -> JobView:
         """Add the details that need the job's keys: the count of failed runs, or the cause and fix of a split vote."""
@@ -451,7 +451,7 @@ class Client(ProductNamespaces):
         Returns:
             Which rule excluded which provider, which timeout is running, and the job's history.
         """
-        found = await self.api.ask(endpoints.explain, _named(job))
+        found = await self.api.ask(endpoints.explain, _parse_job_name(job))
         if found.state != "completed":
             return found
         return replace(found, runs_failed=(await self.status(found.job)).runs_failed)
@@ -462,7 +462,7 @@ class Client(ProductNamespaces):
         Args:
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
-        found = await self.api.ask(monitoring.timeline, _named(job))
+        found = await self.api.ask(monitoring.timeline, _parse_job_name(job))
         return replace(found, job=await self._run_counter.count(found.job))
 
     def name_of(self, job: str) -> str:
@@ -503,7 +503,7 @@ class Client(ProductNamespaces):
         view = None
         while view is None or not view.settled:
             try:
-                changes = self.api.changes(monitoring.events, monitoring.JobEventPlace(_named(job).job))
+                changes = self.api.changes(monitoring.events, monitoring.JobEventPlace(_parse_job_name(job).job))
                 async for view in (change.job async for change in changes if change.job):
                     yield await self._explained(view)
             except errors.NoNetwork:
@@ -606,7 +606,7 @@ class Client(ProductNamespaces):
         Args:
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
-        return await self._run_counter.count(await self.api.ask(endpoints.cancel, _named(job)))
+        return await self._run_counter.count(await self.api.ask(endpoints.cancel, _parse_job_name(job)))
 
     # Results ----------------------------------------------------------------------------------------------------------
 
@@ -648,7 +648,7 @@ class Client(ProductNamespaces):
 
     async def _when(self, job: str, timeout_s: float | None, *, final: bool, results: bool) -> JobList:
         until = None if timeout_s is None else time.monotonic() + timeout_s
-        named = _named(job).job
+        named = _parse_job_name(job).job
         job_id = _id(named if len(named) == 2 * DIGEST_BYTES else (await self.status(named)).job)
         # If another process submitted the job, the node may still need wrapped keys, so first poll without waiting.
         left_ms = _left_ms(until) if self._submitter.has_finished(job_id) else 0
@@ -756,10 +756,10 @@ class Client(ProductNamespaces):
             return make_result(found, output, keys, self.api)
         except errors.WorldError:
             raise
-        except errors.QuorateError as fault:
-            if self._job_keys.is_proved(_id(view.job)) and not isinstance(fault, errors.ProofTooLong):
+        except errors.QuorateError as error:
+            if self._job_keys.is_proved(_id(view.job)) and not isinstance(error, errors.ProofTooLong):
                 raise  # a result that is not proved must never look ok
-            return Result(found, fault)
+            return Result(found, error)
 
     async def _model_result(self, outcome: Outcome, output: Output, keys: JobKeys | None) -> ModelResult:
         from quorate.client.models.results import model_result
@@ -805,7 +805,7 @@ class Client(ProductNamespaces):
         Args:
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
-        named = _named(job)
+        named = _parse_job_name(job)
         receipt = await self.api.ask(endpoints.receipt, named)
         require_job(body_digest("job", receipt.job.body).hex(), named.job)
         return receipt
@@ -849,11 +849,11 @@ class Client(ProductNamespaces):
         from this client's genesis and not taken from the node."""
         from quorate.receipt.evm import build_evm_receipt
 
-        named = _named(job)
+        named = _parse_job_name(job)
         endpoint = evm.evm_refutation if refuted else evm.evm_receipt
-        answer = await self.api.ask(endpoint, named)
-        require_job(answer.job.hex(), named.job)
-        if refuted != (answer.statement is None):
+        response = await self.api.ask(endpoint, named)
+        require_job(response.job.hex(), named.job)
+        if refuted != (response.statement is None):
             raise errors.BadCommitment(
                 "the node's response does not match the request: it sent "
                 f"{'a receipt' if refuted else 'a refutation'} for an EVM contract instead of "
@@ -861,8 +861,8 @@ class Client(ProductNamespaces):
                 field="statement",
                 fix="report this to the operator of your node, which is faulty or dishonest",
             )
-        history = ValidatorHistory(self.genesis, answer.handovers)
-        return build_evm_receipt(history, answer.job, answer.statement, answer.stdout, answer.signatures)
+        history = ValidatorHistory(self.genesis, response.handovers)
+        return build_evm_receipt(history, response.job, response.statement, response.stdout, response.signatures)
 
     async def dispute(self, job: str, budget_micro: int | None = None, *, disclose_to_jury: bool = False) -> str:
         """Dispute the result of a settled job: a jury of other providers runs it again.
@@ -901,7 +901,7 @@ class Client(ProductNamespaces):
         Args:
             job: The id of the job in hexadecimal, or a unique prefix of it.
         """
-        named = _named(job)
+        named = _parse_job_name(job)
         case = (await self.api.ask(disputes.case, named)).case
         if case is None or not body_digest("job", case.job).hex().startswith(named.job):
             raise errors.BadCommitment("the node responded with a different job than the one requested", field="job")
@@ -1384,7 +1384,7 @@ def _left_ms(until: float | None) -> int:
     return WAIT_MS if until is None else min(WAIT_MS, int(1000 * (until - time.monotonic())))
 
 
-def _named(job: str) -> JobName:
+def _parse_job_name(job: str) -> JobName:
     """Normalise and validate a job id or prefix, before it becomes part of a URL path."""
     text = job.strip().lower()
     require_job_id(text)
