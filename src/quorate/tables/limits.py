@@ -1,4 +1,4 @@
-"""How large a table may be. Each limit is checked before the memory for it is taken."""
+"""The size limits of a table. Each limit is checked before the corresponding memory is allocated."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.errors import TooLarge
 from quorate.model.units import MIB
 
 FILE_BYTES_MAX = 256 * MIB
-"""Also for what is unpacked from a workbook, or from one column of a Parquet file."""
+"""This limit also applies to the decompressed content of a workbook, or of one column of a Parquet file."""
 LIMITS = {"rows": 10_000_000, "columns": 20_000, "cells": 50_000_000, "bytes": FILE_BYTES_MAX}
 ROW_BYTES_MAX = MIB
 SMALLER = "save only the rows and columns that you need"

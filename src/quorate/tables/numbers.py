@@ -1,4 +1,4 @@
-"""The numbers of a column before they are rounded: what every source hands over."""
+"""Defines `Numbers`, the form in which every table source returns a column before it is rounded."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from quorate.tables.spelling import is_gap
 
 
 class Doubt(NamedTuple):
-    """Why a column cannot be used as it is, and the index of a cell that shows it."""
+    """A problem that makes a column unusable. `at` is the index of an example cell, and `said` is the error message."""
 
     at: int
     said: str
     fix: str = ""
     choices: tuple[Choice, ...] = ()
     odd: Any = ()
-    """The indexes of the cells without which there would be no such doubt."""
+    """The indexes of the cells that cause the problem."""
 
     def refusal(self, field: str) -> BadTable:
-        """Return the error for this doubt, whose cell is at the place `field`."""
+        """Return the error for this problem. `field` describes the position of its cell."""
         if self.choices:
             return UnclearTable(self.said, field=field, choices=self.choices)
         return BadTable(self.said, field=field, fix=self.fix)
@@ -37,7 +37,8 @@ class Doubt(NamedTuple):
 class Numbers:
     """The numbers of one column.
 
-    `floats` has NaN for each cell that is no number. Where a float is not precise enough, `exact` decides.
+    `floats` has NaN for each non-numeric cell, and the mask `gaps` marks the missing values among them. `exact` returns
+    the exact value at an index, for cases in which a float is not precise enough.
     """
 
     floats: Any
@@ -70,17 +71,14 @@ class Numbers:
 
 
 def array_of(values: Any) -> Any:
-    """Convert values to an array without changing a cell.
-
-    numpy alone would drop a mask, and turn a mixed list into texts or floats.
-    """
+    """Convert values to an array, without losing a mask or coercing a mixed list as `np.asarray` alone would."""
     if hasattr(values, "filled") or (hasattr(values, "isna") and values.ndim == 1 and values.hasnans):
         values = values.tolist()
     return np.asarray(values, dtype=None if hasattr(values, "__array__") else object)
 
 
 def numbers_in(flat: Any) -> Numbers:
-    """Read a flat array as numbers. A float stands for the decimal that Python prints for it."""
+    """Read a flat array as numbers. The exact value of a float is the decimal that Python prints for it."""
     if flat.dtype.kind in "biuf":
         floats = np.ma.filled(flat if flat.dtype.kind == "f" else flat.astype(float), np.nan)
         gaps = np.isnan(floats)

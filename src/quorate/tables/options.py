@@ -1,4 +1,4 @@
-"""What a user can state about a table, in place of the reader's guesses."""
+"""The options with which a user overrides the guesses about how to read a table."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class ReadingKeywords(LayoutKeywords, total=False):
 
 @dataclass(frozen=True)
 class ReadingOptions:
-    """The checked keywords. What is empty or None is guessed."""
+    """The validated reading options of `table`. An option that is empty or None is guessed."""
 
     decimal: str = ""
     separator: str = ""
@@ -89,7 +89,7 @@ def options_of(keywords: ReadingKeywords) -> ReadingOptions:
         given["rows"] = _parse_rows(keywords["rows"], "rows")
         if not given["rows"]:
             raise InvalidField("the list of rows is empty", field="rows", fix="name at least one row")
-        # The user has said which rows are data. An open range only says where they begin, so a total may follow.
+        # Closed ranges list exactly the data rows, so skip the search for totals. An open range may include a total.
         if all(rows.last is not None for rows in given["rows"]):
             given.setdefault("totals", "keep")
     if "skip_rows" in given:
@@ -140,7 +140,7 @@ def _parse_rows(stated: object, option: str) -> tuple[RowRange, ...]:
 
 
 def _parse_conditions(stated: object) -> tuple[str, ...]:
-    """Check the form of the conditions. Only the table knows which `=` ends the name of a column."""
+    """Validate the form of the conditions. They are split later, because a column name may contain `=` too."""
     conditions = tuple(stated) if isinstance(stated, list | tuple) else (stated,)
     for condition in conditions:
         if not isinstance(condition, str) or "=" not in condition:

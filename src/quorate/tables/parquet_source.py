@@ -1,4 +1,4 @@
-"""A Parquet file, of which only the used columns and the labels of the rows are unpacked."""
+"""Reads a Parquet file, decompressing only the used columns and the columns of row labels."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.tables.total_labels import may_name_totals
 
 LABEL_LETTERS_MAX = 80
 PROSE_BYTES = 300
-"""A long column with so many bytes for each row holds no labels."""
+"""A large text column with more bytes per row than this is taken for prose, and is not searched for labels."""
 SMALL_COLUMN_BYTES = 4 * MIB
 
 
@@ -46,7 +46,7 @@ class ParquetSource(Source):
             require_within(name, rows=len(self.rows), columns=len(self.names))
             self._require_rows(sum(group.num_rows for group in self._groups), len(self.rows))
             self._paths = [found.schema.column(at).path for at in range(found.metadata.num_columns)]
-            # A long text that all rows repeat stays one text.
+            # Read columns as dictionaries, so that a long string that many rows repeat is stored only once.
             self._file = pyarrow.parquet.ParquetFile(
                 self._stream, metadata=found.metadata, read_dictionary=self._paths, page_checksum_verification=True
             )
@@ -76,7 +76,7 @@ class ParquetSource(Source):
     def _labels(self, index: int, held_bytes: int) -> TextColumn | None:
         """Return the start of each cell of a text column, or None if the column is not searched for totals.
 
-        A large column is expanded only if its dictionary has a word for a total.
+        A large column is expanded only if its dictionary contains a word that may label a total.
         """
         if self._unpacked_size(index) > max(SMALL_COLUMN_BYTES, PROSE_BYTES * len(self.rows)):
             return None
@@ -113,9 +113,9 @@ class ParquetSource(Source):
         return parts
 
     def _require_sound_statistics(self, title: str) -> None:
-        """Raise if the statistics of a column are damaged, because `group.column` would then end the process.
+        """Raise if the statistics of a column are damaged, because `group.column` would then abort the process.
 
-        A read raises instead, and on an empty buffer it unpacks nothing.
+        Reading a row group raises a normal exception for the same damage, and is cheap on an empty buffer.
         """
         hollow = pyarrow.parquet.ParquetFile(pa.BufferReader(b""), metadata=self._file.metadata)
         for group in range(len(self._groups)):
@@ -152,7 +152,7 @@ def _is_text(kind: Any) -> bool:
 
 
 def _shortened(chunk: Any) -> tuple[TextColumn, Any]:
-    """Return the start of each different text, and for each row the index of its own. A null is an empty text."""
+    """Return the start of each distinct string, and each row's index among them. A null becomes an empty string."""
     chunk.validate(full=True)
     coded = chunk.dictionary_encode()
     names = pc.utf8_slice_codeunits(coded.dictionary.cast(pa.string()), 0, LABEL_LETTERS_MAX)
@@ -169,7 +169,7 @@ def _array_of(chunk: Any) -> Any:
         return listed[np.where(nulls, -1, numpy_of(chunk.indices.cast(pa.int64()), np.int64))]
     if pa.types.is_integer(kind) or pa.types.is_floating(kind):
         values = numpy_of(chunk, f"float{kind.bit_width}" if pa.types.is_floating(kind) else str(kind))
-    elif pa.types.is_timestamp(kind):  # Python's own times have no nanoseconds, and end with the year 9999
+    elif pa.types.is_timestamp(kind):  # Python's datetime has no nanoseconds, and ends at the year 9999
         values = numpy_of(chunk, np.int64).view(f"datetime64[{kind.unit}]")
     else:
         return np.array((chunk.cast(pa.string()) if pa.types.is_temporal(kind) else chunk).to_pylist(), object)

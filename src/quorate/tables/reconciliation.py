@@ -1,4 +1,4 @@
-"""Compares the rows that remain with the highest totals that were left out. If they give more, some count twice."""
+"""Compares the remaining rows with the top-level totals that were dropped. A larger sum shows double counting."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ if TYPE_CHECKING:
 
 CHANCE_MAX = 1e-4
 CHANCE_AMONG_SUBTOTALS = 0.1
-"""Where some subtotals were found, little suffices to doubt that they are all."""
+"""The laxer limit on a chance match that applies once some subtotals were found, because more are then likely."""
 UNLISTED_MAX = 0.2
-"""Without gaps, a total may exceed its parts by this share, for a category such as Unknown that has no row."""
+"""Without missing values, a total may exceed its parts by this fraction, for an unlisted category such as Unknown."""
 TOLERANCE = 0.005
-"""Offices perturb or revise cells one by one, so parts may exceed their total by more than rounding explains."""
+"""Statistics offices perturb or revise single cells, so parts may exceed their total by more than rounding explains."""
 
 
 def highest_totals(sums: RowSums, labelled: Sequence[Labels], is_total: Any) -> Any:
-    """Return the largest labelled total, and the others of its level: `Total, All ages` in each year."""
+    """Return the rows of the largest labelled total and of its level, such as `Total, All ages` in each year."""
     worded = [(labels, labels.categories) for labels in labelled if labels.categories]
     named = [(labels.sums | labels.phrases | categories.wholes) & is_total for labels, categories in worded]
     rows = np.flatnonzero(np.any(named, axis=0))
@@ -34,14 +34,14 @@ def highest_totals(sums: RowSums, labelled: Sequence[Labels], is_total: Any) -> 
     top = rows[(np.sum(named, axis=0)[rows] + ranks).argmax()]
     for (labels, categories), is_named in zip(worded, named, strict=True):
         if is_named[top]:
-            # Total East stands beside Total West, but Total stands above Subtotal.
+            # Total East and Total West are on the same level, but a plain Total is on a higher level than Subtotal.
             is_same = categories.codes == categories.codes[top]
             rows = rows[(is_same if labels.sums[top] else is_named)[rows]]
     return rows
 
 
 def overlapping(sums: RowSums, totals: Any, left: Any, keys: Sequence[TextColumn]) -> list[int]:
-    """Return the largest of the rows that are `left`, if together they exceed the `totals`."""
+    """Return the largest row in the mask `left`, as a list, if those rows together exceed the `totals`."""
     rows = np.flatnonzero(left)
     if not len(totals) or len(rows) < 3 or not _excess(sums, totals, rows)[0]:
         return []
@@ -59,7 +59,7 @@ def overlapping(sums: RowSums, totals: Any, left: Any, keys: Sequence[TextColumn
 
 
 def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextColumn]) -> bool:
-    """Return whether each total adds up under a name of its own, and only a few rows belong to no group."""
+    """Return whether each total has a distinct label and sums its neighbours, and few rows belong to no total."""
     if len(totals) > SAMPLE_ROWS or not all(len(key.take(totals).distinct()[0]) == len(totals) for key in keys):
         return False
     is_most = sums.values(rows).sum() < 1.5 * sums.values(totals).sum()
@@ -67,14 +67,14 @@ def _are_subtotals(sums: RowSums, totals: Any, rows: Any, keys: Sequence[TextCol
 
 
 def _excess(sums: RowSums, totals: Any, rows: Any) -> tuple[list[int], bool]:
-    """Return the largest row if most columns of amounts exceed their totals, and whether they equal them instead."""
+    """Return the largest row if most columns of amounts exceed their totals, and whether some equal them instead."""
     stated = sums.values(totals)
     parts = sums.values(rows)
     whole = stated.sum(axis=1)
     added = parts.sum(axis=1)
     is_amount = (stated.max(axis=1) >= parts.max(axis=1)) & (added > 0.9 * abs(parts).sum(axis=1))
     is_amount &= stated.mean(axis=1) > 1.2 * parts.mean(axis=1)
-    is_amount &= [not (np.diff(column[:100]) == 1).all() for column in sums.columns]  # the numbers of the rows
+    is_amount &= [not (np.diff(column[:100]) == 1).all() for column in sums.columns]  # exclude serial numbers
     slack = TOLERANCE * whole + sums.units[:, 0] * len(rows) ** 0.5
     is_more = is_amount & (added > whole + slack)
     equal = np.count_nonzero(is_amount & (abs(added - whole) <= slack))
@@ -91,7 +91,7 @@ def missed_totals(sums: RowSums, is_total: Any, highest: Any, rows: Any) -> list
 
 
 def _may_be_partial(sums: RowSums, totals: Any, highest: Any, rows: Any) -> bool:
-    """Return whether totals were found, but nothing shows that the remaining `rows` are just their parts."""
+    """Return whether totals were found, but the remaining `rows` do not add up to them."""
     if not len(totals):
         return False
     whole = sums.values(rows).sum(axis=1, keepdims=True)
@@ -102,7 +102,7 @@ def _may_be_partial(sums: RowSums, totals: Any, highest: Any, rows: Any) -> bool
 def _above_subtotals(sums: RowSums, is_total: Any, rows: Any) -> list[int]:
     """Find a first or last row that exceeds each subtotal, and all other `rows` together.
 
-    It is taken for a total whose parts are not all listed.
+    Such a row is assumed to be a total whose parts are not all listed.
     """
     if not len(rows) or not is_total[rows[0] : rows[-1]].any():
         return []

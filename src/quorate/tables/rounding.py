@@ -1,4 +1,4 @@
-"""Chooses the decimal places of a column, and rounds to them exactly: a half goes to the even neighbour."""
+"""Chooses the decimal places of a column, and rounds to them exactly, with ties going to the even neighbour."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.tables.numbers import Numbers
 
 PLACES_MAX = 18
 FOUND_PLACES_MAX = 9
-"""Numbers with more places are tiny, or come from a computation."""
+"""The most places that are kept regardless of magnitude. Numbers with more are tiny, or come from a computation."""
 KEPT_DIGITS = 12
 KEPT_DIGITS_MIN = 6
 RANGED_DIGITS_MIN = 3
@@ -21,15 +21,15 @@ FLOAT_DIGITS = 15
 WHOLE_LIMIT = 2**63
 SUM_LIMIT = 2**60
 Where = Callable[[int], str]
-"""Says where the cell with this index is, such as `row 7 of a.csv, column age`."""
+"""A function that describes the position of the cell with an index, such as `row 7 of a.csv, column age`."""
 
 
 class PlacesAdvice(Fix):
-    """Advises more decimal places. A caller whose user cannot choose them must replace it."""
+    """A fix that advises more decimal places. A caller whose user cannot choose the places must replace it."""
 
 
 class Rounded(NamedTuple):
-    """Numbers as scaled integers. `is_cut` says that more than float noise was lost, though no places were stated."""
+    """Numbers as scaled integers. `is_cut` means that automatically chosen places lost more than float noise."""
 
     integers: Any
     places: int
@@ -62,9 +62,9 @@ def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Ro
 
 
 def rounded_for_range(numbers: Numbers, bound: float, where: Where) -> Rounded:
-    """Round to places that follow from `bound`, the size of a stated range.
+    """Round to a number of places that is derived from `bound`, the magnitude of the user's stated range.
 
-    Operators see the places, so these should not depend on the cells.
+    Operators see the number of places, so it should not depend on the cells.
     """
     top = int(np.abs(numbers.floats).argmax())
     largest = abs(float(numbers.floats[top]))
@@ -109,7 +109,7 @@ def _long_decimals(numbers: Numbers, largest: float, digits: int, where: Where) 
         while places and not (integers % 10).any():
             integers //= 10
             places -= 1
-        if tried - places >= 3:  # what follows so many zeros in every cell is noise, as in 18.430000000000007
+        if tried - places >= 3:  # digits after 3 zeros in every cell are float noise, as in 18.430000000000007
             break
     lost = np.abs(integers / 10.0**places - numbers.floats).max()
     return Rounded(integers, places, bool(lost > largest * (1e-13 if tried - places >= 3 else 3e-16)))

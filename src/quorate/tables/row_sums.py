@@ -1,4 +1,7 @@
-"""The arithmetic behind totals: which rows equal the sum of others, and how unlikely that is by chance."""
+"""The arithmetic for detecting totals: which rows equal the sum of others, and how unlikely that is by chance.
+
+Evidence is measured in digits: a match of N digits has a probability of about 10 ** -N of being a coincidence.
+"""
 
 from __future__ import annotations
 
@@ -15,14 +18,11 @@ HUGE = 1e30
 GROUP_ROWS_MAX = 60
 EASY_FIT = 0.02
 BEYOND_CHANCE = 3
-"""So many digits must agree before a row without a label is taken for a total."""
+"""The number of digits that must match before an unlabelled row counts as a total."""
 
 
 class RowSums:
-    """Compares rows with sums of other rows.
-
-    It holds columns of floats, with 0 for a gap. Results have a row for each column.
-    """
+    """Compares rows with sums of other rows. Missing values count as 0. Result arrays are indexed by column first."""
 
     def __init__(self, columns: Sequence[Any]) -> None:
         self.columns = [
@@ -33,7 +33,7 @@ class RowSums:
 
     @cached_property
     def units(self) -> Any:
-        """The last decimal place of each column."""
+        """The value of the last decimal place of each column, such as 0.01."""
         sample = self.values(slice(None, None, -(-self.height // SAMPLE_ROWS)))
         units = np.full(len(sample), 1e-9)
         for places in range(8, -1, -1):
@@ -66,11 +66,11 @@ class RowSums:
         found = {}
         for at in np.flatnonzero(agreeing & (np.count_nonzero(addends, axis=1) > 1)):
             whole = np.rint(np.minimum(abs(addends[at]) / self.units[at], 2.0**62)).astype(np.int64)
-            step = max(1, np.gcd.reduce(whole))  # 100 + 200 = 300 is as likely as 1 + 2 = 3
+            step = max(1, np.gcd.reduce(whole))  # divide out common factors: 100 + 200 = 300 is as likely as 1 + 2 = 3
             error = abs(value[at, 0] - sums[at, 0]) / self.units[at, 0]
             size = min(abs(value[at, 0]) / self.units[at, 0], whole.sum(dtype=float) - whole.max()) / step
-            found[round(size)] = np.log10(max(1, 2 * size / (1 + 4 * error)))  # columns that are multiples count once
-        # A sum is above its parts. Columns in which the row is not, as with rates, do not speak against it.
+            found[round(size)] = np.log10(max(1, 2 * size / (1 + 4 * error)))  # proportional columns count once
+        # A sum exceeds each part. A column in which the row does not, such as a rate, is no evidence against it.
         is_above = (abs(value) > abs(addends).max(axis=1, keepdims=True))[:, 0]
         is_outer = row in (0, self.height - 1)
         is_withheld = (value > sums)[:, 0] & ~agreeing & [gaps[parts].any() for gaps in self.gaps]
@@ -78,7 +78,7 @@ class RowSums:
         return float(sum(found.values())) if 3 * agreeing.sum() >= against else 0
 
     def grand_total(self, rows: Any) -> list[int]:
-        """Find the one among `rows` that is the sum of all the others."""
+        """Return the row among `rows` that is the sum of all the others, as a list that is empty if there is none."""
         if len(rows) < 3:
             return []
         for column, unit in zip(self.columns, self.units[:, 0], strict=True):
@@ -99,8 +99,8 @@ class RowSums:
     def near_total(self, rows: Any) -> list[int]:
         """Find a first or last row that is nearly the sum of the others.
 
-        It is within a thousandth of the sum of many rows in one column, whatever its other cells are; or within a
-        hundredth in many columns, as if a small part were not listed.
+        The row must be within 0.1% of the sum of many rows in a single column, or within 1% in many columns, as happens
+        if a small part is not listed.
         """
         if 2 < len(rows) <= SAMPLE_ROWS:
             for row in (rows[0], rows[-1]):
@@ -127,14 +127,14 @@ class RowSums:
             for at in digits if len(values) > 3 else ():
                 value = column[rows[at]]
                 is_mean = value and abs(value - (values.sum() - value) / (len(values) - 1)) <= 0.6 * unit
-                if is_mean and np.count_nonzero(values == value) == 1:  # a mean that fills gaps recurs
+                if is_mean and np.count_nonzero(values == value) == 1:  # a repeated mean is imputed data
                     distances = np.rint(np.minimum(abs(values - value) / unit, 2.0**62)).astype(np.int64)
                     digits[at].append(np.log10(1 + np.median(distances) / max(1, np.gcd.reduce(distances))))
         likely = [at for at, found in digits.items() if 3 * len(found) >= np.count_nonzero(self.values(rows[at]))]
         return [int(rows[at]) for at in likely if sum(set(digits[at])) >= BEYOND_CHANCE]
 
     def containing(self, rows: Any, chance_max: float) -> list[int]:
-        """Return some of the `rows` that are sums of others, in a tree that is too uneven to find them all."""
+        """Return some of the `rows` that are sums of others, for a hierarchy that is too irregular to find them all."""
         rows = rows[:SAMPLE_ROWS]
         if len(rows) < 4:
             return []
@@ -172,13 +172,13 @@ class RowSums:
             chances = abs(running) / self.units / len(rows) ** 0.5 / np.arange(1, count + 1)
             agreeing = self.agree(running, whole - running, len(rows))
             digits = (agreeing * np.log10(1 + chances)).sum(axis=0)
-            digits[0] = 0  # one row is a case for `grand_total`
+            digits[0] = 0  # `grand_total` handles a single row
             if digits.max() > BEYOND_CHANCE:
                 return [int(row) for row in outer[: digits.argmax() + 1]]
         return []
 
     def subtotals(self, rows: Any, digits_min: float = BEYOND_CHANCE) -> list[int]:
-        """Return those among `rows` that are each the sum of the rows next to them, all below or all above."""
+        """Return the `rows` that each equal the sum of adjacent rows, consistently below or consistently above them."""
         for ordered in (rows, rows[::-1]):
             if found := self._heads(ordered[:SAMPLE_ROWS], digits_min):
                 return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered, digits_min)
@@ -214,7 +214,7 @@ class RowSums:
         free = 0
         for at, end in sorted(blocks.items()):
             if at >= free and (end > at + 1 or blocks.get(at + 1, 0) <= end):
-                # Any end of the block would have done, so a long one proves less.
+                # A longer block offers more possible ends for a chance match, so it is weaker evidence.
                 chain[at] = self.digits(rows[at], rows[at + 1 : end + 1]) - np.log10(end - at) if end > at + 1 else 0
                 covered += end - at + 1
                 free = end + 1
@@ -225,18 +225,18 @@ class RowSums:
 
 
 def _exact_heads(values: Any, chance_max: float) -> list[int]:
-    """Return the indexes of whole numbers that equal the sum of a few before them.
+    """Return the indexes of the integers that equal the sum of several integers directly before them.
 
-    They count only if the probability of so many by chance is below `chance_max`. Each such sum then stands for its
-    parts, so that the next level shows too.
+    Return them only if the probability of that many chance matches is below `chance_max`. Each sum that is found
+    replaces its parts, so that sums of the next level are found too.
     """
-    kept = np.flatnonzero((np.diff(values, prepend=0) != 0) & (values > 0))  # a row with one part repeats it
+    kept = np.flatnonzero((np.diff(values, prepend=0) != 0) & (values > 0))  # skip repeats, such as a one-part sum
     numbers = values[kept].astype(np.int64).tolist()
-    if 2 * len(set(numbers)) <= len(numbers):  # a few prices that recur fit easily
+    if 2 * len(set(numbers)) <= len(numbers):  # a few recurring values, such as prices, add up by chance
         return []
     before = np.cumsum(values[kept]) - values[kept]
     starts = before - values[kept]
-    if not (before[np.searchsorted(before, starts)] == starts).any():  # spares most columns the loop
+    if not (before[np.searchsorted(before, starts)] == starts).any():  # a fast exit for most columns
         return []
     running = [0]
     expected = 0.0
@@ -244,7 +244,7 @@ def _exact_heads(values: Any, chance_max: float) -> list[int]:
     for at, number in zip(kept.tolist(), numbers, strict=True):
         start = bisect_right(running, running[-1] - number) - 1
         if 0 <= start < len(running) - 2:
-            # The farthest part must fit to its last digit, which round numbers do easily.
+            # A chance match needs the farthest part to fit to its last digit, which is likely for round numbers.
             part = running[start + 1] - running[start]
             chance = math.gcd(number, part) / part
             expected += chance if chance < EASY_FIT else 0
@@ -252,6 +252,6 @@ def _exact_heads(values: Any, chance_max: float) -> list[int]:
                 heads |= {number: at} if chance < EASY_FIT else {}
                 del running[start + 1 :]
         running.append(running[-1] + number)
-    expected = max(expected, 10.0**-BEYOND_CHANCE)  # sixtieths of an hour have many digits, but few values
-    chance = float(np.prod(expected / np.arange(1, len(heads) + 1)))  # bounds the tail of Poisson's law
+    expected = max(expected, 10.0**-BEYOND_CHANCE)  # a floor, as values like n/60 look more precise than they are
+    chance = float(np.prod(expected / np.arange(1, len(heads) + 1)))  # bounds the Poisson tail probability
     return list(heads.values()) if chance < chance_max and len(heads) > len(numbers) // 100 else []

@@ -1,4 +1,4 @@
-"""Selects the rows that the user names with `rows`, `skip_rows` and `where`, and offers these options in refusals."""
+"""Selects rows by the options `rows`, `skip_rows` and `where`, and suggests these options in error messages."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from quorate.tables.source import Source
 
 OFFERED_LETTERS_MAX = 400
-"""A longer list of rows is of no use in a message."""
+"""The longest list of rows, in characters, that is still useful in a message."""
 
 
 def select_rows(source: Source, options: ReadingOptions, find_column: Callable[[str], int]) -> Any:
-    """Return for each row of the source whether the options select it. The source then reads its numbers by these."""
+    """Return a mask of the rows that the options select, and store it in the source for parsing numbers."""
     is_selected = np.ones(len(source.rows), bool)
     if not (options.rows or options.skip_rows or options.where):
         return is_selected
@@ -58,7 +58,7 @@ def select_rows(source: Source, options: ReadingOptions, find_column: Callable[[
 
 
 def require_rows(options: ReadingOptions, numbering: range) -> None:
-    """Refuse a row that the table does not have."""
+    """Raise InvalidField if `rows` or `skip_rows` names a row that the table does not have."""
     for option, ranges in (("rows", options.rows), ("skip-rows", options.skip_rows)):
         for number in (end for ends in ranges for end in ends if end is not None and end not in numbering):
             fix = f"name rows from {numbering[0]} to {numbering[-1]}"
@@ -75,7 +75,7 @@ def mark_rows(ranges: Sequence[RowRange], numbers: Any) -> Any:
 
 
 def format_rows(numbers: Iterable[int]) -> str:
-    """Write row numbers as `rows` and `skip_rows` take them, such as `4,8-9`."""
+    """Format row numbers in the syntax of `rows` and `skip_rows`, such as `4,8-9`."""
     ranges: list[RowRange] = []
     for number in sorted(set(map(int, numbers))):
         first = ranges.pop().first if ranges and ranges[-1].last == number - 1 else number
@@ -97,7 +97,7 @@ def offer_skipping_few(options: ReadingOptions, numbers: Sequence[int], what: st
 
 
 def refuse_cells(options: ReadingOptions, said: str, field: str, cells: Mapping[int, Any], has_text: bool) -> BadTable:
-    """Return the refusal of cells that are no numbers. `cells` has them by the numbers of their rows."""
+    """Return the error for cells that are not numbers. `cells` maps row numbers to their content."""
     if not has_text:
         choices = [Choice({"missing": "drop"}, "skip such rows"), Choice({"missing": "zero"}, "count them as 0")]
         return UnclearTable(said, field=field, choices=choices)
@@ -123,7 +123,7 @@ def _strip_mark(cell: str) -> str:
 
 
 def _split_condition(condition: str, find_column: Callable[[str], int]) -> tuple[int, str, bool]:
-    """Return the column, the value, and whether they must be equal. Both may contain `=` themselves."""
+    """Return the column index, the value, and whether the test is `=`. Names and values may contain `=` too."""
     refusals = []
     for sign in re.finditer("!?=", condition):
         try:
@@ -135,7 +135,7 @@ def _split_condition(condition: str, find_column: Callable[[str], int]) -> tuple
 
 
 def _list_texts(cells: Any) -> tuple[list[str], Any]:
-    """Return the texts of a column, and the indexes among them of its cells."""
+    """Return the normalised strings of a column, and an index that maps each cell to its string."""
     distinct, codes = cells.distinct() if hasattr(cells, "distinct") else (cells, slice(None))
     return list(map(_normalize_cell, distinct)), codes
 
@@ -149,7 +149,7 @@ def _require_value(texts: list[str], value: str, name: str) -> None:
 
 
 def _require_no_lookalike(texts: list[str], value: str, name: str, named: set[str]) -> None:
-    """Stop if `north` would be left out beside `North`, unless a condition names it."""
+    """Raise InvalidField if the column has a near-duplicate of `value`, like `north` for `North`, not in `named`."""
     blurred = _blur(value)
     if other := min((text for text in set(texts) - named if _blur(text) == blurred), default=""):
         included, excluded = (shlex.quote(f"{name}{sign}{other}") for sign in ("=", "!="))

@@ -1,4 +1,4 @@
-"""What a table needs of its source, and the source for columns that are in memory already."""
+"""Defines `Source`, the interface to a table's cells, and implements it for columns that are already in memory."""
 
 from __future__ import annotations
 
@@ -24,23 +24,23 @@ LABEL_COLUMNS_MAX = 24
 class Source(ABC):
     names: list[str]
     rows: Any
-    """The number by which the user knows each row."""
+    """The row number that the user sees for each data row."""
     numbering = range(0)
-    """The numbers of all rows of the file, if it has more than the rows of data."""
+    """The numbers of all rows of the file, if the file also has rows that are not data."""
     is_selected: Any = None
-    """For each row whether the user has selected it, if there is a selection."""
+    """A mask of the rows that the user has selected, or None if there is no selection."""
     pandas_index: Any = None
     """The index of the rows, if the source is a DataFrame or a Series."""
     aliases: Sequence[Sequence[str]] = ()
     form = ""
-    """How the file was read, in words."""
+    """A description of how the file was read."""
     skipped: Sequence[str] = ()
     elsewhere = ""
-    """Ends a refusal if the file has other tables."""
+    """Text to append to an error's fix if the file contains other tables."""
     is_plain = True
     seeks_totals = True
     header_doubt: BadTable | None = None
-    """The header may be data. This is the refusal, unless the user calls a column by its name there."""
+    """The error to raise if the header may be data, unless the user refers to a column by a name from that header."""
 
     def __init__(self) -> None:
         self._numbers: dict[int, Numbers] = {}
@@ -81,7 +81,7 @@ class Source(ABC):
         return np.False_
 
     def find_formulas(self, used: Sequence[int]) -> Any:
-        """Return masks of the rows whose formulas surely, or possibly, aggregate other rows."""
+        """Return two masks: the rows whose formulas surely aggregate other rows, and those that possibly do."""
         return np.zeros((2, len(self.rows)), bool)
 
     def find_currencies(self, index: int) -> dict[str, Any]:
@@ -89,11 +89,11 @@ class Source(ABC):
         return {}
 
     def find_sheet_doubt(self, name: str, *, is_found: bool) -> BadTable | None:
-        """Return the question which sheet is meant, if another one has this column."""
+        """Return an error that asks which sheet is meant, if another sheet has this column."""
         return None
 
     def show_row(self, at: int) -> str:
-        """Return the first cells of a row, as far as they have been unpacked."""
+        """Return a row's labels and its numbers from the columns that were parsed so far, for a message."""
         cells = {index: numbers.floats[at] for index, numbers in self._numbers.items()}
         labels = (key[at].strip() for key in self._labels_and_keys[1])
         return " | ".join(filter(None, (*labels, *(f"{cell:.15g}" for cell in cells.values()))))

@@ -1,4 +1,4 @@
-"""How one cell spells a number or a gap."""
+"""Parses how a single cell spells a number or a missing value, which the code calls a gap."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from enum import Enum
 from typing import NamedTuple
 
 STORED = "\x1f"
-"""Ends a number that a workbook holds as such, so that its point is beyond doubt. `str.strip` removes it."""
+"""A suffix for a workbook cell that is stored as a number, so its decimal point is certain. `str.strip` removes it."""
 LETTERS_MAX = 100
 TRUTHS = {"true": 1, "false": 0}
 _MINUS = "-−–‐‑－"
@@ -15,12 +15,12 @@ _CURRENCY = (
     r"(?:[A-Z]{0,2}\$|[£¥￥元円\u20a0-\u20bf]|S?Fr\.|kr\.?|Rs\.?|zł|Kč|Ft|lei|руб\.?|[Ee]uros?"
     r"|EUR|USD|GBP|CHF|JPY|CNY|CAD|AUD|NZD|SEK|NOK|DKK|PLN|CZK|HUF|BRL|MXN|INR|ZAR)"
 )
-# The letters are those of statistics offices, without the ones that also mean a factor, a sign or a unit.
+# Flags that statistics offices append to numbers, without the letters that also mean a factor, a sign or a unit.
 _FLAG = (
     r"(?:(?P<letters>\s+(?!bn|cr|dr|db|ns|us|sec)[bcdefinprsuv]{1,3}|\s+[EPR]|\s*\([a-jn-su-zEPR]\))"
     r"|\s*\[(?![kmKM]\])[\w ,]{1,12}\]|\s*(?:[*†‡]{1,3}|\(\*+\)|⁽?[¹²³⁴-⁹][⁾)]|[ᵃᵇᶜᵈᵉᵖʳᴱ])|\s+\(?\d\))"
 )
-# What `footnotes` ignores as well. A factor or a sign, as in `3 k` or `3 CR`, is no footnote.
+# Further marks that the option `footnotes` ignores. A factor or a sign, as in `3 k` or `3 CR`, is no footnote.
 _FOOTNOTE = (
     r"(?:,?\s*(?:\([^()]{1,20}\)|\[[^\[\]]{1,20}\]|[*†‡§#⁽⁾⁰¹²³⁴-⁹ᵃ-ᶻʰ-ʸᴬ-ᵂ]|[^\W\d_](?![^\W\d_])\)?)"
     r"|\s+\d\d?[)/]){1,4}"
@@ -56,10 +56,7 @@ class Kind(Enum):
 
 
 class Spelling(NamedTuple):
-    """How a cell spells a number.
-
-    `marks` are the decimal marks with which the cell is a number. Its `digits` begin at the letter `start`.
-    """
+    """How a cell spells a number. `marks` are its possible decimal marks, and `digits` begins at index `start`."""
 
     marks: str
     start: int
@@ -72,7 +69,7 @@ class Spelling(NamedTuple):
     """Whether its flag could also be a unit, as in `85 p`."""
 
     def kept(self, mark: str) -> list[int]:
-        """Return the positions of the letters that make the number, without its sign."""
+        """Return the positions of the characters that form the number, without its sign."""
         signs = "0123456789eE+-" + ("." if self.is_stored else mark)
         return [at for at, letter in enumerate(self.digits, self.start) if letter in signs]
 
@@ -82,7 +79,7 @@ class Spelling(NamedTuple):
 
 
 def spelling_of(cell: str, *, has_footnotes: bool = False) -> Spelling | None:
-    """Return how the cell spells a number, or None if it is none. With `has_footnotes`, any short mark may follow."""
+    """Return how the cell spells a number, or None for other text. With `has_footnotes`, any short mark may follow."""
     if len(cell) > LETTERS_MAX:
         return None
     found = _NUMBER.fullmatch(cell)
@@ -107,7 +104,7 @@ def spelling_of(cell: str, *, has_footnotes: bool = False) -> Spelling | None:
 
 
 def plain_number(cell: str, mark: str) -> str:
-    """Return the number of a cell as Python spells it."""
+    """Return the cell's number in Python syntax, given its decimal `mark`."""
     spelling = spelling_of(cell, has_footnotes=True)
     if spelling is None:
         return str(TRUTHS[cell.strip().lower()])
@@ -116,7 +113,7 @@ def plain_number(cell: str, mark: str) -> str:
 
 
 def is_gap(cell: str) -> bool:
-    """Return whether a cell marks a missing value. A ditto mark and infinity do not, as they stand for a value."""
+    """Return whether a cell marks a missing value. A ditto mark and infinity do not, as they represent a value."""
     cell = cell.strip()
     return len(cell) <= LETTERS_MAX and bool(_GAP.fullmatch(cell)) and not re.search('["〃∞]', cell)
 

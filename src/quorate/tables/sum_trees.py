@@ -1,7 +1,7 @@
-"""Reads a whole table as levels of subtotals.
+"""Interprets a whole table as a tree of subtotals. A subtotal is called a head, and its parts a block.
 
-Each block must begin where the last one ended, which rarely happens by chance. So this works where single sums prove
-too little: with short numbers, rounding and gaps.
+Each block must begin where the previous one ended, which rarely happens by chance. This finds totals even where small
+numbers, rounding or missing values make single sums inconclusive. Scores are matching digits, as in `row_sums.py`.
 """
 
 from __future__ import annotations
@@ -17,28 +17,28 @@ from quorate.tables.row_sums import GROUP_ROWS_MAX, RowSums
 TREE_ROWS_MAX = 2000
 BEAM_WIDTH = 12
 BEAM_DIGITS = 4
-"""A reading that falls so far behind the best one is given up."""
+"""The beam search drops a candidate whose score is this far below the best one."""
 BLOCK_COST = 0.5
-"""The digits that a block must earn. Small numbers add up by chance, and nearly anything fits beside a gap."""
+"""The score penalty for each block, because small numbers add up by chance, and a missing value fits nearly any sum."""
 UNEVEN_COST = 2
 KNOWN_PART_DIGITS = 0.35
-"""It says a little that a row exceeds the known parts by just what their gaps would usually hold."""
+"""The small score per known part if a row exceeds these parts by a plausible amount for the missing ones."""
 DIGITS_MIN = 1
 
 
 class Tree(NamedTuple):
-    """One reading of the rows so far."""
+    """One candidate interpretation of the rows so far, with its score in `digits` and its subtotal rows in `heads`."""
 
     digits: float = 0
     heads: tuple[int, ...] = ()
     guessed: frozenset[int] = frozenset()
-    """The heads with gaps among their parts, unless the sum above them confirms them."""
+    """The subtotals that have missing values among their parts, and that no higher sum confirms."""
     roots: tuple[tuple[int, int], ...] = ()
-    """The level and the row of all that is in no sum yet, the latest first."""
+    """The level and index of each row that is not yet part of a sum, latest first."""
 
 
 def tree_of(sums: RowSums, rows: Any) -> Tree:
-    """Return the best reading of the `rows` as a tree, with all subtotals below their parts or all above."""
+    """Return the best interpretation of the `rows` as a tree, with all subtotals below their parts or all above."""
     if not 6 <= len(rows) <= TREE_ROWS_MAX:
         return Tree()
     amounts = [
@@ -84,7 +84,7 @@ def _grown(sums: RowSums, cells: Any, tree: Tree, row: int) -> Iterator[Tree]:
     if level or len(parts) < GROUP_ROWS_MAX:
         yield tree._replace(roots=((0, row), *tree.roots))
     yield from _with_head(sums, cells, tree, row, parts)
-    # In an uneven tree, single rows stand beside subtotals.
+    # In an unbalanced tree, a sum may combine single rows with subtotals.
     roots = [part for _, part in tree.roots[:GROUP_ROWS_MAX]]
     counts = np.arange(1, len(roots) + 1)
     fits = sums.agree(cells[:, [row]], np.cumsum(cells[:, roots], axis=1), counts).any(axis=0)
