@@ -35,7 +35,7 @@ class ParquetSource(Source):
         super().__init__()
         self._name = name
         self._cells: dict[int, Any] = {}
-        with self._refusing():
+        with self._translate_errors():
             self._stream = pa.BufferReader(content) if isinstance(content, bytes) else pa.OSFile(content)
             self._opened_version = self._version()
             found = pyarrow.parquet.ParquetFile(self._stream)
@@ -53,7 +53,7 @@ class ParquetSource(Source):
 
     def cells(self, index: int) -> Any:
         if index not in self._cells:
-            with self._refusing():
+            with self._translate_errors():
                 parts = list(map(_array_of, self._chunks(index)))
             self._cells[index] = np.ma.concatenate(parts) if any(map(np.ma.is_masked, parts)) else np.concatenate(parts)
         return self._cells[index]
@@ -62,7 +62,7 @@ class ParquetSource(Source):
         texts = [at for at, kind in enumerate(self.schema.types) if _is_text(kind)][:LABEL_COLUMNS_MAX]
         columns: dict[int, TextColumn] = {}
         try:
-            with self._refusing():
+            with self._translate_errors():
                 for at in texts:
                     if labels := self._labels(at, sum(one.data.size + one.offsets.nbytes for one in columns.values())):
                         columns[at] = labels
@@ -121,8 +121,8 @@ class ParquetSource(Source):
         for group in range(len(self._groups)):
             try:
                 hollow.read_row_group(group, [title], use_threads=False)
-            except (pa.ArrowException, OSError) as fault:
-                if "histogram" in str(fault) or "Unencoded" in str(fault):
+            except (pa.ArrowException, OSError) as error:
+                if "histogram" in str(error) or "Unencoded" in str(error):
                     raise
 
     def _version(self) -> int:
@@ -137,13 +137,13 @@ class ParquetSource(Source):
         return BadTable(f"the Parquet file is damaged: {cause}", field=self._name, fix="export the file again")
 
     @contextmanager
-    def _refusing(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except MemoryError:
             raise TooLarge("the table does not fit into memory", field=self._name, fix=SMALLER) from None
-        except (pa.ArrowException, OSError, UnicodeError) as fault:
-            raise self._damaged(" ".join(str(fault).split())[:100]) from None
+        except (pa.ArrowException, OSError, UnicodeError) as error:
+            raise self._damaged(" ".join(str(error).split())[:100]) from None
 
 
 def _is_text(kind: Any) -> bool:

@@ -56,8 +56,8 @@ def rounded(numbers: Numbers, places: int | None, name: str, where: Where) -> Ro
     integers = _integers(numbers, places, where)
     if largest and not integers.any():
         needed = rounded(numbers, None, name, where).places
-        said = f"with {places} decimal places, {numbers.floats[top]:g} and all other numbers of {name} round to 0"
-        raise BadTable(said, field=where(top), fix=PlacesAdvice(f"pass --places {needed} (places= in Python)"))
+        message = f"with {places} decimal places, {numbers.floats[top]:g} and all other numbers of {name} round to 0"
+        raise BadTable(message, field=where(top), fix=PlacesAdvice(f"pass --places {needed} (places= in Python)"))
     return Rounded(integers, places)
 
 
@@ -70,8 +70,8 @@ def rounded_for_range(numbers: Numbers, bound: float, where: Where) -> Rounded:
     largest = abs(float(numbers.floats[top]))
     places = _most_places(max(bound, largest), len(numbers.floats))
     if _digits(largest) + places < RANGED_DIGITS_MIN:
-        said = f"the specified range leaves {places} decimal places, too few for numbers up to {largest:g}"
-        raise BadTable(said, field=where(top), fix="specify a narrower range, or pass --places (places= in Python)")
+        message = f"the specified range leaves {places} decimal places, too few for numbers up to {largest:g}"
+        raise BadTable(message, field=where(top), fix="specify a narrower range, or pass --places (places= in Python)")
     return Rounded(_integers(numbers, places, where), places, is_cut=True)
 
 
@@ -87,8 +87,8 @@ def _most_places(size: float, count: int) -> int:
 
 def _short_decimals(floats: Any, digits: int) -> Rounded | None:
     """Convert the floats with the fewest places that lose nothing, or return None if too many are needed."""
-    most = min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), FLOAT_DIGITS - digits, PLACES_MAX)
-    for places in range(most + 1):
+    places_max = min(max(FOUND_PLACES_MAX, KEPT_DIGITS - digits), FLOAT_DIGITS - digits, PLACES_MAX)
+    for places in range(places_max + 1):
         for part in (floats[:100], floats):
             whole = np.multiply(part, 10.0**places, dtype=float)
             integers = np.rint(whole, out=whole).astype(np.int64)
@@ -102,8 +102,8 @@ def _short_decimals(floats: Any, digits: int) -> Rounded | None:
 
 
 def _long_decimals(numbers: Numbers, largest: float, digits: int, where: Where) -> Rounded:
-    most = _most_places(largest, len(numbers.floats))
-    for tried in sorted({max(0, min(most, FLOAT_DIGITS - digits)), most}):
+    places_max = _most_places(largest, len(numbers.floats))
+    for tried in sorted({max(0, min(places_max, FLOAT_DIGITS - digits)), places_max}):
         integers = _integers(numbers, tried, where)
         places = tried
         while places and not (integers % 10).any():

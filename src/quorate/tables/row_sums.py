@@ -145,7 +145,7 @@ class RowSums:
                 return [int(row)]
         for values in np.rint(self.values(rows) / self.units):
             for order in (1, -1) if values.min() >= 0 and values.sum() < 2**53 else ():
-                if heads := _exact_heads(values[::order], chance_max / len(self.columns)):
+                if heads := _find_exact_sums(values[::order], chance_max / len(self.columns)):
                     return list(map(int, rows[::order][heads]))
         return []
 
@@ -180,8 +180,8 @@ class RowSums:
     def subtotals(self, rows: Any, digits_min: float = BEYOND_CHANCE) -> list[int]:
         """Return the `rows` that each equal the sum of adjacent rows, consistently below or consistently above them."""
         for ordered in (rows, rows[::-1]):
-            if found := self._heads(ordered[:SAMPLE_ROWS], digits_min):
-                return found if len(rows) <= SAMPLE_ROWS else self._heads(ordered, digits_min)
+            if found := self._find_subtotals(ordered[:SAMPLE_ROWS], digits_min):
+                return found if len(rows) <= SAMPLE_ROWS else self._find_subtotals(ordered, digits_min)
         return []
 
     def sums_neighbours(self, rows: Any, parts: Any) -> Any:
@@ -197,7 +197,7 @@ class RowSums:
                 ).any()
         return found
 
-    def _heads(self, rows: Any, digits_min: float) -> list[int]:
+    def _find_subtotals(self, rows: Any, digits_min: float) -> list[int]:
         values = self.values(rows)
         running = np.cumsum(values, axis=1)
         usable = np.flatnonzero((values >= 0).all(axis=1) & values.any(axis=1))
@@ -224,7 +224,7 @@ class RowSums:
         return [int(rows[at]) for at in (chain if is_pattern else strong)]
 
 
-def _exact_heads(values: Any, chance_max: float) -> list[int]:
+def _find_exact_sums(values: Any, chance_max: float) -> list[int]:
     """Return the indexes of the integers that equal the sum of several integers directly before them.
 
     Return them only if the probability of that many chance matches is below `chance_max`. Each sum that is found

@@ -96,11 +96,13 @@ def offer_skipping_few(options: ReadingOptions, numbers: Sequence[int], what: st
     return [choice] if len(choice.options["skip_rows"]) <= OFFERED_LETTERS_MAX else []
 
 
-def refuse_cells(options: ReadingOptions, said: str, field: str, cells: Mapping[int, Any], has_text: bool) -> BadTable:
+def refuse_cells(
+    options: ReadingOptions, message: str, field: str, cells: Mapping[int, Any], has_text: bool
+) -> BadTable:
     """Return the error for cells that are not numbers. `cells` maps row numbers to their content."""
     if not has_text:
         choices = [Choice({"missing": "drop"}, "skip such rows"), Choice({"missing": "zero"}, "count them as 0")]
-        return UnclearTable(said, field=field, choices=choices)
+        return UnclearTable(message, field=field, choices=choices)
     texts = {number: cell.strip() for number, cell in cells.items() if isinstance(cell, str) and not is_gap(cell)}
     choices = []
     marked = (text for text in texts.values() if spelling_of(text, has_footnotes=True))
@@ -113,8 +115,8 @@ def refuse_cells(options: ReadingOptions, said: str, field: str, cells: Mapping[
     if texts:
         choices += offer_skipping_few(options, list(texts), "with text")
     if not has_digits:
-        said += " (a column of words needs its categories)"
-    return UnclearTable(said, field=field, choices=choices)
+        message += " (a column of words needs its categories)"
+    return UnclearTable(message, field=field, choices=choices)
 
 
 def _strip_mark(cell: str) -> str:
@@ -124,14 +126,14 @@ def _strip_mark(cell: str) -> str:
 
 def _split_condition(condition: str, find_column: Callable[[str], int]) -> tuple[int, str, bool]:
     """Return the column index, the value, and whether the test is `=`. Names and values may contain `=` too."""
-    refusals = []
+    errors = []
     for sign in re.finditer("!?=", condition):
         try:
             index = find_column(condition[: sign.start()].strip())
             return index, _normalize_cell(condition[sign.end() :]), sign[0] == "="
-        except BadTable as refusal:
-            refusals.append(refusal)
-    raise refusals[0]
+        except BadTable as error:
+            errors.append(error)
+    raise errors[0]
 
 
 def _list_texts(cells: Any) -> tuple[list[str], Any]:

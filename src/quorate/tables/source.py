@@ -110,7 +110,7 @@ class ArraySource(Source):
 
     def __init__(self, source: Any, columns: Sequence[str] | None) -> None:
         super().__init__()
-        named = _named(source, columns)
+        named = _list_columns(source, columns)
         self.pandas_index = source.index if hasattr(source, "iloc") else None
         self.names = [str(name) for name, _ in named]
         self._arrays = [array_of(cells) for _, cells in named]
@@ -139,7 +139,7 @@ def rows_in_words(numbers: Sequence[int]) -> str:
     return f"rows {listed}" if len(numbers) > 1 else f"row {listed}"
 
 
-def _named(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
+def _list_columns(source: Any, columns: Sequence[str] | None) -> list[tuple[Any, Any]]:
     source = source.to_frame() if hasattr(source, "to_frame") else source
     if hasattr(source, "items"):
         return list(source.items())

@@ -46,7 +46,7 @@ def tree_of(sums: RowSums, rows: Any) -> Tree:
         for column, gaps in zip(sums.columns, sums.gaps, strict=True)
         if _may_hold_sums(column[rows[~gaps[rows]]])
     ]
-    trees = [tree for order in (1, -1) if amounts for tree in _readings(RowSums(amounts), rows[::order].tolist())]
+    trees = [tree for order in (1, -1) if amounts for tree in _search_trees(RowSums(amounts), rows[::order].tolist())]
     return max(filter(_is_convincing, trees), default=Tree())
 
 
@@ -67,19 +67,19 @@ def _may_hold_sums(values: Any) -> bool:
     return bool((steps > 0).any() and (steps < 0).any() and values.max() > 1.5 * values.min())
 
 
-def _readings(sums: RowSums, rows: list[int]) -> list[Tree]:
+def _search_trees(sums: RowSums, rows: list[int]) -> list[Tree]:
     """Return the best trees from a beam search, in which each row is data or the sum of the latest roots."""
     cells = np.where(sums.gaps, np.nan, sums.columns)
     trees = [Tree(roots=((0, rows[0]),))]
     for count, row in enumerate(rows[1:]):
-        grown = sorted((one for tree in trees for one in _grown(sums, cells, tree, row)), reverse=True)
+        grown = sorted((one for tree in trees for one in _extend_tree(sums, cells, tree, row)), reverse=True)
         if not grown or (count > GROUP_ROWS_MAX and grown[0].digits <= 0):
             return []
         trees = [tree for tree in grown[:BEAM_WIDTH] if tree.digits > grown[0].digits - BEAM_DIGITS]
     return trees
 
 
-def _grown(sums: RowSums, cells: Any, tree: Tree, row: int) -> Iterator[Tree]:
+def _extend_tree(sums: RowSums, cells: Any, tree: Tree, row: int) -> Iterator[Tree]:
     level, parts = _latest_block(tree)
     if level or len(parts) < GROUP_ROWS_MAX:
         yield tree._replace(roots=((0, row), *tree.roots))
