@@ -1,4 +1,4 @@
-"""Arguments as users give them. No error here shows a value, because it may be a secret."""
+"""Parses the arguments of a proved function. No error here shows a value, because it may be a secret."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from quorate.language.binary import PARAMETERS_MAX
 from quorate.language.host import Argument
 
 NamedValues: TypeAlias = Mapping[str, int | bytes | str]
-"""A text is read as on the command line: a number for an int; for bytes, hexadecimal after 0x, or else the text."""
+"""Arguments by name. A string is parsed as on the command line: as a number, as 0xHEX, or as the bytes of the text."""
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,31}")
 _NUMBER = re.compile(r"-?[0-9]{1,19}")
 _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 TRUTH_VALUES = {"true": "1", "false": "0"}
-"""The number that a `bool` is, by its name in lower case."""
+"""The digits for each `bool` value, by its name in lower case."""
 
 
 def named_texts(words: Iterable[str], option: str) -> dict[str, str]:
-    """Splits each NAME=VALUE. It reads no file. Raises WrongArguments."""
+    """Parse NAME=VALUE words into a dict, without reading any files. Raises WrongArguments."""
     texts: dict[str, str] = {}
     for place, word in enumerate(words, 1):
         name, equals, text = word.partition("=")
@@ -36,7 +36,7 @@ def named_texts(words: Iterable[str], option: str) -> dict[str, str]:
 
 
 def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argument:
-    """The value of a parameter of a known kind. Raises WrongArguments."""
+    """Convert `given` to bytes or to an integer, as its parameter requires. Raises WrongArguments."""
     if isinstance(given, str) and takes_bytes:
         given = bytes.fromhex(given[2:]) if _HEX.fullmatch(given) else given.encode(errors="surrogateescape")
     elif isinstance(given, str) and _NUMBER.fullmatch(digits := TRUTH_VALUES.get(given.lower(), given)):
@@ -55,7 +55,7 @@ def value_for(name: str, given: int | bytes | str, *, takes_bytes: bool) -> Argu
 
 
 def value_by_form(name: str, given: int | bytes | str) -> Argument:
-    """Where no program tells the kind. Other text is refused, or 90,000 would be committed as six letters."""
+    """Convert a value of unknown type. Plain text is rejected, so that "90,000" is not committed as six bytes."""
     if isinstance(given, str) and not (_NUMBER.fullmatch(given) or _HEX.fullmatch(given)):
         raise WrongArguments(
             "the value is neither an integer nor bytes", field=name, fix="write digits, 0xHEX or @FILE"

@@ -1,7 +1,5 @@
-"""An endorsement is an issuer's signed word that a commitment holds true figures, and whose they are.
-
-A proof says nothing about that. The endorsement is a signed text like an event or a clause, and shows no value.
-"""
+"""Creates and verifies endorsements. In an endorsement, an issuer signs that the values behind a commitment are true,
+and whose they are, which a proof cannot show. It is a signed text like a clause, and reveals no value."""
 
 from __future__ import annotations
 
@@ -45,7 +43,7 @@ class ProofEndorsement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 def endorse(opening: ProofOpening, about: str, key: str | Path | None = None) -> bytes:
     """Sign a commitment (a salted hash of hidden values), to vouch that the values are true.
 
-    Somebody who verifies a proof about these values can then see who stands behind them.
+    Anyone who verifies a proof about these values can then see who vouches for them.
 
     Args:
         opening: The values and their commitment, from `commit`.
@@ -69,7 +67,7 @@ def endorse(opening: ProofOpening, about: str, key: str | Path | None = None) ->
 
 
 def read_endorsement(data: bytes) -> ProofEndorsement:
-    """Checks that its issuer has signed it. Anybody can be an issuer. Raises BadText or BadSignature."""
+    """Parse an endorsement and check that its issuer, who can be anyone, signed it. Raises BadText or BadSignature."""
     text = read_signed(data, ENDORSEMENT_TYPE, "endorsement")
     said = typed(read_json(text.payload, "endorsement"), ProofEndorsement, "endorsement")
     time_ms(said.time, "endorsement: time")
@@ -85,7 +83,7 @@ def new_issuer() -> Identity:
 
 
 def issuer_at(key: str | Path | None) -> Identity:
-    """Raises MissingKey."""
+    """Load the issuer's identity from the file `key`, or the user's own if that is None. Raises MissingKey."""
     try:
         return _own_identity() if key is None else Identity.from_bytes(read_secret(Path(key)))
     except MissingKey as lack:

@@ -1,4 +1,5 @@
-"""Hidden values with the salt of their commitment. Whoever has this opening can read them, and prove with them."""
+"""Openings: hidden values with the salt of their commitment. Anyone who has one can read them and use them in
+proofs."""
 
 from __future__ import annotations
 

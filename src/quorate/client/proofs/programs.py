@@ -1,4 +1,4 @@
-"""Turns what a user names as a program into the bytecode that a proof is about."""
+"""Turns a user's program file into the bytecode that a proof is about."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ BYTECODE_SUFFIX = ".mhb"
 
 
 class ProvableProgram(NamedTuple):
-    """`lines` leads from addresses to the source, if that is Python. `is_built` unless bytecode was given.
-    A module counts as having other functions."""
+    """A program as bytecode. `lines` maps addresses to Python source lines, if any. `is_built` is false if the user
+    supplied bytecode. `has_other_functions` is always true for a WebAssembly module."""
 
     binary: bytes
     contract: VerifiedContract
@@ -37,10 +37,8 @@ class ProvableProgram(NamedTuple):
     translation: ModuleTranslation | None = None
 
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
-        """Return the program for a call whose `hidden` parameters must not show. It differs only for a large module.
-
-        Raises NotProvable or ProofTooLong if the run of a module cannot be proved, and WrongArguments.
-        """
+        """Return the program for a call whose `hidden` parameters must stay secret. Only a large module changes. Raises
+        NotProvable or ProofTooLong if a module's run cannot be proved, and WrongArguments."""
         if self.translation is None:
             return self
         numbers = cast("Sequence[int]", arguments)
@@ -55,7 +53,7 @@ class ProvableProgram(NamedTuple):
 
 
 def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
-    """At most one byte more than `most`, so that the caller can tell what is too long."""
+    """Read up to one byte more than the limit, so that the caller can detect a source that is too long."""
     if isinstance(source, bytes):
         return source[: most + 1]
     try:
@@ -70,8 +68,8 @@ def name_of(source: FileOrBytes, otherwise: str) -> str:
 
 
 def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
-    """Bytecode and WebAssembly are known by their first bytes, sources by the end of their names. Of a module, only
-    what `function` needs is translated."""
+    """Load a program as bytecode. Bytecode and WebAssembly are detected by their first bytes, and source files by their
+    suffix. Of a WebAssembly module, only the code that `function` needs is translated."""
     data, path = read_bytes(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if _is_module(data, path):
         return _translated(data, path, function)
@@ -100,7 +98,7 @@ def _translated(data: bytes, path: Path, function: str) -> ProvableProgram:
 
 
 def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
-    """Each translator is loaded only if it is needed: a check of bytecode needs none."""
+    """Compile or assemble a source file. The tools are imported lazily, because checking bytecode needs neither."""
     if path.suffix.lower() == ".py":
         from quorate.language.compiler.program import compile_contract
 

@@ -25,7 +25,7 @@ from quorate.verify.stark.provable_functions import find_export, require_provabl
 from quorate.verify.stark.system import SALT_BYTES, Hidden, ProofTerms, shipped
 
 HIDDEN_ROWS_MIN = 1024
-"""The class tells roughly how long a run was. Short runs all get this one, whichever branches they take."""
+"""The minimum table size if values are hidden. The size reveals a run's length, so all short runs get the same one."""
 NONCE_BYTES = 32
 
 
@@ -78,14 +78,14 @@ class MadeProof(msgspec.Struct, frozen=True):
 
 
 class PlannedProof(msgspec.Struct, frozen=True):
-    """A run that has ended and fits a class. Only the slow part is left."""
+    """A finished run that fits a proof table. Only the slow step, proving, remains."""
 
     program: ProvableProgram
     call: Call
     terms: ProofTerms
 
     def __repr__(self) -> str:
-        return "PlannedProof()"  # it holds the secrets
+        return "PlannedProof()"  # omits the fields, which hold secrets
 
     def prove(self) -> MadeProof:
         with _keep_advice_private(has_secrets=self.terms.hidden is not None):
@@ -128,14 +128,14 @@ def plan(
     hidden: NamedValues | ProofOpening,
     options: ProofOptions,
 ) -> PlannedProof:
-    """Finds every fault that can be found without proving."""
+    """Run the function and prepare its proof, raising every error that can be found without proving."""
     with _keep_advice_private(has_secrets=bool(hidden.values if isinstance(hidden, ProofOpening) else hidden)):
         return _plan_run(source, function, arguments, hidden, options)
 
 
 @contextmanager
 def _keep_advice_private(*, has_secrets: bool) -> Iterator[None]:
-    """Withdraw the advice to run a job instead. The translator and the prover give it without knowing of secrets."""
+    """If there are secrets, replace any error's advice to run a job instead, which would reveal them to providers."""
     try:
         yield
     except QuorateError as fault:

@@ -1,4 +1,4 @@
-"""What a proof is for. Purpose and nonce are part of its statement, so it holds for no other."""
+"""Computes a proof's purpose and nonce. Both are part of its statement, so it cannot be reused in another context."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _DIGEST = re.compile(r"[0-9a-f]{64}")
 
 
 def purpose_of(challenge: str | None, clause: FileOrBytes | None, job: str | None = None) -> tuple[str, Digest] | None:
-    """The one that is given, with its name."""
+    """Return the name and digest of the one purpose that is given, or None. Raises ContradictoryOptions for several."""
     given = [name for name, it in (("challenge", challenge), ("clause", clause), ("job", job)) if it is not None]
     if len(given) > 1:
         raise ContradictoryOptions(
@@ -33,19 +33,19 @@ def purpose_of(challenge: str | None, clause: FileOrBytes | None, job: str | Non
 
 
 def nonce_of(text: str) -> bytes:
-    """64 hexadecimal digits are the nonce itself. Any other text stands for its digest."""
+    """Return the nonce: the bytes of 64 hexadecimal digits, or the digest of any other text."""
     return bytes.fromhex(text) if _DIGEST.fullmatch(text) else digest("proof nonce", _filled(text, "nonce"))
 
 
 def _filled(text: str, field: str) -> bytes:
-    """An empty shell variable must not become a challenge that everybody knows."""
+    """Encode `text`, and reject it if empty: an unset shell variable must not become a predictable challenge."""
     if not text:
         raise InvalidField(f"the {field} is empty", field=field, fix="pass some text, or omit the option")
     return os.fsencode(text)
 
 
 def _clause_digest(clause: FileOrBytes) -> Digest:
-    """The digest by which agents and their logs name the clause: the SHA-256 of its text."""
+    """Return the digest that identifies the clause for agents and their logs: the SHA-256 of its text."""
     if isinstance(clause, str) and _DIGEST.fullmatch(clause):
         return digest_named(clause)
     from quorate.client.products import clause_digest

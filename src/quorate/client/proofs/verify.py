@@ -1,8 +1,8 @@
-"""Checks a proof file against what its reader expects.
+"""Checks a proof file against what the verifying user expects.
 
-The maker of a proof chooses all of its statement: program, function, arguments, limit. A proof that holds is thus worth
-only as much as the reader has compared. Where the reader has not named program, issuer or proof system, the outcome
-is `unauthenticated`, as for a receipt without the id of its network.
+The prover chooses the whole statement: program, function, arguments and cycle limit. A valid proof therefore matters
+only as far as the user checks that statement. If the user has not specified the program, an endorsement's issuer or an
+unknown proof system, the outcome is `unauthenticated`, as for a receipt that is checked without a network id.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ class ProofCheck(msgspec.Struct, frozen=True):
 
 
 def plain_statement(statement: StarkStatement) -> dict[str, Any]:
-    """For JSON. A hidden argument is None, and `trap` is a name or None."""
+    """Convert a statement for JSON. A hidden argument is None, and `trap` is a name or None."""
     arguments = {argument.name: statements.decode_argument(argument) for argument in statement.arguments}
     trap = Trap(statement.trap).name if statement.trap else None
     return {**msgspec.structs.asdict(statement), "arguments": arguments, "trap": trap}
@@ -137,7 +137,7 @@ def verify(proof: FileOrBytes, program: FileOrBytes | None = None, expected: Exp
 
 
 def check_bytes(data: bytes, path: Path | None, program: FileOrBytes | None, expected: Expected) -> ProofCheck:
-    """`path` is where `data` was read. Raises OtherVersion for a proof of a newer release."""
+    """Check the proof in `data`, which was read from `path`. Raises OtherVersion for a proof of a newer release."""
     if expected.endorsement is None and (expected.issuer, expected.about) != (None, None):
         field = "about" if expected.issuer is None else "issuer"
         raise errors.ContradictoryOptions(
@@ -158,14 +158,14 @@ def _decoded(data: bytes) -> StarkProof:
         proof = decode(data, StarkProof)
     except errors.MalformedBytes as fault:
         _refuse_newer(data)
-        said = ascii(f"{fault.field}: {fault.message}"[:120])[1:-1]  # it may quote the file
+        said = ascii(f"{fault.field}: {fault.message}"[:120])[1:-1]  # escape text from the file
         raise BadProof(f"the file is damaged, or is not a proof ({said})", field="file") from None
     statements.require_canonical(proof.statement)
     return proof
 
 
 def _refuse_newer(data: bytes) -> None:
-    """A proof of a newer release may have other fields. It shows by its encoding, or by its proof system."""
+    """Raise OtherVersion if an undecodable proof has a newer format version or an unknown proof system."""
     with suppress(errors.MalformedBytes):
         version, statement = entry_in(data, "v"), entry_in(data, "statement")
         if entry_in(data, "type") == "stark_proof" and type(version) is int and version > VERSION:
@@ -185,7 +185,8 @@ def _released(digest: bytes) -> ProofSystem:
 
 
 class _Reading:
-    """One check. `doubts` says what the reader has not pinned, `chosen` what he has left to the maker."""
+    """One check of a proof. `doubts` has the reasons why it is unauthenticated, and `chosen` names the parts of the
+    statement that the user left to the prover."""
 
     def __init__(self, proof: StarkProof, expected: Expected) -> None:
         self.proof = proof
@@ -196,12 +197,12 @@ class _Reading:
         self.chosen: list[str] = []
 
     def check(self, path: Path | None, program: FileOrBytes | None) -> ProofCheck:
-        """The cheap comparisons come first, because they can name what differs."""
+        """Check the proof. The cheap comparisons come first, because their errors can name what differs."""
         system = self._system()
         if self.expected.function is not None:
             statements.require_same(self.statement, function=self.expected.function)
         binary = self._found(path) if program is None else self._named(program)
-        declared = require_declared(self.statement, binary)  # the kinds decide how the reader's arguments are read
+        declared = require_declared(self.statement, binary)  # its types are needed to parse the expected arguments
         self._compare_arguments()
         self._compare_result()
         self._compare_limit(declared)
@@ -247,7 +248,7 @@ class _Reading:
             raise BadProof(fault.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
-        # Only the plain translation can end like this. Released versions made such proofs, so they stay valid.
+        # Only an older translation can reach these traps. Released versions made such proofs, so they stay valid.
         if program.translation is not None and self.statement.trap in _LIMITS_OF_THE_MACHINE:
             self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
         if program.translation is not None and (self.statement.trap, self.statement.code) == (Trap.ABORTED, 1):
@@ -264,7 +265,7 @@ class _Reading:
         return binary
 
     def _found(self, path: Path | None) -> bytes:
-        """The bytecode beside the proof. It may have come in the same mail."""
+        """Return the bytecode from a file beside the proof. It is untrusted, as the prover may have supplied it."""
         address, twin = self.statement.program, path.with_suffix(BYTECODE_SUFFIX) if path and path.name else None
         others = islice(twin.parent.glob(f"*{BYTECODE_SUFFIX}"), _NEIGHBOURS_MAX) if twin else ()
         files = [file for file in (twin, *sorted(others)) if file and file.is_file()]
@@ -289,7 +290,7 @@ class _Reading:
                 msgspec.structs.replace(self.statement, arguments=(found,)), arguments=(wanted,)
             ):
                 raise fault
-        if self.expected.result is None:  # with a result, all that the maker chose is named
+        if self.expected.result is None:  # otherwise `_compare_result` lists all unchecked arguments
             self.notes += [
                 f"the line shows only the start of {name}; demand all of it with --arg {name}=@FILE"
                 for name, found in stated.items()
@@ -315,7 +316,7 @@ class _Reading:
             self.notes.append(f"the maker of the proof chose {', '.join(free)}; demand yours with {options}")
 
     def _compare_limit(self, program: Binary) -> None:
-        """With a low limit, anybody can prove that any function runs out of cycles."""
+        """Detect a lowered cycle limit, with which anyone could prove that any function runs out of cycles."""
         allowed = program.max_cycles
         if is_cut_short(program, self.statement.trap):
             raise BadProof(
@@ -360,7 +361,7 @@ class _Reading:
 
 
 def _endorsement_for(source: FileOrBytes, expected: Expected) -> ProofEndorsement:
-    from quorate.client.proofs.endorsements import read_endorsement  # signatures are slow to load
+    from quorate.client.proofs.endorsements import read_endorsement  # the signature libraries are slow to import
 
     try:
         said = read_endorsement(as_utf8(start_of(source, "endorsement", MIB)))

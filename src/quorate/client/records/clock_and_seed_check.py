@@ -1,4 +1,4 @@
-"""Judges what a run has recorded about the clock and about random numbers."""
+"""Checks what a run has recorded about its use of the clock and of random numbers."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ NO_SECRET = "the script asked for secret random numbers, but they are no secret:
 _CLOCK = "the clock, which is simulated: durations are not real, and names or seeds from it may repeat"
 
 Recorded = Mapping[str, Collection[str]]
-"""The texts of a record under each name."""
+"""The entries of a run's record, by kind."""
 
 
 def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
-    """Raise BadScript if the run has lost a result, or has drawn secret numbers that others can compute."""
+    """Raise BadScript if the run overwrote a file named by the time, or drew secret numbers from a derived seed."""
     if origin is None:
         return
     if (names := _overwritten(recorded)) and not origin.skips_missing:
@@ -37,7 +37,7 @@ def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
 
 
 def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Element], *, in_python: bool) -> list[str]:
-    """Return what the user should know about the clock and the random numbers of a result that stands."""
+    """Return the notes about the clock and random numbers that the user should see with an accepted result."""
     command, option = ("call", "seed=N") if in_python else ("command", "--seed N")
     option = "another seed" if origin and ARRAY_FILE in origin.sent else option
     repeated = f"the same {command} draws the same ones; {option} draws others"
@@ -75,7 +75,7 @@ def _overwritten(recorded: Recorded) -> list[str]:
 
 
 def _count_equal_seeds(parts: Sequence[Element]) -> int:
-    """Return the largest number of runs that took one and the same seed from the clock."""
+    """Return the largest number of runs that took the same seed from the clock."""
     counts = Counter[str]()
     for part in parts:
         words = os.fsdecode(part.record).split("\0")

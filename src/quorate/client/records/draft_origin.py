@@ -1,4 +1,4 @@
-"""Records where on this machine a job was drafted, and which files it took. The record stays with the client."""
+"""Records where on this machine a job was drafted, and which files were sent. The record stays with the client."""
 
 from __future__ import annotations
 
@@ -12,16 +12,18 @@ from quorate.files.job_paths import JobFolders
 ORIGIN_BYTES_MAX = 2**25
 
 SeedKind: TypeAlias = Literal["known", "derived", "fresh"]
-"""The user has named or published a known seed. A derived one follows from the job's files. A fresh one is random."""
+"""known: set by the user, or public. derived: computed from the job's files. fresh: random."""
 
 
 class Origin(msgspec.Struct, frozen=True, kw_only=True):
     """Where a job was drafted, and what was sent with it.
 
-    `folder` is the working folder; a job from uploads has none. `sent` has the paths of the job's files, which were
-    read after `read_ns`; those in `renamed` came from another place. The user was told what is `left_out`. The rest is
-    for a script: its name; its folder, if that is elsewhere and it asks for it; its folders in the job; patterns for
-    what it `writes` outside; and whether it is to run without the files that were not sent.
+    `folder` is the working directory, or empty for uploads. `sent` has the paths of the job's files, which were read
+    after `read_ns`; those in `renamed` have another path here. `left_out` lists the exclusions that the user saw.
+
+    For a script, `script_folder` is its directory if that is outside `folder` and the script uses `__file__`. `job` has
+    its directories inside the job, and `writes` has patterns for the files that it writes outside `folder`. With
+    `skips_missing`, its result is accepted even if it looked for files that were not sent.
     """
 
     folder: bytes
@@ -32,7 +34,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     script: str = ""
     script_folder: bytes = b""
     module_folders: tuple[bytes, ...] = ()
-    """Those above the working folder, of single modules that ask where they lie."""
+    """The directories above the working directory that supplied single modules which use `__file__`."""
     job: JobFolders = JobFolders()
     writes: tuple[str, ...] = ()
     skips_missing: bool = False
@@ -43,15 +45,16 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     packages: Mapping[str, str] | None = None
     """The versions of the packages of a native script. None for any other program."""
     spare: tuple[str, ...] = ()
-    """The R packages that the job gets if its run probes for them."""
+    """The R packages that are added to the job only if its run checks whether they are installed."""
     sites: tuple[bytes, ...] = ()
-    """The folders from which the activated environment, or the project's own, imports."""
+    """The package directories of the activated environment, or of the project's own environment."""
     seen_modules: tuple[str, ...] = ()
-    """Those that the sources name. The draft has decided on their packages, and has said so."""
+    """The modules that the sources import by name. Drafting has already chosen and reported their packages."""
     lookups: Mapping[str, tuple[str, ...]] = {}
-    """How a run asks for each package of the activated environment that the job has only if it does."""
+    """For each package of the activated environment that is sent only on demand, the lookups that show a need for
+    it."""
     unchecked_imports: tuple[str, ...] = ()
-    """What the steps surely import, if the job has a whole environment. Only the run shows whether that has them."""
+    """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
 
     @property
     def is_native(self) -> bool:
@@ -62,27 +65,28 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsent(NamedTuple):
-    """A file or folder that a run lacked: where the job would have it, and where it lies here."""
+    """Something that a run lacked. For a file or directory, `path` is its path in the job and `source` its path
+    here."""
 
     path: str
     source: str
     is_empty: bool = False
-    """Whether the run needs only the folder itself, and nothing that is in it."""
+    """Whether the run needs only the directory itself, without its contents."""
     is_module: bool = False
     """Whether `source` is the name of a module in the user's environment. It has no `path` then."""
     network: Literal["", "url", "host"] = ""
-    """Not empty if the run tried to reach `source`: the address of a plain GET, or anything else."""
+    """Set if the run tried to reach `source`: "url" for a plain GET request, and "host" for any other attempt."""
     tool: Literal["", "program", "r_package", "module", "console_script", "package", "unopened"] = ""
-    """Not empty if `source` is the name of a program, an R package or a Python module. A `console_script` is a
-    program that conda-forge is not known to have. A `package` is one of the activated environment, and an `unopened`
-    one is the opposite case: the job had this package of the user's, and the run has not asked for it."""
+    """Set if `source` names a program, an R package or a Python module. `console_script` is a program that conda-forge
+    is not known to have. `package` is a missing package of the activated environment. `unopened` is the opposite: a
+    package of the user's that the job had but the run did not use."""
     is_probe: bool = False
-    """Whether the run has only looked for the tool, and has succeeded without it."""
+    """Whether the run only looked for the tool, and succeeded without it."""
 
 
 OnUnsent: TypeAlias = Callable[[Sequence[Unsent]], None]
-"""Raises an error, unless the result may stand without these."""
+"""A handler for what a run lacked. It raises an error unless the result is acceptable anyway."""
 
 
 def accept_any_run(unsent: Sequence[Unsent]) -> None:
-    """Do nothing. This is the `OnUnsent` of a user who accepts a result whatever its record says."""
+    """Do nothing. This is the `OnUnsent` handler for a user who accepts any result."""

@@ -1,4 +1,4 @@
-"""Reads from a run's record what the run tried to reach. A job has no network, so each such attempt has failed."""
+"""Reads a run's network attempts from its record. A job has no network, so every such attempt has failed."""
 
 from __future__ import annotations
 
@@ -10,15 +10,15 @@ from quorate.errors import UnsentFiles
 from quorate.files.file_formatting import some
 
 PLAIN_URL = re.compile(r"https?://[\w.:\[\]-]{1,260}([/?][!\"$-~]{0,2000})?", re.ASCII)
-"""An address without a user, a password or a fragment."""
+"""Matches a URL without a user name, a password or a fragment."""
 SEND_DOWNLOAD = "download it beforehand, and let the script read the file"
 
 
 def list_attempts(texts_of: Callable[[str], list[str]]) -> list[Unsent]:
-    """Return the attempts of a run to reach the network.
+    """Return a run's attempts to reach the network. `texts_of` returns the record's entries of one kind.
 
-    `texts_of` returns the texts of one kind in the record. An attempt is recorded at several levels, and only the most
-    exact ones are returned: addresses, hosts, or else the programs that wanted a socket.
+    An attempt is recorded at several levels. Only the most specific is returned: a URL, a host, or else the program
+    that tried to open a socket.
     """
     urls = [url for url in texts_of("downloads") if PLAIN_URL.fullmatch(url)]
     authorities = {url.split("/")[2].partition("?")[0].lower() for url in urls}

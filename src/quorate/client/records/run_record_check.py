@@ -1,6 +1,6 @@
-"""Compares what the starter has recorded in a run with this machine.
+"""Compares a run's record, such as the files that it did not find, with what exists on this machine.
 
-Providers made the record, so it is untrusted: it can make the client look for a name, but never read or send a file.
+The record comes from providers, so it is untrusted: it can make the client look up a name, but not read or send a file.
 """
 
 from __future__ import annotations
@@ -38,14 +38,14 @@ from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
 from quorate.scripts.user_locale import find_user_locale
 
 TEXTS_MAX = 40_000
-"""More than the starter records: 5,000 of each kind."""
+"""The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
 _DATABASE = b"SQLite format 3\0"
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
-"""Python, matplotlib and R look for these by themselves."""
+"""Matches the files that Python, matplotlib and R look for on their own."""
 _IN_EVERY_PYTHON = ("pip", "pkg_resources", "setuptools")
-"""Old libraries import these without saying so."""
+"""Packages that old libraries import without declaring them as dependencies."""
 NOTES = {
     "start_method": "a worker may see other values of your globals than here; multiprocessing.set_start_method decides",
     "orphans": "the script left a process running, which was terminated 5 s after it ended; wait for it in the script",
@@ -65,13 +65,13 @@ class RunRecord:
         self._sent = set(origin.sent) if origin else set()
         self._made = {path for part in parts for path in part.files}
         self._sieve = Sieve()
-        # A folder that is gone has most likely been renamed, and the user works in it.
+        # If the directory is gone, it was most likely renamed and is the current one.
         self._folder = os.fsdecode(origin.folder) if origin and os.path.isdir(origin.folder) else os.getcwd()
         for record in {part.record: None for part in parts}:
             words = os.fsdecode(record).split("\0", 2 * TEXTS_MAX)[:-1]
             for name, text in zip(words[::2], words[1::2], strict=False):
                 self._texts.setdefault(name, {})[text] = None
-        # SQLite's ATTACH opens a file in C, which leaves no record.
+        # SQLite's ATTACH opens a file in C, which is not recorded, so treat each new database as a missing file.
         made = {
             path for part in parts for path, content in list_contents(part.files).items() if _is_database(path, content)
         }
@@ -79,12 +79,12 @@ class RunRecord:
             self._texts.setdefault("missing", {})[name] = None
 
     def unsent(self) -> list[Unsent]:
-        """Return the files, folders or modules that `python` would have found here, but the job lacked."""
+        """Return the files, directories or modules that the job lacked, but that `python` would have found here."""
         origin = self._origin
         if origin is None or not origin.folder or origin.skips_missing:
             return []
         files = sorted(set(islice(self._found_here(origin, self._sought()), FILES_MAX + 1)))
-        return files or self._unsent_modules(origin)  # a file of the user's comes before a package of its name
+        return files or self._unsent_modules(origin)  # a user's file shadows a package of the same name
 
     def _unsent_modules(self, origin: Origin) -> list[Unsent]:
         environment = Environment([Path(os.fsdecode(site)) for site in origin.sites])
@@ -93,10 +93,8 @@ class RunRecord:
         return [Unsent("", name, is_module=True) for name in sorted(names) if environment.place_of(name)]
 
     def require_complete(self, on_unsent: OnUnsent | None) -> None:
-        """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given.
-
-        Unless that is `accept_any_run`, an unsound run raises BadScript.
-        """
+        """Raise UnsentFiles if the job lacked files or the network, or call `on_unsent` instead if it is given. Unless
+        that is `accept_any_run`, also raise BadScript for problems with the clock, the seed or absolute paths."""
         self._require_files(on_unsent)  # first, because a script may download only what it does not find
         if on_unsent and (tools := self.lacked_tools()):
             on_unsent(tools)
@@ -114,32 +112,30 @@ class RunRecord:
         return list(list_compiler_warnings(self._of))
 
     def lacked_tools(self) -> list[Unsent]:
-        """Return the programs and packages that the run has looked for, and that another job could have.
-
-        Those that the user has installed always count, and the others only if the run has failed.
-        """
+        """Return the programs and packages that the run looked for, and that a rerun could have. Those that the user
+        has installed always count, and the others only if the run failed."""
         origin = self._origin
         if not (origin and origin.is_native) or origin.skips_missing:
             return []
         installed = [Unsent("", name, tool="package") for name in self._list_lacked_packages()]
         installed += [Unsent("", name + OPTIONAL_MARK, tool="r_package") for name in self._list_probed_r_packages()]
         if {"python_packages", "r_packages"} & self._texts.keys():
-            # That lack explains a failure. A program that the script only tests for would change the branch it takes.
+            # A missing package explains the failure. Add a probed program only if installed: it may change the path.
             sought = [*self._of("programs"), *filter(shutil.which, self._of("program_probes"))]
         else:
             sought = self._list_programs()
         names = {os.path.basename(path).rpartition("linux-gnu-")[2] for path in sought}
-        if all(part.ok for part in self._parts):  # scripts often draw other figures if they find no LaTeX
+        if all(part.ok for part in self._parts):  # scripts often draw different figures without LaTeX
             of_latex = filter(shutil.which, sorted(names & LATEX_PROGRAMS))
             installed += [Unsent("", name, tool="program") for name in of_latex]
             return [one._replace(is_probe=True) for one in installed]
-        # A library that only probes for a compiler is not why a run fails that has lacked a module.
+        # If a module was missing, a compiler lookup was probably just a probe and not the cause of the failure.
         names |= {"gcc"} if "compilers" in self._texts and "python_packages" not in self._texts else set()
         others = names - {*COMPILER_PROGRAMS, *PACKAGE_OF_PROGRAM, *LATEX_PROGRAMS, "make"}
         programs = [Unsent("", name, tool="program") for name in sorted(names - others)]
         modules = {*self._of("python_packages"), *self._of("imports")}
         programs += [Unsent("", name, tool="module") for name in _IN_EVERY_PYTHON if name in modules]
-        # An environment or a lock may lack what the code has come to import.
+        # An environment or a lock may be outdated, and lack a package that the code now imports.
         missed = {*self._of("python_packages")} if origin.sites or origin.is_project else set()
         missed |= modules.intersection(origin.unchecked_imports)
         known = sorted(missed & {*PACKAGE_OF, *LESS_USED})
@@ -149,7 +145,7 @@ class RunRecord:
         return installed + programs
 
     def _list_programs(self) -> list[str]:
-        """Return the missing programs that the run has tried to start, and those for which it has only tested."""
+        """Return the missing programs that the run tried to start, and those whose presence it only tested."""
         started = self._of("programs")
         return [*started, *sorted({*self._of("program_probes")}.difference(map(os.path.basename, started)))]
 
@@ -158,7 +154,7 @@ class RunRecord:
         return sorted({*self._of("r_probes")}.intersection(spare).difference(self._of("r_packages")))
 
     def _list_sought_packages(self) -> set[str]:
-        """Return the packages among those of the draft's `lookups` that the run has asked for."""
+        """Return the packages in the draft's `lookups` that the run looked up."""
         texts = self._of("sought_packages")
         lookups = {f"name {normalised(text[5:])}" if text.startswith("name ") else text for text in texts}
         lookups.update(f"program {os.path.basename(path)}" for path in self._list_programs())
@@ -176,7 +172,7 @@ class RunRecord:
         return set(self._origin.packages or ()) if self._origin else set()
 
     def _require_own_paths(self) -> None:
-        """Raise BadScript if a job that works in `/` has missed a file under the absolute path that it has here."""
+        """Raise BadScript if a job that runs in `/` looked for a file under the absolute path that it has here."""
         origin = self._origin
         if not origin or not origin.folder or origin.skips_missing or origin.job.folder != "/":
             return
@@ -235,7 +231,7 @@ class RunRecord:
             fix = "if they differ, activate it before you start the job, or list them in environment.yml"
             lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
         job = self._origin.job if self._origin else JobFolders()
-        lost = self._sent - self._made  # a tool such as Snakemake removes a result before it writes it again
+        lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
         if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
@@ -282,7 +278,7 @@ class RunRecord:
                 yield f"{said}; if the result depends on it, write a number into the script"
 
     def suggest_folder(self, log: str) -> str:
-        """Return advice if the end of a failed run's `log` names a missed file that is in just one directory below."""
+        """Return advice if a failed run's `log` ends with a missing file that exactly one subdirectory has."""
         for path in (place.lstrip("/") for place in self._of("missing")):
             if os.path.splitext(path)[1] and path in log[-LOG_END_CHARACTERS:]:
                 patterns = (f"{above}/{glob.escape(path)}" for above in ("*", "*/*"))
@@ -305,7 +301,7 @@ class RunRecord:
         return ""
 
     def unlisted(self) -> list[str]:
-        """Return the keys, credentials and tool folders that `unsent` left out, and of which the user was not told."""
+        """Return the keys, credentials and tool directories that `unsent` excluded and the user has not seen listed."""
         told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
         return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - told)
 
@@ -313,10 +309,8 @@ class RunRecord:
         return {"notes": lines} if (lines := self.notes()) else {}
 
     def lacked(self) -> list[str]:
-        """Return the names of the files and addresses that the run lacked.
-
-        For a job from uploads, the user's files are unknown, so everything that was not found is returned.
-        """
+        """Return the names of the files and URLs that the run lacked. For an uploaded job the user's files are unknown,
+        so everything that the run did not find is returned."""
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in (*self.unsent(), *self.unreached())]
         paths = [_inner(path) for path in self._of("missing") if _inner(path) and not _ALWAYS_SOUGHT.search(path)]
@@ -325,14 +319,12 @@ class RunRecord:
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 
     def right_to_replace(self, path: str, place: Path) -> MayReplace:
-        """Return whether the result's file `path` may replace the user's file at `place`.
-
-        It may not if the job would have read that file here, or if the user has changed it since.
-        """
+        """Return whether the result's file `path` may replace the user's file at `place`. It may not if the job looked
+        for that file without getting it, or if the user has changed it since the job was drafted."""
         origin = self._origin
         name = name_of(path)
         if os.path.realpath(os.path.join(self._folder, name)) != os.path.realpath(place):
-            return "yes"  # a folder for results, which the program does not read
+            return "yes"  # a separate output directory, which the program does not read
         if origin is None or path in origin.renamed:
             return "unknown"
         if max(place.lstat().st_mtime_ns, place.lstat().st_ctime_ns) > origin.read_ns:
@@ -346,7 +338,8 @@ class RunRecord:
         return "yes" if origin.script and not origin.script_folder else "unknown"
 
     def is_expected(self, path: str) -> bool:
-        """Return whether the script itself, not only the providers, names this file outside the current folder."""
+        """Return whether the script's own code, not just the providers, names this file outside the current
+        directory."""
         is_here = self._origin is not None and self._origin.folder and self._folder == os.getcwd()
         patterns = self._origin.writes if self._origin and is_here and not self._origin.script_folder else ()
         return any(fnmatchcase(path, pattern) for pattern in patterns)
@@ -382,19 +375,19 @@ class RunRecord:
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
-        """Return whether a run needs what a text of this kind has matched. make lists a folder only to find files."""
+        """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
         return kind in ("missing", "folders") or self._would_travel(root, inner)
 
     def _would_travel(self, root: Path, inner: str) -> bool:
-        """Return whether `--dir` would send this path. Listing a folder does not ask for the keys and tools in it."""
+        """Return whether `--dir` would send this path. Keys and tools do not count just because a run listed them."""
         steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
         return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
 
 
 def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str]:
-    """Yield why programs that the run has compiled may give other bytes on another machine."""
+    """Yield warnings about programs that the run compiled, and that may give other results on another machine."""
     if names := recorded("static_programs"):
         yield f"{some(names)} was linked with -static, so it sees the real clock, random numbers and processor"
     if names := recorded("approximate_programs"):
@@ -402,10 +395,8 @@ def list_compiler_warnings(recorded: Callable[[str], list[str]]) -> Iterator[str
 
 
 def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, str, str]]:
-    """Yield each reading of a recorded pattern: a folder here, the same one in the job, and the pattern below it.
-
-    A script from elsewhere lies in the working folder of its job.
-    """
+    """Yield each local meaning of a recorded pattern, as (directory here, directory in the job, relative pattern).
+    There can be several, because scripts and modules from elsewhere are placed in the job's working directory."""
     job = origin.job
     pattern = _inner(recorded)
     yield folder, job.folder, pattern
@@ -433,7 +424,7 @@ def _is_cached_code(path: str) -> bool:
 
 
 def _home_of_package(origin: Origin, folder: str, top: str) -> str:
-    """Return the folder above the working folder that the modules in the job's folder `top` came from, or ''."""
+    """Return the ancestor of the working directory from which the job's package `top` came, or ""."""
     module = next((path for path in origin.renamed if path.startswith(f"{top}/") and path.endswith(".py")), "")
     return next((str(above) for above in Path(folder).parents if module and os.path.isfile(above / module)), "")
 
@@ -443,7 +434,7 @@ def _shown(file: str, folder: str) -> str:
 
 
 def _locales(chosen: Iterable[str]) -> list[str]:
-    """Return the chosen locales that differ from C. An empty name stands for the user's own."""
+    """Return the chosen locales that differ from C. An empty name means the user's own locale."""
     own = find_user_locale("LC_NUMERIC", "LC_TIME")
     return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
 
