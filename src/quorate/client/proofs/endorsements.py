@@ -62,20 +62,20 @@ def endorse(opening: ProofOpening, about: str, key: str | Path | None = None) ->
             limit=limit,
         )
     issuer = issuer_at(key)
-    said = ProofEndorsement(did_of(issuer.node_id), opening.commitment, about, time_text(int(time.time()) * 1000))
-    return sign(ENDORSEMENT_TYPE, json_bytes(said), issuer).to_bytes()
+    content = ProofEndorsement(did_of(issuer.node_id), opening.commitment, about, time_text(int(time.time()) * 1000))
+    return sign(ENDORSEMENT_TYPE, json_bytes(content), issuer).to_bytes()
 
 
 def read_endorsement(data: bytes) -> ProofEndorsement:
     """Parse an endorsement and check that its issuer, who can be anyone, signed it. Raises BadText or BadSignature."""
     text = read_signed(data, ENDORSEMENT_TYPE, "endorsement")
-    said = typed(read_json(text.payload, "endorsement"), ProofEndorsement, "endorsement")
-    time_ms(said.time, "endorsement: time")
-    if not said.about.isprintable():
+    content = typed(read_json(text.payload, "endorsement"), ProofEndorsement, "endorsement")
+    time_ms(content.time, "endorsement: time")
+    if not content.about.isprintable():
         raise BadText("the text has a character that cannot be printed", field="endorsement: about")
-    if signers_of(text) != (said.issuer,):
+    if signers_of(text) != (content.issuer,):
         raise BadSignature("the endorsement is not signed by the issuer that it specifies", field="endorsement")
-    return said
+    return content
 
 
 def new_issuer() -> Identity:
@@ -86,9 +86,9 @@ def issuer_at(key: str | Path | None) -> Identity:
     """Load the issuer's identity from the file `key`, or the user's own if that is None. Raises MissingKey."""
     try:
         return _own_identity() if key is None else Identity.from_bytes(read_secret(Path(key)))
-    except MissingKey as lack:
-        if lack.field == "key":
-            lack.fix = f"create one with quorate proof key {key or 'issuer.key'}, and pass it with --key"
+    except MissingKey as error:
+        if error.field == "key":
+            error.fix = f"create one with quorate proof key {key or 'issuer.key'}, and pass it with --key"
         raise
 
 

@@ -94,6 +94,6 @@ def read_opening(source: FileOrBytes) -> ProofOpening:
         ) from None
     values, salt = {key: value_by_form(key, it) for key, it in file.values.items()}, bytes.fromhex(file.salt)
     if all(system.commit(values, salt).hex() != file.commitment for system in (shipped(), *earlier())):
-        said = f"the values and the salt of {name} do not match its commitment"
-        raise BadCommitment(said, field="opening", fix="use the file as its issuer wrote it")
+        message = f"the values and the salt of {name} do not match its commitment"
+        raise BadCommitment(message, field="opening", fix="use the file as its issuer wrote it")
     return ProofOpening(file.commitment, salt, values)

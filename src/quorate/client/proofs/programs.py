@@ -52,15 +52,15 @@ class ProvableProgram(NamedTuple):
         return self if binary == self.binary else self._replace(binary=binary, contract=load(binary))
 
 
-def start_of(source: FileOrBytes, field: str, most: int) -> bytes:
+def start_of(source: FileOrBytes, field: str, bytes_max: int) -> bytes:
     """Read up to one byte more than the limit, so that the caller can detect a source that is too long."""
     if isinstance(source, bytes):
-        return source[: most + 1]
+        return source[: bytes_max + 1]
     try:
         with open(expanded(source), "rb") as file:
-            return file.read(most + 1)
-    except OSError as fault:
-        raise UnreadableFile(f"{source}: {fault.strerror}", field=field, fix="pass a file that you can read") from None
+            return file.read(bytes_max + 1)
+    except OSError as error:
+        raise UnreadableFile(f"{source}: {error.strerror}", field=field, fix="pass a file that you can read") from None
 
 
 def name_of(source: FileOrBytes, otherwise: str) -> str:
@@ -72,11 +72,11 @@ def program_of(source: FileOrBytes, function: str) -> ProvableProgram:
     suffix. Of a WebAssembly module, only the code that `function` needs is translated."""
     data, path = read_bytes(source, "program", PROGRAM_BYTES_MAX), Path(name_of(source, "program"))
     if _is_module(data, path):
-        return _translated(data, path, function)
+        return _translate(data, path, function)
     if data.startswith(MAGIC):
         binary, lines = data, None
     else:
-        binary, lines = _built(data, path)
+        binary, lines = _compile(data, path)
     contract = load(binary)
     return ProvableProgram(binary, contract, lines, binary != data, len(contract.binary.exports) > 1)
 
@@ -87,7 +87,7 @@ def _is_module(data: bytes, path: Path) -> bool:
     return data.startswith(WASM_MAGIC) or (path.suffix.lower() == ".wat" and not data.startswith(MAGIC))
 
 
-def _translated(data: bytes, path: Path, function: str) -> ProvableProgram:
+def _translate(data: bytes, path: Path, function: str) -> ProvableProgram:
     from quorate.client.user_text.wasm_text import module_from_text
     from quorate.execute.contract_wasm.to_bytecode.contract import ModuleTranslation
 
@@ -97,7 +97,7 @@ def _translated(data: bytes, path: Path, function: str) -> ProvableProgram:
     return ProvableProgram(binary, load(binary), None, is_built=True, has_other_functions=True, translation=translation)
 
 
-def _built(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
+def _compile(data: bytes, path: Path) -> tuple[bytes, Mapping[int, Line] | None]:
     """Compile or assemble a source file. The tools are imported lazily, because checking bytecode needs neither."""
     if path.suffix.lower() == ".py":
         from quorate.language.compiler.program import compile_contract

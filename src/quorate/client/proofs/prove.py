@@ -138,10 +138,10 @@ def _keep_advice_private(*, has_secrets: bool) -> Iterator[None]:
     """If there are secrets, replace any error's advice to run a job instead, which would reveal them to providers."""
     try:
         yield
-    except QuorateError as fault:
-        if has_secrets and isinstance(fault.advice, JobAdvice):
-            other_way = fault.advice.without_job or "change the function so that it avoids this"
-            fault.fix = f"{other_way}; do not run it as a job instead, because providers would read the hidden values"
+    except QuorateError as error:
+        if has_secrets and isinstance(error.advice, JobAdvice):
+            other_way = error.advice.without_job or "change the function so that it avoids this"
+            error.fix = f"{other_way}; do not run it as a job instead, because providers would read the hidden values"
         raise
 
 

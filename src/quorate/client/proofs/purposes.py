@@ -26,7 +26,7 @@ def purpose_of(challenge: str | None, clause: FileOrBytes | None, job: str | Non
             fix=f"omit {' or '.join(given)}",
         )
     if challenge is not None:
-        return "challenge", digest("proof challenge", _filled(challenge, "challenge"))
+        return "challenge", digest("proof challenge", _encode_nonempty(challenge, "challenge"))
     if clause is not None:
         return "clause", _clause_digest(clause)
     return None if job is None else ("job", digest_named(job, "job"))
@@ -34,10 +34,10 @@ def purpose_of(challenge: str | None, clause: FileOrBytes | None, job: str | Non
 
 def nonce_of(text: str) -> bytes:
     """Return the nonce: the bytes of 64 hexadecimal digits, or the digest of any other text."""
-    return bytes.fromhex(text) if _DIGEST.fullmatch(text) else digest("proof nonce", _filled(text, "nonce"))
+    return bytes.fromhex(text) if _DIGEST.fullmatch(text) else digest("proof nonce", _encode_nonempty(text, "nonce"))
 
 
-def _filled(text: str, field: str) -> bytes:
+def _encode_nonempty(text: str, field: str) -> bytes:
     """Encode `text`, and reject it if empty: an unset shell variable must not become a predictable challenge."""
     if not text:
         raise InvalidField(f"the {field} is empty", field=field, fix="pass some text, or omit the option")

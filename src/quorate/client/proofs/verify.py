@@ -101,8 +101,8 @@ class ProofCheck(msgspec.Struct, frozen=True):
 
     def to_dict(self) -> dict[str, Any]:
         """Return the fields as a dict, with the statement in plain values."""
-        told = msgspec.structs.asdict(self)
-        return {**told, "statement": self.statement and plain_statement(self.statement)}
+        fields = msgspec.structs.asdict(self)
+        return {**fields, "statement": self.statement and plain_statement(self.statement)}
 
 
 def plain_statement(statement: StarkStatement) -> dict[str, Any]:
@@ -146,20 +146,20 @@ def check_bytes(data: bytes, path: Path | None, program: FileOrBytes | None, exp
             fix="add --endorsement FILE",
         )
     try:
-        return _Reading(_decoded(data), expected).check(path, program)
-    except BadProof as fault:
-        return ProofCheck("invalid", f"invalid: {fault}", differs=fault.field)
+        return _ProofChecker(_decode_proof(data), expected).check(path, program)
+    except BadProof as error:
+        return ProofCheck("invalid", f"invalid: {error}", differs=error.field)
 
 
-def _decoded(data: bytes) -> StarkProof:
+def _decode_proof(data: bytes) -> StarkProof:
     if len(data) > PROOF_FILE_BYTES_MAX:
         raise BadProof("the file is too large to be a proof", field="file", limit=f"{PROOF_FILE_BYTES_MAX:,} bytes")
     try:
         proof = decode(data, StarkProof)
-    except errors.MalformedBytes as fault:
+    except errors.MalformedBytes as error:
         _refuse_newer(data)
-        said = ascii(f"{fault.field}: {fault.message}"[:120])[1:-1]  # escape text from the file
-        raise BadProof(f"the file is damaged, or is not a proof ({said})", field="file") from None
+        message = ascii(f"{error.field}: {error.message}"[:120])[1:-1]  # escape text from the file
+        raise BadProof(f"the file is damaged, or is not a proof ({message})", field="file") from None
     statements.require_canonical(proof.statement)
     return proof
 
@@ -172,10 +172,10 @@ def _refuse_newer(data: bytes) -> None:
             raise errors.OtherVersion("a newer release wrote this proof", field="v", fix="install the newest Quorate")
         used = statement.get("verifier") if isinstance(statement, dict) else None
         if isinstance(used, bytes) and len(used) == len(shipped().digest):
-            _released(used)
+            _find_system(used)
 
 
-def _released(digest: bytes) -> ProofSystem:
+def _find_system(digest: bytes) -> ProofSystem:
     if system := find_released_system(digest):
         return system
     fix = "install the newest Quorate; or, if you trust that system, pass its file with --verifier"
@@ -184,7 +184,7 @@ def _released(digest: bytes) -> ProofSystem:
     )
 
 
-class _Reading:
+class _ProofChecker:
     """One check of a proof. `doubts` has the reasons why it is unauthenticated, and `chosen` names the parts of the
     statement that the user left to the prover."""
 
@@ -201,7 +201,7 @@ class _Reading:
         system = self._system()
         if self.expected.function is not None:
             statements.require_same(self.statement, function=self.expected.function)
-        binary = self._found(path) if program is None else self._named(program)
+        binary = self._find_program(path) if program is None else self._load_program(program)
         declared = require_declared(self.statement, binary)  # its types are needed to parse the expected arguments
         self._compare_arguments()
         self._compare_result()
@@ -223,12 +223,12 @@ class _Reading:
                 "require",
                 field="verifier",
             )
-        system = _released(used) if file is None else ProofSystem.of(read_bytes(file, "verifier", FILE_BYTES_MAX))
+        system = _find_system(used) if file is None else ProofSystem.of(read_bytes(file, "verifier", FILE_BYTES_MAX))
         if system.digest != used:
-            said = (
+            message = (
                 f"the proof specifies another version of the proof system, {used.hex()}; this is {system.digest.hex()}"
             )
-            raise BadProof(said, field="verifier", fix="if you trust that version, pass its file with --verifier")
+            raise BadProof(message, field="verifier", fix="if you trust that version, pass its file with --verifier")
         if named is None and find_released_system(used) is None:
             self.doubts.append(
                 f"proof system {used.hex()} is not this Quorate's, and may call anything valid; "
@@ -236,7 +236,7 @@ class _Reading:
             )
         return system
 
-    def _named(self, source: FileOrBytes) -> bytes:
+    def _load_program(self, source: FileOrBytes) -> bytes:
         try:
             program = programs.program_of(source, self.statement.function)
             binary = program.binary
@@ -244,8 +244,8 @@ class _Reading:
                 statements.require_fit(self.statement, program.contract.binary.exports[0])
                 shown = [statements.decode_argument(argument) for argument in self.statement.arguments]
                 binary = program.translation.for_statement(cast("list[int | None]", shown))
-        except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as fault:
-            raise BadProof(fault.message, field="function") from None
+        except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as error:
+            raise BadProof(error.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
         # Only an older translation can reach these traps. Released versions made such proofs, so they stay valid.
@@ -257,22 +257,24 @@ class _Reading:
 
     def _same_program(self, binary: bytes, name: str) -> bytes:
         if address_of(binary) != self.statement.program:
-            said = (
+            message = (
                 f"the proof is for {self.statement.program.hex()[:16]}, and {name} is "
                 f"{address_of(binary).hex()[:16]}, so the proof is about a different program"
             )
-            raise BadProof(said, field="program")
+            raise BadProof(message, field="program")
         return binary
 
-    def _found(self, path: Path | None) -> bytes:
+    def _find_program(self, path: Path | None) -> bytes:
         """Return the bytecode from a file beside the proof. It is untrusted, as the prover may have supplied it."""
         address, twin = self.statement.program, path.with_suffix(BYTECODE_SUFFIX) if path and path.name else None
         others = islice(twin.parent.glob(f"*{BYTECODE_SUFFIX}"), _NEIGHBOURS_MAX) if twin else ()
         files = [file for file in (twin, *sorted(others)) if file and file.is_file()]
         file = next((file for file in files if address_of(_bytecode_in(file)) == address), twin)
         if file not in files or file is None:
-            said = f"the proof is for the program {address.hex()}, which is not beside it in the proof file's directory"
-            raise errors.UnreadableFile(said, field="program", fix="pass your copy with --program")
+            message = (
+                f"the proof is for the program {address.hex()}, which is not beside it in the proof file's directory"
+            )
+            raise errors.UnreadableFile(message, field="program", fix="pass your copy with --program")
         name = ascii(str(file))[1:-1]
         self.doubts.append(
             f"you specified no program; this is about {name}, which the maker of the proof may have written; pass "
@@ -286,10 +288,10 @@ class _Reading:
             if (found := stated.get(name)) is None:
                 raise BadProof(f"the proof has no argument {name[:80]!r}", field="arguments")
             wanted = statements.build_argument(name, value_for(name, given, takes_bytes=found.kind == "bytes"))
-            if fault := statements.find_difference(
+            if error := statements.find_difference(
                 msgspec.structs.replace(self.statement, arguments=(found,)), arguments=(wanted,)
             ):
-                raise fault
+                raise error
         if self.expected.result is None:  # otherwise `_compare_result` lists all unchecked arguments
             self.notes += [
                 f"the line shows only the start of {name}; demand all of it with --arg {name}=@FILE"
@@ -302,13 +304,16 @@ class _Reading:
         if wanted is None:
             return
         if isinstance(wanted, str):
-            holds, said = statement.trap == _trap_named(wanted), wanted.upper()
+            holds, shown_text = statement.trap == _trap_named(wanted), wanted.upper()
         else:
             results = (int(wanted),) if isinstance(wanted, int) else tuple(wanted)
-            holds, said = not statement.trap and statement.results == results, ", ".join(map(str, results)) or "none"
+            holds, shown_text = (
+                not statement.trap and statement.results == results,
+                ", ".join(map(str, results)) or "none",
+            )
         if not holds:
             raise BadProof(
-                f"the file claims {statements.format_statement(statement)}, and you expect {said}", field="output"
+                f"the file claims {statements.format_statement(statement)}, and you expect {shown_text}", field="output"
             )
         shown = [one.name for one in statement.arguments if one.value is not None]
         if free := [*self.chosen, *(name for name in shown if name not in self.expected.arguments)]:
@@ -324,10 +329,12 @@ class _Reading:
             )
         if self.statement.trap != Trap.OUT_OF_CYCLES or self.statement.cycles_max >= allowed:
             return
-        said = f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"
+        message = (
+            f"the maker of the proof gave the run {self.statement.cycles_max:,} of the program's {allowed:,} cycles"
+        )
         if self.expected.result is not None:
-            raise BadProof(said, field="cycles", fix="ask for a proof that is made without --cycles")
-        self.notes.append(f"{said}; with all of them it may end otherwise")
+            raise BadProof(message, field="cycles", fix="ask for a proof that is made without --cycles")
+        self.notes.append(f"{message}; with all of them it may end otherwise")
 
     def _compare_purpose(self) -> None:
         statement, expected = self.statement, self.expected
@@ -347,31 +354,31 @@ class _Reading:
         if expected.endorsement is None:
             self.notes += [statements.commitment_sentence(commitment)] if commitment else []
             return None
-        said = _endorsement_for(expected.endorsement, expected)
-        statements.require_same(self.statement, commitment=bytes.fromhex(said.commitment))
+        signed = _endorsement_for(expected.endorsement, expected)
+        statements.require_same(self.statement, commitment=bytes.fromhex(signed.commitment))
         if expected.issuer is None:
             self.doubts.append(
                 "you specified no issuer, and anybody can sign; pass the one that you trust with --issuer"
             )
         self.notes += (
-            f"committed input {said.commitment}: the proof does not say that it is true; its issuer does",
-            f"endorsed by {said.issuer} at {said.time}, about: {said.about}",
+            f"committed input {signed.commitment}: the proof does not say that it is true; its issuer does",
+            f"endorsed by {signed.issuer} at {signed.time}, about: {signed.about}",
         )
-        return said
+        return signed
 
 
 def _endorsement_for(source: FileOrBytes, expected: Expected) -> ProofEndorsement:
     from quorate.client.proofs.endorsements import read_endorsement  # the signature libraries are slow to import
 
     try:
-        said = read_endorsement(as_utf8(start_of(source, "endorsement", MIB)))
-    except (errors.BadText, errors.BadSignature) as fault:
-        raise BadProof(ascii(fault.message)[1:-1], field="endorsement") from None
-    if expected.issuer not in (None, said.issuer):
-        raise BadProof(f"the endorsement is signed by {said.issuer}, not by {expected.issuer}", field="issuer")
-    if expected.about not in (None, said.about):
-        raise BadProof(f"the endorsement is about {said.about!r}, not about {expected.about!r}", field="about")
-    return said
+        signed = read_endorsement(as_utf8(start_of(source, "endorsement", MIB)))
+    except (errors.BadText, errors.BadSignature) as error:
+        raise BadProof(ascii(error.message)[1:-1], field="endorsement") from None
+    if expected.issuer not in (None, signed.issuer):
+        raise BadProof(f"the endorsement is signed by {signed.issuer}, not by {expected.issuer}", field="issuer")
+    if expected.about not in (None, signed.about):
+        raise BadProof(f"the endorsement is about {signed.about!r}, not about {expected.about!r}", field="about")
+    return signed
 
 
 def _bytecode_in(file: Path) -> bytes:

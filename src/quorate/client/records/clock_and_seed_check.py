@@ -25,15 +25,15 @@ def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
     if origin is None:
         return
     if (names := _overwritten(recorded)) and not origin.skips_missing:
-        said = (
+        message = (
             f"the script overwrote its own {some(names)}, which is named by the time; computing takes no time in a job"
         )
         fix = "put the seconds or a counter into the name, or run it with --skip-missing if nothing is lost"
-        raise BadScript(said, field=origin.script, fix=fix)
+        raise BadScript(message, field=origin.script, fix=fix)
     if "secret" in recorded and origin.seed_kind == "derived":
-        said = "the script drew secret random numbers from a seed that is derived from its files"
+        message = "the script drew secret random numbers from a seed that is derived from its files"
         fix = "write `import secrets` into the script to get a fresh seed, or pass --seed N if they need not be secret"
-        raise BadScript(said, field=origin.script, fix=fix)
+        raise BadScript(message, field=origin.script, fix=fix)
 
 
 def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Element], *, in_python: bool) -> list[str]:
@@ -57,8 +57,8 @@ def list_notes(recorded: Recorded, origin: Origin | None, parts: Sequence[Elemen
             ImportantNote(f"the script overwrote its own {some(names)}, which is named by the job's simulated time")
         )
     if "clock_seed" in recorded and (count := _count_equal_seeds(parts)) > 1:
-        said = f"{count} runs took the same seed from the clock, so they drew the same numbers"
-        lines.append(ImportantNote(f"{said}; omit the seed, or derive it from the input"))
+        message = f"{count} runs took the same seed from the clock, so they drew the same numbers"
+        lines.append(ImportantNote(f"{message}; omit the seed, or derive it from the input"))
     elif "clock" in recorded:
         lines.append(f"the script read {_CLOCK}")
     elif programs := sorted(recorded.get("timed_programs", ())):

@@ -179,11 +179,11 @@ class RunRecord:
         patterns = [*map(glob.escape, self._of("missing")), *self._of("globbed"), *self._of("listed")]
         inside = (each for each in patterns if os.path.normpath(each).startswith(glob.escape(self._folder) + "/"))
         if found := next((path for each in inside for path in glob.iglob(each, recursive=True)), ""):
-            said = (
+            message = (
                 f"the script looked for {some([found])}, but a script that saves its state or opens its files as "
                 "/NAME runs in /"
             )
-            raise BadScript(said, field=origin.script, fix="use a relative path, or add --runtime native")
+            raise BadScript(message, field=origin.script, fix="use a relative path, or add --runtime native")
 
     def unreached(self) -> list[Unsent]:
         """Return what the run tried to reach over the network, unless the user has accepted that."""
@@ -200,12 +200,12 @@ class RunRecord:
             raise missed_modules_fault(self._origin.script, [each.source for each in unsent])
         sources = [each.source for each in unsent]
         folder = self._folder
-        said = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
+        message = f"{self._origin.script} looked for {some(sources)}, which the job did not have"
         kinds = ("--dir" if os.path.isdir(os.path.join(folder, source)) else "--file" for source in sources)
         options = shlex.join(word for pair in zip(kinds, sources[:OPTIONS_MAX], strict=False) for word in pair)
         options = "--send-needed" if sources[OPTIONS_MAX:] else printable(options)
         raise UnsentFiles(
-            said, fix=f"start it again with {options}, or accept the result as it is: quorate result --skip-missing"
+            message, fix=f"start it again with {options}, or accept the result as it is: quorate result --skip-missing"
         )
 
     def notes(self, *, in_python: bool = False) -> list[str]:
@@ -224,15 +224,15 @@ class RunRecord:
         if locales := _locales(self._texts.get("locales", ())):
             lines.append(f"a job has no locale {some(locales)}: numbers, dates and sorting follow the locale C")
         if programs := [name for name in self._list_programs() if shutil.which(name)]:
-            said = f"the script tried to start the program {some(programs)}, which the job did not have"
-            lines.append(f"{said}; install it in a conda environment, and activate that")
+            message = f"the script tried to start the program {some(programs)}, which the job did not have"
+            lines.append(f"{message}; install it in a conda environment, and activate that")
         lines += list_compiler_warnings(self._of)
         if entered := self._of("entered"):
             fix = "if they differ, activate it before you start the job, or list them in environment.yml"
             lines.append(f"the job's own packages stood in for those of the environment {some(entered)}; {fix}")
         job = self._origin.job if self._origin else JobFolders()
         lost = self._sent - self._made  # tools such as Snakemake delete a result before rewriting it
-        if removed := [path for path in map(_inner, self._of("removed")) if job.path_of(path) in lost]:
+        if removed := [path for path in map(_relative, self._of("removed")) if job.path_of(path) in lost]:
             lines.append(
                 f"the script removed or renamed {some(removed)}, in the job only; on this machine that is not done"
             )
@@ -253,8 +253,8 @@ class RunRecord:
         absent = sorted(origin.lookups.keys() - (origin.packages or {}).keys()) if origin else []
         fix = "if the result depends on that, import it in the script"
         if probed := self._list_probed_r_packages():
-            said = f"the script looked for the R package {some(probed)}, which you have but the job did not"
-            yield f"{said}; if the result depends on that, load it with library()"
+            message = f"the script looked for the R package {some(probed)}, which you have but the job did not"
+            yield f"{message}; if the result depends on that, load it with library()"
         if lacked := self._list_lacked_packages():
             yield f"the script looked for {some(lacked)}, which your environment has but the job did not; {fix}"
         elif absent and "listing" in self._of("sought_packages"):
@@ -268,14 +268,14 @@ class RunRecord:
             option = "env=" if in_python else "--env"
             yield f"the script listed its environment variables, and a job has only those of yours that {option} names"
         if others := [count for count in self._of("cores") if count != str(os.cpu_count())]:
-            said = (
+            message = (
                 f"the script asked for the number of cores and got {some(others)}, but this machine has "
                 f"{os.cpu_count()}"
             )
             if others == ["1"] and not all(part.ok for part in self._parts):
-                yield f"{said}; if it failed because it leaves one core free, add --cores 2"
+                yield f"{message}; if it failed because it leaves one core free, add --cores 2"
             else:
-                yield f"{said}; if the result depends on it, write a number into the script"
+                yield f"{message}; if the result depends on it, write a number into the script"
 
     def suggest_folder(self, log: str) -> str:
         """Return advice if a failed run's `log` ends with a missing file that exactly one subdirectory has."""
@@ -294,7 +294,7 @@ class RunRecord:
         """Return a note if a failed run's `log` ends with an error about a file that this machine lacks too."""
         end = log[-LOG_END_CHARACTERS:]
         for place in reversed(self._of("missing") if _CANNOT_OPEN.search(end) else []):
-            path = _inner(place)
+            path = _relative(place)
             is_there = path in self._made or any(map(os.path.lexists, (place, os.path.join(self._folder, path))))
             if not is_there and re.search(f"[\"']{re.escape(path)}[\"']", end):
                 return printable(f"the script did not find {path}, and this machine does not have that path either")
@@ -302,8 +302,8 @@ class RunRecord:
 
     def unlisted(self) -> list[str]:
         """Return the keys, credentials and tool directories that `unsent` excluded and the user has not seen listed."""
-        told = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
-        return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - told)
+        reported = {os.path.normpath(name) for name in self._origin.left_out} if self._origin else set()
+        return sorted({os.path.relpath(name, self._folder) for name in self._sieve.left_out} - reported)
 
     def as_data(self) -> dict[str, list[str]]:
         return {"notes": lines} if (lines := self.notes()) else {}
@@ -313,9 +313,9 @@ class RunRecord:
         so everything that the run did not find is returned."""
         if self._origin is None or self._origin.folder or self._origin.skips_missing:
             return [each.source for each in (*self.unsent(), *self.unreached())]
-        paths = [_inner(path) for path in self._of("missing") if _inner(path) and not _ALWAYS_SOUGHT.search(path)]
+        paths = [_relative(path) for path in self._of("missing") if _relative(path) and not _ALWAYS_SOUGHT.search(path)]
         paths += [each.source for each in self.unreached()]
-        patterns = [_inner(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _inner(pattern)]
+        patterns = [_relative(pattern) for pattern in (*self._of("globbed"), *self._of("listed")) if _relative(pattern)]
         return paths + [pattern for pattern in patterns if not any(Path(path).match(pattern) for path in self._sent)]
 
     def right_to_replace(self, path: str, place: Path) -> MayReplace:
@@ -331,8 +331,8 @@ class RunRecord:
             return "no"
         if path in self._sent:
             return "yes"
-        sought = [glob.escape(_inner(missing)) for missing in self._of("missing")]
-        sought += [_inner(pattern).replace("**/", "*") for pattern in (*self._of("listed"), *self._of("globbed"))]
+        sought = [glob.escape(_relative(missing)) for missing in self._of("missing")]
+        sought += [_relative(pattern).replace("**/", "*") for pattern in (*self._of("listed"), *self._of("globbed"))]
         if any(fnmatchcase(name, each) or fnmatchcase(name, f"{each}/*") for each in sought):
             return "no"
         return "yes" if origin.script and not origin.script_folder else "unknown"
@@ -378,9 +378,9 @@ class RunRecord:
         """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
-        return kind in ("missing", "folders") or self._would_travel(root, inner)
+        return kind in ("missing", "folders") or self._would_be_sent(root, inner)
 
-    def _would_travel(self, root: Path, inner: str) -> bool:
+    def _would_be_sent(self, root: Path, inner: str) -> bool:
         """Return whether `--dir` would send this path. Keys and tools do not count just because a run listed them."""
         steps = [root / step for step in (*reversed(Path(inner).parents[:-1]), Path(inner))]
         return all(self._sieve.passes(step, root, is_folder=step.is_dir()) for step in steps)
@@ -398,7 +398,7 @@ def _roots(origin: Origin, folder: str, recorded: str) -> Iterator[tuple[str, st
     """Yield each local meaning of a recorded pattern, as (directory here, directory in the job, relative pattern).
     There can be several, because scripts and modules from elsewhere are placed in the job's working directory."""
     job = origin.job
-    pattern = _inner(recorded)
+    pattern = _relative(recorded)
     yield folder, job.folder, pattern
     if recorded.startswith("/"):
         of_package = _home_of_package(origin, folder, pattern.partition("/")[0])
@@ -439,5 +439,5 @@ def _locales(chosen: Iterable[str]) -> list[str]:
     return [name or own for name in chosen if not re.match(r"(C|POSIX)\b", name or own)]
 
 
-def _inner(path: str) -> str:
+def _relative(path: str) -> str:
     return path.lstrip("/")
