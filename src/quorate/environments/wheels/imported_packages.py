@@ -1,7 +1,7 @@
-"""Finds the packages behind the imports of a native script.
+"""Finds the packages that provide the imports of a native script.
 
-An installed pure package that is not well known travels among the job's files, as it does for WebAssembly. It may be
-private, or changed by hand, and an index may have a stranger's package of its name.
+An installed pure package that is not well known is *carried*: it is sent among the job's files, as for WebAssembly. It
+may be private or locally modified, and an index may have a stranger's package of the same name.
 """
 
 from __future__ import annotations
@@ -32,24 +32,24 @@ from quorate.errors import Fix, MissingPackage
 from quorate.model.units import MIB
 
 CARRIED_BYTES_MAX = 8 * MIB
-"""Files travel with each job, and a wheel only once."""
+"""The size limit for a carried package. Its files are sent with every job, but a wheel is fetched only once."""
 GUESSES_MAX = 8
 _OTHER_EXTRAS = re.compile(
     r"(.*-)?(all|full|complete|dev|docs?|test(s|ing)?|lint|typing|build|clipboard|gui|qt\w*|aws|s3|gcp|gcs|azure|jupyter)"
 )
-"""These name everything at once, or are for developers, desktops and networks."""
+"""Matches the extras that do not affect computations: catch-all, developer, desktop and network extras."""
 _UNDECLARED_OPTIONS = {"pandas": ("bottleneck", "numexpr")}
-"""Older versions use these when they are installed, without saying so in their metadata."""
+"""Optional dependencies that older versions use when they are installed, without declaring them."""
 
 
 class WantedPackages:
     """Collects the packages that a native job needs.
 
-    `extras` has each package to lock; the script can do without the `optional` ones. Those in `carried` travel as
-    files. `records` has the metadata of the installed copies that stand behind a package, and `preferred` the versions
-    of the user's Python. Those come only from the `trusted` ones among the `environments`; the others serve a module
-    that nothing else has. If conda brings packages, the job `may_have_any` module. The user's own packages that a run
-    has left `unopened` are never added.
+    `extras` maps each package to lock to its extras; the script can run without the `optional` ones. The `carried`
+    packages are sent as files. `records` has the metadata directories of the installed copies that are used.
+    `preferred` has the user's installed versions, from the `trusted` environments only. The other `environments` are
+    used only for a module that nothing else provides. `may_have_any` means that conda packages may provide any module.
+    `unopened` are the user's own packages that a run did not open; they are never added.
     """
 
     def __init__(
@@ -64,18 +64,18 @@ class WantedPackages:
         self.declared = declared
         self.unopened = unopened
         self.provided: Collection[str] = ()
-        """Those that the job has in another way."""
+        """The packages that the job gets in another way, and that are therefore never added."""
         self.is_exact = False
-        """Whether the packages are those of a working environment, so that none is added on a guess."""
+        """Whether the packages are copied from a working environment, so that none is added by guessing."""
         self.extras: dict[str, set[str]] = {}
         self.optional: set[str] = set()
         self.for_runner: set[str] = set()
-        """Those that run a notebook or a command, and that the project need not list."""
+        """The packages that are needed to run a notebook or a command. The project need not list them."""
         self.carried: dict[str, Package] = {}
         self.records: dict[str, Path] = {}
         self.preferred: dict[str, str] = {}
         self.named = list(declared.block)
-        """Those that the script itself declares or surely imports."""
+        """The packages that the script itself declares or is certain to import."""
         self.warnings: list[str] = []
         self._environments = environments
         self._trusted = trusted
@@ -110,12 +110,12 @@ class WantedPackages:
         return bool(names)
 
     def add_required(self) -> None:
-        """Add all that the project installs, because a library may find a package by itself. Raises UnmetPin."""
+        """Add all packages that the project installs, as a library may use one without the script. Raises UnmetPin."""
         for name in self.declared.required:
             self._add_listed(name, is_optional=False)
 
     def add_locked_needs(self) -> None:
-        """Add what the wanted packages need according to the lock. Raises UnmetPin."""
+        """Add the dependencies that the lock lists for the wanted packages. Raises UnmetPin."""
         if self.is_exact:
             return
         declared = self.declared
@@ -125,7 +125,7 @@ class WantedPackages:
         if "ipython" in declared.entries.keys() & self.extras.keys() and "pexpect" not in declared.entries:
             self.add_for_runner("pexpect", is_optional=True)  # a lock from Windows lacks it
         if self.extras and Version(declared.python) < Version("3.12") and "setuptools" not in self.extras:
-            # Virtual environments of that time had it, so old packages import pkg_resources without saying so.
+            # Before Python 3.12, virtual environments had setuptools, so old packages import pkg_resources undeclared.
             declared.bounds.setdefault("setuptools", [Requirement("setuptools<81")])
             self.add_for_runner("setuptools", is_optional=True)
 
@@ -134,9 +134,9 @@ class WantedPackages:
         self.add(name, is_optional=is_optional)
 
     def add_optional_dependencies(self) -> None:
-        """Add the optional dependencies of the imported packages and their needs, if the user has them installed.
+        """Add the installed optional dependencies of the imported packages and of their required dependencies.
 
-        Their own optional dependencies are left out, as they would bring most of a large environment.
+        The optional dependencies of these additions are left out, as they would bring in most of a large environment.
         """
         due = dict(self._imported_from)
         names = list(due)
@@ -165,7 +165,7 @@ class WantedPackages:
         except MissingPackage as fault:
             address = declared.addresses.get(name, "")
             is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
-            # The index is not asked instead, because its package of that name may be a stranger's.
+            # Do not fall back to the index, because its package of that name may be a stranger's.
             if is_optional or is_own_folder or declared.nearest:
                 self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
             else:
@@ -183,8 +183,8 @@ class WantedPackages:
     def add_if_used_here(self, name: str) -> None:
         """Add a package as optional if the user's own runs seem to have it.
 
-        This is for a package whose mere presence changes what another one computes. A project with pins already lists
-        all that it wants, so there the package is added only if the project's own environment has it.
+        This is for a package whose mere presence changes another package's results. A project with pins already lists
+        all its packages, so in that case the package is added only if the project's own environment has it.
         """
         declared = self.declared
         if declared.entries or any(map(declared.pin, declared.required)):
@@ -210,7 +210,7 @@ class WantedPackages:
         return is_open or bool(names)
 
     def add(self, name: str, environment: Environment | None = None, *, is_optional: bool = False) -> None:
-        """Add a package, to be locked or carried as files. `environment` is the Python in which the user has it."""
+        """Add a package, to be locked or sent as files. `environment` is the Python in which it is installed."""
         if name in self.carried or name in self.unopened or name in self.provided or name == "quorate":
             return
         if name not in self.extras:
@@ -226,7 +226,7 @@ class WantedPackages:
             self.optional.discard(name)
 
     def add_files(self, package: Package, record: Path) -> None:
-        """Carry the files of the installed package with this metadata, in place of any wheel."""
+        """Send the files of an installed package instead of a wheel. `record` is its metadata directory."""
         self.carried[package.name] = package
         self.records[package.name] = record
         self.extras.pop(package.name, None)
@@ -255,7 +255,8 @@ class WantedPackages:
     def _place_of(self, module: str, reach: Reach) -> tuple[Environment | None, Path | None]:
         """Return the first environment that has the module, and the module's path there.
 
-        An import that may fail harmlessly is looked up only in the likeliest Python, where the user runs the script.
+        An import that may fail harmlessly is looked up only in the Python in which the user most likely runs the
+        script.
         """
         for environment in self._environments[: None if reach else 1]:
             if place := environment.place_of(module):
@@ -270,11 +271,11 @@ class WantedPackages:
         if is_small and ".so," not in listed and self._carry_from(name, environment):
             return True
         self.records[name] = record
-        if name not in self.declared.bounds:  # another version may be another author's
+        if name not in self.declared.bounds:  # another version may come from another author
             with suppress(ValueError):
                 self.declared.bounds[name] = [Requirement(f"{name}=={_version(record)}")]
             with suppress(msgspec.DecodeError, LookupError, TypeError):
-                if text_of(record / "INSTALLER").strip() != "conda":  # conda leaves the folder of its build there
+                if text_of(record / "INSTALLER").strip() != "conda":  # conda records its build directory there
                     self.declared.addresses[name] = msgspec.json.decode(text_of(record / "direct_url.json"))["url"]
         return False
 
@@ -296,7 +297,7 @@ class WantedPackages:
         self.extras.pop(name, None)
         for need in package.needs:
             other = name_of(need)
-            # The user's Python also runs without a dependency that is not installed.
+            # Skip dependencies that are not installed, because the user's Python runs without them too.
             if self.declared.holds(need.marker, package.extras) and other in environment.records:
                 if need.extras:
                     self.declared.bounds.setdefault(other, []).append(need)
@@ -318,6 +319,6 @@ def list_installed_versions(environment: Environment) -> dict[str, str]:
 
 
 def _version(record: Path) -> str:
-    """Return the version in a metadata folder's name, without a local suffix. It is empty if it is not standard."""
+    """Return the version in a metadata directory's name, without a local suffix, or "" if it is not standard."""
     found = re.search(r"-(\d+(\.\d+)*((a|b|rc|\.post|\.dev)\d+)*)($|[-+])", record.stem)
     return found[1] if found else ""

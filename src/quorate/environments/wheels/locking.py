@@ -1,8 +1,9 @@
-"""Turns the packages that a job wants into wheels and conda packages.
+"""Resolves the packages that a job needs into wheels and conda packages.
 
-uv chooses among wheels only, so it never builds. Where it finds no solution, the missing piece is supplied, and uv is
-asked again. A version that the user has written down changes only with `--nearest-versions`. Each method whose name
-begins with `_try` may change the next question, and returns whether it did."""
+uv chooses among wheels only, so it never builds. If it finds no solution, the missing package is supplied in another
+way, and uv runs again. A version that the user has specified changes only with `--nearest-versions`. Each `_try_...`
+method may change uv's next input, and returns whether it did.
+"""
 
 from __future__ import annotations
 
@@ -54,13 +55,13 @@ from quorate.files.file_formatting import some
 from quorate.files.user_notes import VersionNote
 
 VERSIONS_MAX = 3
-"""So many versions of one package are supplied at most."""
+"""The most versions of one package that are built or repaired for uv."""
 INSTALLERS = ("pip", "setuptools", "wheel")
-"""Virtual environments have them, and lock files leave them out."""
+"""Packages that virtual environments include, and that lock files omit."""
 _BUILT_WITH_NUMPY = "pandas scipy scikit-learn scikit-image matplotlib statsmodels h5py tables pyarrow netcdf4 shapely"
 _WITHOUT_COMPILED_PARTS = "the job builds {} from source, without the optional compiled parts"
 _NUMPY_LIMITS = (("2021-01-30", "<1.24"), ("2024-03-30", "<2"))
-"""A wheel from before such a day does not say that a later numpy breaks it."""
+"""Pairs of (date, numpy limit). Wheels uploaded before the date break with a newer numpy, without declaring it."""
 
 _CLEAR_STATUSES = (HTTPStatus.OK, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.GONE)
 
@@ -68,10 +69,10 @@ _CLEAR_STATUSES = (HTTPStatus.OK, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HT
 class PackageSources(NamedTuple):
     """The solvers, indexes and options that `Locking` uses.
 
-    `lock_conda` takes the versions that must come from conda-forge, those that hold if it brings a package, and
-    whether builds need compilers. An environment file of conda may be `in_charge`, and may have a `pip:` section, so
-    that `pip_runs_last`. Unpinned packages are from before `as_of`, a time in ISO 8601. Unless it
-    `compares_installed`, the caller tells the user which versions differ from the installed ones.
+    `lock_conda` takes the versions that must come from conda-forge, those that apply if conda installs the package, and
+    whether builds need compilers. `in_charge` means that a conda environment file determines the packages, and
+    `pip_runs_last` that it has a `pip:` section. Unpinned packages are older than `as_of`, an ISO 8601 time. If
+    `compares_installed` is false, the caller reports the versions that differ from the installed ones.
     """
 
     uv: Uv
@@ -88,8 +89,8 @@ class PackageSources(NamedTuple):
 class Locking:
     """Locks the wanted packages of one job.
 
-    After `wheels`, `conda` has the conda packages, and `made` the packages whose wheels were made from source.
-    `has_other_versions` says whether a version of the user's Python could not be kept.
+    After `wheels` returns, `conda` has the conda packages, and `made` the packages whose wheels were built from source.
+    `has_other_versions` is true if a version that the user has installed could not be kept.
     """
 
     def __init__(self, wanted: WantedPackages, sources: PackageSources) -> None:
@@ -154,10 +155,10 @@ class Locking:
 
     def _check_indexes(self, answer: UvAnswer) -> None:
         uv = self._sources.uv
-        if not uv.new:  # a stored answer has passed this check, and needs no network
+        if not uv.new:  # a cached result has already passed this check, which needs the network
             return
         names = {*answer.packages, *self._wanted.extras, *Refusal(answer.refusal).absent}
-        names.update(*(each.packages for each in uv.new.values()))  # also the tools of builds
+        names.update(*(each.packages for each in uv.new.values()))  # includes build tools
         names -= self._excluded | (self.conda.distributions.keys() - self._conda_pins.keys())
         self.warnings += check_skipped_by_uv(
             sorted(names), not answer.refusal, self._declared, uv, self._sources.catalog
@@ -180,7 +181,7 @@ class Locking:
         self.warnings += self._namesakes.check(free, partial(self._could_take, choices))
 
     def _could_take(self, choices: Mapping[str, Choice], name: str, release: Release) -> bool:
-        """Return whether pip could take this release in place of the chosen one, beside the other choices."""
+        """Return whether pip could choose this release instead of the chosen one, keeping the other choices."""
         declared = self._declared
         if self._wanted.preferred.get(name) == choices[name].version != release.version:  # pip keeps what is installed
             return False
@@ -201,7 +202,7 @@ class Locking:
         return not self._sources.uv.answer(question).refusal
 
     def _lock_environment_file(self) -> None:
-        """Take pip's pins from conda-forge if they fit. Otherwise conda solves alone, and pip replaces its packages."""
+        """Lock a conda environment file. Take the versions that pip pins from conda-forge too, or else from wheels."""
         if self._sources.pip_runs_last:
             with suppress(MissingPackage):
                 self._lock_conda()
@@ -230,7 +231,7 @@ class Locking:
     def _lock_conda(self, *, is_loose: bool = False) -> None:
         """Lock the conda packages, and store the result in `conda`.
 
-        conda-forge lacks some patch releases. If `is_loose`, it solves with others, and wheels take their place.
+        conda-forge lacks some patch releases. With `is_loose`, it may choose others, which wheels then replace.
         """
         declared = self._declared
         names = declared.bounds.keys() - self._conda_pins.keys() if self._conda_pins or self._sources.in_charge else ()
@@ -240,7 +241,7 @@ class Locking:
         if not all(_contains(f"=={pin}", conda.distributions.get(name, pin)) for name, pin in self._conda_pins.items()):
             raise MissingPackage(
                 "conda-forge has only other versions of the Python packages than those that the project pins"
-            )  # the index may have a nearer one
+            )  # the index may have a nearer version
         others = {
             name
             for name in names
@@ -251,7 +252,7 @@ class Locking:
         self._leave_to_wheels(others | self._replaced.keys())
 
     def _settle_pins(self) -> None:
-        """Find a file for each pinned package before uv is asked, and limit numpy for old pins.
+        """Find a file for each pinned package before uv runs, and limit numpy for old pins.
 
         uv would stop at the first pin without a wheel, and would not look at the origins that a lock names.
         """
@@ -276,7 +277,7 @@ class Locking:
         declared = self._declared
         has_locked_needs = declared.has_locked_needs(name)
         releases = self._files.releases(name)
-        if not releases and not has_locked_needs:  # uv knows further places, such as the builds of torch
+        if not releases and not has_locked_needs:  # uv knows more sources, such as torch's own indexes
             return
         for release in releases[:1]:
             self._files.require_known_hashes(name, release)
@@ -336,7 +337,7 @@ class Locking:
         limits = {name: declared.limits(name) for name in declared.bounds} | addresses
         preferred = self._wanted.preferred
         if preferred.get("numpy", "").startswith("1.") and Version(declared.python) >= Version("3.13"):
-            # numpy 1 has no wheel for this Python, and libraries of its time do not say that numpy 2 breaks them.
+            # numpy 1 has no wheel for this Python, and the installed libraries may break with numpy 2 undeclared.
             preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
         undated = [name for name in (*declared.bounds, *preferred) if declared.pin(name) or name in preferred]
         python = self.conda.python or declared.python
@@ -383,9 +384,9 @@ class Locking:
         )
 
     def _try_locked_entries(self, answer: UvAnswer) -> bool:
-        """Add the packages of uv's answer that a lock file has but that were not yet wanted.
+        """Add the packages of uv's solution that a lock file has but that were not yet wanted.
 
-        A package outside the lock may need one that the lock has, with its own origin and hashes.
+        A package outside the lock may depend on a locked one, whose origin and hashes must then apply.
         """
         names = sorted(answer.packages.keys() & self._declared.entries.keys() - self._wanted.extras.keys())
         for name in names:
@@ -395,7 +396,7 @@ class Locking:
         return bool(names)
 
     def _try_replacing(self, refusal: Refusal) -> bool:
-        """Let a wheel replace a package of conda whose version another wheel refuses, as pip does when it runs last."""
+        """Replace a conda package with a wheel if another wheel rejects its version, as pip does when it runs last."""
         versions = self.conda.distributions if self._sources.pip_runs_last else {}
         for _, name, bounds in refusal.needs:
             if name in versions and not (self._declared.pin(name) or _contains(bounds, versions[name])):
@@ -404,7 +405,7 @@ class Locking:
         return False
 
     def _try_mending(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
-        """Supply a version that uv cannot use as the index has it. Returns whether there was one."""
+        """Supply a package version that uv cannot use as the index has it. Return whether one was supplied."""
         return (
             any(map(self._try_carrying, (*refusal.without_wheel, *refusal.absent)))
             or any(self._try_repairing(name, refusal.bounds_on(name)) for name in refusal.invalid)
@@ -440,8 +441,8 @@ class Locking:
         return True
 
     def _try_supplying(self, name: str, bounds: str, may_use_conda: bool = True) -> bool:
-        """Make a wheel from the source archive, or else take the same version from conda-forge. A build without the
-        compiled parts comes after that, because they may compute differently."""
+        """Supply a release without a wheel: build one from source, or else take the same version from conda-forge. A
+        build without the optional compiled parts comes last, because it may compute different results."""
         release = self._next_release(name, bounds)
         source = release and self._files.source_in(name, release)
         if not (release and source) or self._files.wheel_in(name, release):
@@ -449,7 +450,7 @@ class Locking:
         self._tried.setdefault(name, []).append(release.version)
         if (name in ONLY_FASTER or not is_compiled(release)) and self._try_making_wheel(name, release.version, source):
             return True
-        # conda-forge's package is another file than a hash names, and may be a stranger's if the index is private.
+        # conda-forge's file cannot match a locked hash, and may be a stranger's package if the index is private.
         is_private = not source.is_shared and bool(self._declared.index_of(name) or self._declared.options)
         is_bound = is_private or (name in self._declared.hashes and not self._sources.nearest)
         if not may_use_conda or name in self._wanted.optional:
@@ -507,8 +508,9 @@ class Locking:
         return True
 
     def _try_compiling(self, name: str, bounds: str) -> bool:
-        """Build the newest release within the bounds with compilers. This is the last resort, as each reader must
-        repeat it. The large well-known libraries would take too long, and need more than a compiler."""
+        """Build the newest release within the bounds with compilers. This is the last resort, because everyone who
+        reruns the job must repeat the build. Well-known libraries are excluded: they take too long and need more
+        tools."""
         sources = self._sources
         if (
             name in (*WELL_KNOWN, *self._compiled, *self._build_faults, *self._wanted.optional)
@@ -553,10 +555,10 @@ class Locking:
         )
 
     def _try_later_date(self, name: str, bounds: str) -> bool:
-        """Allow a package its first wheel from after `--as-of`.
+        """Allow a package to use its first wheel from after `--as-of`.
 
-        A pinned package, or the runner of a notebook, may need a package that was published after the date. So may
-        the project's own lower bound, which a date overrides no more than a pin.
+        A pinned package or the runner of a notebook may need a package that was published after the date. The project's
+        own lower bound may require that too, and like a pin it takes precedence over the date.
         """
         limits = self._declared.limits(name)
         is_listed = name in (*self._wanted.named, *self._declared.required)
@@ -575,7 +577,7 @@ class Locking:
     def _try_keeping_both_pins(self, refusal: Refusal) -> bool:
         """Override a package's bound on a dependency if it contradicts the user's pin, with a warning.
 
-        Until 2020, pip installed versions that contradict each other, and `pip freeze` wrote them down.
+        Until 2020, pip installed conflicting versions, and `pip freeze` recorded them.
         """
         declared = self._declared
         for user, name, bounds in refusal.needs:
@@ -609,8 +611,8 @@ class Locking:
         return any(map(self._try_relaxing, written))
 
     def _try_relaxing(self, name: str) -> bool:
-        """With `--nearest-versions`, take the nearest version with a wheel. If that does not fit either, any version
-        will do. The last resort is to leave out a package that no step imports."""
+        """Drop the package if it is optional. Otherwise, with `--nearest-versions`, relax it by one step in each call:
+        to the nearest version with a wheel, then to any version, then to leaving it out if no step imports it."""
         declared = self._declared
         wanted = self._wanted
         if name in wanted.optional and wanted.extras.pop(name, None) is not None:
@@ -636,7 +638,7 @@ class Locking:
     def _try_newer_versions(self, answer: UvAnswer) -> bool:
         """Supply the newest version of a package for which uv chose an older one, or else note the reason.
 
-        uv silently goes back by years to find a version that it can use, together with its dependencies.
+        uv silently falls back to versions that are years old if the newer ones, or their dependencies, have no wheel.
         """
         question = self._question()
         for name, newest in self._newest_versions(question, answer).items():
@@ -657,8 +659,8 @@ class Locking:
     def _newest_versions(self, question: UvQuestion, answer: UvAnswer) -> dict[str, str]:
         """Return the newest version of each unpinned package for which uv may have chosen an older one.
 
-        Without a date, well-known packages are skipped, as they and their needs have wheels today. At an earlier date,
-        any package may lack one.
+        Without a date, well-known packages are skipped, as they and their dependencies have wheels today. At an earlier
+        date, any package may lack a wheel.
         """
         settled = {*self._declared.addresses, *self.conda.distributions, *filter(self._declared.pin, answer.packages)}
         if not question.as_of:
@@ -694,8 +696,8 @@ class Locking:
     def _require_hashes(self, wheels: dict[str, FoundWheel]) -> None:
         """Raise UnmetPin if the project lists hashes, but none for a package that it needs.
 
-        A file with hashes is meant to be complete. What only the job's runner needs gets a warning instead, as does
-        every package with `--nearest-versions`.
+        A file with hashes is meant to be complete. A package that only the job's runner needs gets a warning instead,
+        as does every package with `--nearest-versions`.
         """
         declared = self._declared
         wanted = self._wanted
@@ -801,17 +803,17 @@ def _contains(bounds: str, version: str) -> bool:
         return False
 
 
-# Keeps a public package from replacing a private one whose index has refused the request. uv skips 401 and 403 when
-# it compares several indexes, which it does for pip's --extra-index-url. Some open indexes respond with 403 to every
-# name that they lack, so for an index of pip that status alone is no reason to stop.
+# This check keeps a public package from replacing a private one whose index has denied access. uv ignores status 401
+# and 403 when it compares several indexes, as it does for pip's --extra-index-url. Some open indexes return 403 for
+# every name that they lack, so for an index from pip's settings that status alone is not an error.
 
 
 def check_skipped_by_uv(
     names: Sequence[str], is_solved: bool, declared: DeclaredPackages, uv: Uv, catalog: Catalog
 ) -> list[str]:
-    """Raise WorldError if an index that uv has skipped may have one of these packages.
+    """Raise WorldError if an index that uv has skipped may have one of these packages. Otherwise return warnings.
 
-    Otherwise return the warnings. After a doubtful case uv's answers are not kept, as the next run may have a password.
+    In a doubtful case uv's results are not cached, because the next run may have a password.
     """
     names = [name for name in names if not declared.index_of(name) and name not in declared.addresses]
     downloads = catalog.downloads()
@@ -825,7 +827,7 @@ def check_skipped_by_uv(
             statuses = dict(zip(names, threads.map(partial(downloads.ask_status, index), names), strict=True))
         ignored = downloads.list_ignored_statuses(index)
         if unclear := [name for name in names if statuses[name] not in (*_CLEAR_STATUSES, *ignored)]:
-            uv.require_access(index, unclear, options)  # uv may have a keyring, or a SOCKS proxy
+            uv.require_access(index, unclear, options)  # uv may have access through a keyring or a SOCKS proxy
         forbidden = [name for name in names if statuses[name] == HTTPStatus.FORBIDDEN]
         is_of_uv = not uv.follows_pip(index, options)
         if not uv.compares_indexes(options):

@@ -1,4 +1,4 @@
-"""Sends the user's own packages whole: pure ones as sealed files of the job, and the others as local wheels."""
+"""Sends the user's own packages with a job: pure ones as sealed files, and the others as local wheels."""
 
 from __future__ import annotations
 
@@ -38,15 +38,15 @@ from quorate.model.runs.workspace import PACKAGES, path_fault
 
 SHEBANG = b"#!/usr/bin/env python3"
 _FOR_PEOPLE = re.compile(r"(share/(man|doc|jupyter|applications|icons)|etc/jupyter|man)/|(LICEN[CS]E|README)[^/]*$")
-"""Data files at these places are for people and their desktops, so no computation reads them."""
+"""Matches documentation and desktop files among a package's data files. No computation reads them."""
 _ZIP_FAULTS = (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error)
 
 
 def take_sealed_files(
     wanted: WantedPackages, wheels: dict[str, FoundWheel], made: Collection[str], note: Callable[[str], None]
 ) -> dict[str, bytes]:
-    """Return the files of the packages that can be sealed, and take them out of `wheels`. An installed package with
-    data files is added there instead. The wheels of `made` came from source archives. Raises a UserError."""
+    """Return the files of the packages that can be sealed, and remove those packages from `wheels`. Installed packages
+    that need a wheel are added to `wheels`. `made` names the wheels built from source. Raises a UserError."""
     contents: dict[str, dict[str, bytes]] = {}
     carried = [package for name, package in wanted.carried.items() if name not in wheels]
     as_wheels = {package.name for package in carried if _needs_wheel(package)}
@@ -70,7 +70,7 @@ def take_sealed_files(
 
 
 def _needs_wheel(package: Package) -> bool:
-    """Return whether an installed package is compiled, or too large to travel with each job."""
+    """Return whether an installed package is compiled, or too large to send with each job."""
     is_installed = any(path.endswith(".dist-info/METADATA") for path in package.sizes)
     is_compiled = any(path.endswith(".so") for path in package.sizes)
     return is_installed and (is_compiled or sum(package.sizes.values()) > INPUT_BYTES_MAX)
@@ -79,17 +79,17 @@ def _needs_wheel(package: Package) -> bool:
 def send_wheels(local: list[FoundWheel], warn: Callable[[str], None]) -> list[bytes]:
     """Put the local wheels into the user's store, and return the contents of those that fit into the job.
 
-    The store serves a run on this machine, and lets a node on this machine lend them.
+    A run on this machine reads them from the store, and a node on this machine can serve them to others from there.
     """
     if not local:
         return []
-    from quorate.execute.native.store import NativeStore  # it needs file locks, which not every client has
+    from quorate.execute.native.store import NativeStore  # imported late: it needs file locks, which some systems lack
 
     files = NativeStore().files
     sent: list[bytes] = []
     for found in sorted(local, key=lambda found: (found.wheel.package in WELL_KNOWN, found.wheel.size_bytes)):
         if not files.path(found.wheel.sha256).exists():
-            with ThreadPoolExecutor(1) as thread:  # this one may run a loop already
+            with ThreadPoolExecutor(1) as thread:  # the current thread may already run an event loop
                 thread.submit(asyncio.run, files.add(found.wheel, Path(found.path))).result()
         if len(sent) < DEPENDENCIES_MAX and sum(map(len, sent)) + found.wheel.size_bytes <= GUARD.module_bytes:
             sent.append(read_bytes(Path(found.path), "dependencies", GUARD.module_bytes, RIGHT_FILE))
@@ -113,7 +113,7 @@ def require_same_as_installed(wanted: WantedPackages, wheels: Mapping[str, Found
 
 
 def find_differing_source(record: Path, found: FoundWheel, catalog: Catalog) -> str:
-    """Return a file in which the installed package differs from the index's wheel of its version, if there is one.
+    """Return a file in which the installed package differs from the index's wheel of its version, or "".
 
     Compiled files differ between platforms, so only the Python sources are compared.
     """
@@ -124,7 +124,7 @@ def find_differing_source(record: Path, found: FoundWheel, catalog: Catalog) -> 
     if not own or text_of(record / "INSTALLER").strip() == "conda":
         return ""
     proof = catalog.path_of("same sources", repr((found.wheel.sha256, own)), "")
-    if proof.exists():  # an environment has hundreds of wheels, which each command would unpack again
+    if proof.exists():  # cached, so that each command need not unpack hundreds of wheels
         return ""
     path = catalog.downloads().fetch_file(found.address, found.wheel.file_name, found.wheel.sha256.hex())
     theirs = dict(_source_digests(path))
@@ -193,8 +193,7 @@ def _other_members(record: Path | None) -> Iterator[tuple[str, bytes]]:
 
 
 def _installed_files(members: Mapping[str, bytes], *, is_public: bool) -> dict[str, bytes] | None:
-    """Return the members of a wheel by their paths among the job's packages. Return None if it has data files, which
-    belong below the interpreter's prefix."""
+    """Return a wheel's files by their paths among the job's packages, or None if it has data files to install."""
     files = {}
     for path, content in members.items():
         scheme = re.fullmatch(r"[^/]+\.data/(\w+)/(.+)", path)
@@ -211,7 +210,7 @@ def _installed_files(members: Mapping[str, bytes], *, is_public: bool) -> dict[s
 
 
 def list_console_scripts(entry_points: bytes) -> Iterator[tuple[str, bytes]]:
-    """Yield the path below the packages and the code of each program in an entry_points.txt."""
+    """Yield the path, relative to the job's packages, and the code of each program in an entry_points.txt."""
     parser = configparser.RawConfigParser(delimiters=("=",), strict=False)
     parser.optionxform = str  # type: ignore[assignment,method-assign]
     try:
@@ -227,7 +226,7 @@ def list_console_scripts(entry_points: bytes) -> Iterator[tuple[str, bytes]]:
 
 
 def _repack(package: Package, members: dict[str, bytes]) -> FoundWheel:
-    """Make a wheel of an installed package again. Its installer will write the console scripts."""
+    """Rebuild a wheel from an installed package. Console scripts are omitted, because installing recreates them."""
     info = next(path.partition("/")[0] for path in members if re.fullmatch(r"[^/]+\.dist-info/METADATA", path))
     generated = {
         path.removeprefix("bin/") for path, _ in list_console_scripts(members.get(f"{info}/entry_points.txt", b""))
