@@ -138,15 +138,15 @@ class WantedPackages:
 
         The optional dependencies of these additions are left out, as they would bring in most of a large environment.
         """
-        due = dict(self._imported_from)
-        names = list(due)
+        environment_of = dict(self._imported_from)
+        names = list(environment_of)
         for name in names:
-            environment = due[name]
+            environment = environment_of[name]
             record = environment.records.get(name)
             needs = described(text_of(record / "METADATA")).needs if record else ()
             needed = {name_of(need) for need in needs if self.declared.holds(need.marker)} & environment.records.keys()
-            names += sorted(needed - due.keys())
-            due = dict.fromkeys(needed, environment) | due
+            names += sorted(needed - environment_of.keys())
+            environment_of = dict.fromkeys(needed, environment) | environment_of
             options = {name_of(need) for need in needs if _is_for_computing(str(need.marker))}
             for other in sorted(options.union(_UNDECLARED_OPTIONS.get(name, ())) & environment.records.keys() - needed):
                 self._add_option(other, environment)
@@ -162,15 +162,15 @@ class WantedPackages:
         having = (each for each in self._trusted if name in each.records and not is_from_index(each.records[name]))
         try:
             self.add(name, next(having, None), is_optional=is_optional)
-        except MissingPackage as fault:
+        except MissingPackage as error:
             address = declared.addresses.get(name, "")
             is_own_folder = address.startswith("file:") and os.path.isdir(unquote(urlsplit(address).path))
             # Do not fall back to the index, because its package of that name may be a stranger's.
             if is_optional or is_own_folder or declared.nearest:
                 self.warnings.append(f"{name} is not installed in the job: it has only the modules that a step imports")
             else:
-                fix = Fix(fault.advice, "; or leave it out with ", NEAREST)
-                raise UnmetPin(fault.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
+                fix = Fix(error.advice, "; or leave it out with ", NEAREST)
+                raise UnmetPin(error.message, field=declared.places.get(name, "dependencies"), fix=fix) from None
 
     def add_mentioned(self, code: str) -> None:
         """Add, as optional, the listed packages that a string in the code names, such as an engine or a driver."""

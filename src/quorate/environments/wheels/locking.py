@@ -117,7 +117,7 @@ class Locking:
         self._constraints: list[str] = []
         self._is_loose = False
         self._compiled: dict[str, CompiledSource] = {}
-        self._build_faults: dict[str, MissingPackage] = {}
+        self._build_errors: dict[str, MissingPackage] = {}
         self.conda = CondaLock()
         self.made: set[str] = set()
         self.left_out: list[str] = []
@@ -139,8 +139,8 @@ class Locking:
             self._check_indexes(answer)
             self._explain_hidden_versions()
             refusal = Refusal(answer.refusal)
-            faults = (self._build_faults[name] for name in refusal.without_wheel if name in self._build_faults)
-            raise next(faults, refusal.error(self._declared))
+            errors = (self._build_errors[name] for name in refusal.without_wheel if name in self._build_errors)
+            raise next(errors, refusal.error(self._declared))
         self._add_builds(answer)
         self._check_indexes(answer)
         found = {name: files for name, files in sorted(answer.packages.items()) if name not in self.conda.distributions}
@@ -306,9 +306,9 @@ class Locking:
         fix = Fix("accept the nearest version that can run with ", NEAREST)
         if not releases:
             what = f"the package index has no {asked}"
-        elif fault := self._build_faults.get(name):
-            what = fault.message
-            fix = Fix(fault.advice, "; or ", fix)
+        elif error := self._build_errors.get(name):
+            what = error.message
+            fix = Fix(error.advice, "; or ", fix)
         elif name in declared.hashes and self._files.has_wheel_without_hash(releases[0]):
             what = f"the file has no hash for the wheel of {asked} for {self._platform}"
             fix = Fix("lock the project again for that platform, or accept the index's hash with ", NEAREST)
@@ -374,7 +374,7 @@ class Locking:
         if answer.refusal:
             return (
                 self._try_replacing(refusal)
-                or self._try_mending(refusal)
+                or self._try_fixing(refusal)
                 or self._try_keeping_both_pins(refusal)
                 or any(self._try_compiling(name, refusal.bounds_on(name)) for name in refusal.without_wheel)
                 or self._try_relaxing_any(refusal)
@@ -404,7 +404,7 @@ class Locking:
                 return True
         return False
 
-    def _try_mending(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
+    def _try_fixing(self, refusal: Refusal, *, may_use_conda: bool = True) -> bool:
         """Supply a package version that uv cannot use as the index has it. Return whether one was supplied."""
         return (
             any(map(self._try_carrying, (*refusal.without_wheel, *refusal.absent)))
@@ -513,7 +513,7 @@ class Locking:
         tools."""
         sources = self._sources
         if (
-            name in (*WELL_KNOWN, *self._compiled, *self._build_faults, *self._wanted.optional)
+            name in (*WELL_KNOWN, *self._compiled, *self._build_errors, *self._wanted.optional)
             or name not in self._tried
         ):
             return False
@@ -529,8 +529,8 @@ class Locking:
             self._lock_conda(is_loose=self._is_loose)
             compiler = SourceCompiler(sources.uv, sources.note)
             needs = compiler.read_needs(compiler.build(source, self.conda, self._guess_numpy()))
-        except MissingPackage as fault:
-            self.conda, self._build_faults[name] = before, fault
+        except MissingPackage as error:
+            self.conda, self._build_errors[name] = before, error
             del self._compiled[name]
             return False
         self._fixed[name] = Described(name, release.version, () if self._declared.has_locked_needs(name) else needs)
@@ -648,10 +648,10 @@ class Locking:
             probe = replace(question, requirements=[f"{name}=={newest}"])
             refusal = Refusal(self._sources.uv.answer(probe).refusal)
             is_listed = name in (*self._wanted.named, *self._declared.required)
-            if self._try_mending(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
+            if self._try_fixing(refusal, may_use_conda=is_listed and bool(question.as_of or question.python)):
                 return True
-            is_told = is_listed or not question.as_of
-            if refusal.text and is_told and (refusal.without_wheel or not self._declared.required):
+            is_reported = is_listed or not question.as_of
+            if refusal.text and is_reported and (refusal.without_wheel or not self._declared.required):
                 line = f"the job uses {name} {version}, not {newest}: {refusal.error(self._declared).message}"
                 self.notes += [] if line in self.notes else [line]
         return False

@@ -39,7 +39,7 @@ from quorate.model.runs.workspace import PACKAGES, path_fault
 SHEBANG = b"#!/usr/bin/env python3"
 _FOR_PEOPLE = re.compile(r"(share/(man|doc|jupyter|applications|icons)|etc/jupyter|man)/|(LICEN[CS]E|README)[^/]*$")
 """Matches documentation and desktop files among a package's data files. No computation reads them."""
-_ZIP_FAULTS = (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error)
+_ZIP_ERRORS = (OSError, ValueError, EOFError, RuntimeError, zipfile.BadZipFile, zlib.error)
 
 
 def take_sealed_files(
@@ -147,7 +147,7 @@ def _source_digests(wheel: Path) -> Iterator[tuple[str, str]]:
                         hashlib.sha256(archive.open(entry).read(entry.file_size)).digest()
                     )
                     yield re.sub(r"^[^/]+\.data/\w+/", "", entry.filename), f"sha256={digest.decode().rstrip('=')}"
-    except _ZIP_FAULTS:
+    except _ZIP_ERRORS:
         return
 
 
@@ -166,7 +166,7 @@ def _read_small_wheel(path: Path) -> dict[str, bytes]:
             is_plain = not any(path_fault(PACKAGES + one.filename) or one.filename.endswith(".so") for one in entries)
             if is_plain and sum(entry.file_size for entry in entries) <= CARRIED_BYTES_MAX:
                 return {entry.filename: archive.open(entry).read(entry.file_size) for entry in entries}
-    except _ZIP_FAULTS:
+    except _ZIP_ERRORS:
         pass
     return {}
 
@@ -187,8 +187,8 @@ def _other_members(record: Path | None) -> Iterator[tuple[str, bytes]]:
         ):
             try:
                 yield name, (record.parent / path).read_bytes()
-            except OSError as fault:
-                what = f"{fault.filename}: {fault.strerror}"
+            except OSError as error:
+                what = f"{error.filename}: {error.strerror}"
                 raise UnreadableFile(what, field="dependencies", fix="install its package again") from None
 
 
