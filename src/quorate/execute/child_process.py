@@ -49,8 +49,7 @@ class Channel:
         return sum(map(len, self._unsent))
 
     def send(self, *messages: object) -> None:
-        """Send the messages in one write, so that the peer wakes only once. Buffer whatever the socket cannot take
-        yet."""
+        """Send the messages in one write, so that the peer wakes only once. Buffer the rest if the socket is full."""
         self._unsent.append(memoryview(b"".join(map(frames.encode, messages))))
         if len(self._unsent) == 1 and not self._flush():
             self._loop = asyncio.get_running_loop()

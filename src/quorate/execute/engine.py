@@ -37,8 +37,7 @@ REPEAT_TIME_FACTOR = 4
 """A crashed run is repeated to measure the fuel to bill, and gets this multiple of its time limit as extra time.
 Together, the repeats use at most three times the fuel of the run."""
 RELEASED_ENGINE = "wasmtime-50.0.1+c5d5de38c2ca6064"
-"""The name of the engine behaviour recorded in `wasm/behaviour.json`. Any wasmtime version that matches gets this
-name."""
+"""The name of the engine behaviour in `wasm/behaviour.json`. Every wasmtime version that matches it has this name."""
 UNRELEASED = "unreleased-"
 """The prefix of the name of any other engine behaviour."""
 PURE = "pure"

@@ -21,8 +21,7 @@ FRAME_BYTES_MAX = 128 * MIB
 UNANSWERED = 0
 """The `number` of a request that needs no response. No step uses this number."""
 READ_BYTES = 64 * KIB
-"""Small enough for the C library's heap. Mapping a larger buffer at each read would cost half as much as a small
-run."""
+"""The read size. A larger buffer would bypass the C heap, and mapping it at each read would slow down small runs."""
 EXIT_REFUSED = 65
 """The exit code of a compiler process whose output is a RefusedTask."""
 PREFIX_BYTES = 4

@@ -10,8 +10,7 @@ from quorate.execute import frames
 
 
 class ToParent:
-    """Reads frames of type `orders`. The process exits if the parent is gone, or idle for a nonzero `idle_s`
-    seconds."""
+    """Reads frames of type `orders`. The process exits if the parent is gone, or after the timeout `idle_s`, if set."""
 
     def __init__(self, orders: Any, idle_s: float = 0) -> None:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent handles an interrupt at the terminal.

@@ -295,8 +295,7 @@ class Worker:
         return (partial(self._recent.mount, order.workspace.data, partial(self._fetch_block, order.number)),)
 
     def _fetch_block(self, number: int, place: int, block: int) -> bytes:
-        """Request a block of a data set from the pool, and wait for it. Other requests are queued until the run
-        ends."""
+        """Fetch a block of a data set from the pool. Other requests that arrive are queued until the run ends."""
         send(frames.AskBlock(number, place, block))
         while not self._blocks:
             self._receive()

@@ -135,8 +135,7 @@ class Endpoint(Generic[Q, A]):
         self.summary = " ".join((self._function.__doc__ or "").split())
 
     def permit(self, handlers: Handlers, caller: Caller) -> None:
-        """Check the caller's credential and scope. `call` does this first, and routes also do it before reading a
-        body."""
+        """Check the caller's credential and scope. Routes also call this before they read a request body."""
         access = handlers[ACCESS]
         try:
             access.require_valid(caller)
@@ -193,8 +192,7 @@ class Endpoint(Generic[Q, A]):
 
     @property
     def guard(self) -> Guard | None:
-        """Return the guard for the request type, if any. Not cached: a client may start a node and load guards
-        later."""
+        """Return the request type's guard, if any. It is not cached, because guards may be imported later."""
         return next((GUARDS[kind] for kind in self.takes.__mro__ if kind in GUARDS), None)
 
     @property

@@ -74,8 +74,7 @@ class GraphRequest(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class _Plan(NamedTuple):
-    """A parsed query. `calls` maps each top-level key of the response to an endpoint and its arguments, in query
-    order."""
+    """A parsed query. `calls` maps each top-level response key to an endpoint and its arguments, in query order."""
 
     request: GraphRequest
     document: DocumentNode

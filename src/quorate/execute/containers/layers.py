@@ -124,8 +124,7 @@ class RootTree:
         return isinstance(self._root.get("etc", {}), dict) and self._lookup(PRELOAD.split("/")) is None
 
     def make_folder(self, path: str) -> str:
-        """Create a directory if it is missing, and return its resolved path. Return "" if a file is in the way, or if
-        the path is covered by a mount."""
+        """Ensure that a directory exists and return its resolved path, or "" if a file or a mount is in the way."""
         try:
             names = self._resolve(path.split("/"))
             if not names or names[0] in MOUNTED:

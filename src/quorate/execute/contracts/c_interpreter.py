@@ -64,7 +64,6 @@ class MachineEngine:
 
     @property
     def memory_bytes(self) -> int:
-        """Return the current size of the instance's memory."""
         return len(self._seen)
 
     def run(

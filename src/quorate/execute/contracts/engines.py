@@ -17,8 +17,7 @@ _KEPT: Final = 16
 
 
 class CallRequest(NamedTuple):
-    """A call for an engine: the contract's binary, its address if known, and the call itself. A state of None means
-    that the state is not available."""
+    """A call with the contract's binary and, if known, its address. `state` is None if the state is not available."""
 
     binary: bytes
     address: bytes | None

@@ -33,7 +33,7 @@ STATUSES: Final = {
     Trap.OUTPUT_LIMIT: RunStatus.OUTPUT_LIMIT,
     Trap.ABORTED: RunStatus.ABORTED,
 }
-"""The traps that ordinary programs have too. All others get the status `contract_trap`, and are named in the
+"""The statuses of traps that ordinary programs have too. Other traps get `contract_trap`, with details in the
 outcome."""
 
 

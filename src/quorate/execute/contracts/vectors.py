@@ -21,8 +21,6 @@ REJECTIONS: Final = {UnknownFunction: "function", WrongArguments: "arguments", T
 
 
 class Difference(NamedTuple):
-    """A vector for which an engine's result differs from the expected one."""
-
     name: str
     expected: Json
     seen: Json

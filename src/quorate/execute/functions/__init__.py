@@ -1,2 +1,1 @@
-"""Functions that an operator installs and sells, as entry points of the group `quorate.functions`. See `worker`
-first."""
+"""Runs the functions that an operator installs (entry point group `quorate.functions`) and sells. Start at `worker`."""

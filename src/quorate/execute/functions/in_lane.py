@@ -29,8 +29,7 @@ CHECK = "import pathlib, sys, quorate_models.tied_weights as tied; tied.check_ti
 
 
 async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
-    """Convert the publisher's files in `source` into `target`, both in the native store. Raise a UserError or a
-    WorldError."""
+    """Convert the publisher's files into `target`. Both paths are in the store. Raise a UserError or a WorldError."""
     target.mkdir(exist_ok=True)
     normalise(target, 0o755)
     mounts = (JailMount(_in_store(source), SOURCE), JailMount(_in_store(target), MODEL, is_writable=True))

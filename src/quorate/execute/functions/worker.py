@@ -74,8 +74,7 @@ class FunctionTemplate(Template):
         super().retire()
 
     def has_changed(self) -> bool:
-        """Return whether the function's files have changed. That can affect even a loaded function with mapped
-        weights."""
+        """Return whether the files have changed. Weights may be memory-mapped, so this matters after loading too."""
         return stamps_of(self.function.stamps) != self.function.stamps
 
     def can_serve(self) -> bool:
@@ -203,8 +202,7 @@ class FunctionWorker(WarmWorker):
             self._templates.drop(own_name)
 
     def _require_tested_files(self) -> None:
-        """Raise if the files differ from the tested ones. API version 1 is exempt: its `load` may write to its
-        package."""
+        """Raise if the files changed since the self-test. API version 1 is exempt, as its `load` may write files."""
         function = self._origin.function
         if function.api == API and (self._origin.has_changed() or function.build != self._tested.function.build):
             raise _changed_error(self._origin.source.name)

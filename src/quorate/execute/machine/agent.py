@@ -1,5 +1,4 @@
-"""The init process of the virtual machine. It sets up the system, runs one task in the usual jail, and sends the
-result."""
+"""The virtual machine's init process. It sets up the system, runs one task in the usual jail, and sends the result."""
 
 from __future__ import annotations
 

@@ -47,7 +47,6 @@ class MachineScripts:
         self._running: set[bytes] = set()
 
     async def start(self) -> None:
-        """Raise UnsupportedMachine if qemu is missing."""
         qemu.find_qemu(self._folder)
 
     async def run(self, task: Task) -> Execution:

@@ -82,8 +82,7 @@ def outline_of_model(model: Any) -> ModelOutline:
 
 
 def _parts(message: Any) -> Iterator[tuple[str, Any]]:
-    """Yield every nested message with its type, since subgraphs, attributes and functions also hold nodes and
-    tensors."""
+    """Yield every nested message with its type name, including those in subgraphs, attributes and functions."""
     kind = message.DESCRIPTOR.name
     yield kind, message
     for field, inner in () if kind in ("TensorProto", "ValueInfoProto") else message.ListFields():
@@ -143,8 +142,7 @@ def draws_random_numbers(model: Any, parts: Parts) -> bool:
 
 
 def _perhaps_not_zero(model: Any, parts: Parts) -> set[str]:
-    """Return the names whose value may be nonzero. Scopes are ignored: a name is zero only if all its definitions
-    are."""
+    """Return the names that may be nonzero. Scopes are ignored: a name is zero only if all its definitions are."""
     copies = defaultdict(list)
     for name, source in (*_given_values(model, parts), *_computed_values(model, parts)):
         copies[source].append(name)
@@ -156,8 +154,7 @@ def _perhaps_not_zero(model: Any, parts: Parts) -> set[str]:
 
 
 def _given_values(model: Any, parts: Parts) -> Iterator[tuple[str, str]]:
-    """Yield (name, _UNKNOWN) for inputs and nonzero weights. An input that is also a weight counts as a weight, because
-    a job cannot override it."""
+    """Yield (name, _UNKNOWN) for nonzero weights and for inputs, except inputs that a weight already supplies."""
     weights = {tensor.name for tensor in model.graph.initializer}
     for graph in parts["GraphProto"]:
         names = [value.name for value in graph.input if graph is not model.graph or value.name not in weights]

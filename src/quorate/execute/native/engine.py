@@ -169,8 +169,7 @@ class NativeScripts(SandboxEngine):
         return await self._starters.load(edition)
 
     async def _run(self, task: Task) -> Execution:
-        """Run a script. For a batch, run only the first input, because most scripts take longer than a turn to
-        start."""
+        """Run a script. Of a batch, run only the first input, since startup alone usually exceeds a time slice."""
         if not isinstance(task, Batch):
             return await self._run_script(task)
         done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0], result_folder=""))

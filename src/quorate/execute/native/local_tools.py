@@ -38,8 +38,7 @@ START = "import jailed_local, os, sys; code = jailed_local.main(*sys.argv[1:]); 
 
 
 def describe(package: PinnedPackage, lock: EnvironmentLock) -> tuple[str, str]:
-    """Return the unpacker's arguments for a package: its kind, and the name or Python version that its tree depends
-    on."""
+    """Return the package's kind, and the name or Python version on which its unpacked tree depends."""
     if isinstance(package, CondaPackage) and package.is_debian:
         return "debian", package.package
     if isinstance(package, CondaPackage):

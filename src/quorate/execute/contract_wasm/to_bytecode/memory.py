@@ -63,7 +63,6 @@ class MemoryPlaces(NamedTuple):
 
     @property
     def total_bytes(self) -> int:
-        """Return the size of the contract's memory."""
         if self.pages_max is None:
             return self.shift + self.linear_bytes
         return self.shift + PAGE_BYTES * min(self.pages_max, (MEMORY_MAX - self.shift) // PAGE_BYTES)

@@ -1,5 +1,4 @@
-"""Helper functions for WebAssembly instructions that are too long to inline. A contract includes only those it
-calls."""
+"""Helper functions for WebAssembly instructions that are too long to inline. Unused helpers are not linked in."""
 
 from __future__ import annotations
 

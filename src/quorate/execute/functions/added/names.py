@@ -28,8 +28,7 @@ def derive_name(family: Family, millions: int, variant: str, files: Iterable[Pub
 
 
 def find_model(name: str) -> CatalogueModel | None:
-    """Return the catalogue's entry, or an entry without files and answer derived from an added model's name, or
-    None."""
+    """Return the catalogue's entry, a partial entry (no files or answer) parsed from an added model's name, or None."""
     if name in catalogue():
         return catalogue()[name]
     parts = _NAME.fullmatch(name) if len(name) == NAME_LENGTH else None

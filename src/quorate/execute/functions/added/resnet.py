@@ -20,8 +20,7 @@ TRUNKS = {
     "wide_resnet50_2": (66_840_000, 2048),
     "wide_resnet101_2": (124_840_000, 2048),
 }
-"""By architecture: the weights before the classifier, and the classifier's inputs. Other ResNets are built
-otherwise."""
+"""The supported architectures, each with its number of weights before the classifier and of classifier inputs."""
 INTERPOLATIONS = {"c": "bicubic", "l": "bilinear"}
 SIDE_MIN, SIDE_MAX, SCALED_MAX = 32, 512, 999
 IMAGENET_CLASSES = 1000

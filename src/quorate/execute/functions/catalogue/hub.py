@@ -20,8 +20,7 @@ from quorate.model.units import MIB
 
 RESTARTS_MAX = 3
 WAIT_S_MAX = 330
-"""The longest wait before a retry. The hub limits requests per five minutes, and may ask to wait for the next
-period."""
+"""The longest wait before a retry. It covers one five-minute period of the hub's rate limit."""
 FROM_DIRECTORY = "pass --from DIRECTORY to quorate function add"
 OTHER_WAYS = f"set HF_ENDPOINT to a mirror, or {FROM_DIRECTORY}"
 _INCOMPATIBLE = "the server is not a compatible mirror of the hub: it redirects elsewhere, or omits the commit or size"

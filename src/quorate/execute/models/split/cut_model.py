@@ -156,8 +156,7 @@ class CutModel:
         return next((size for size in sizes if self._attack.percent(size) <= RECOVERED_PERCENT_MAX), sizes[-1])
 
     def percent_kept(self) -> int:
-        """Return the percentage of the variance of the model's first output that survives the noise. At 0, a constant
-        output would be just as good."""
+        """Return the percentage of the first output's variance that survives the noise. 0 means a useless model."""
         rng, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
         clean, noisy = list[Any](), list[Any]()
         for sample in self._samples[:ANSWERS_COMPARED]:

@@ -46,8 +46,7 @@ class Attack(NamedTuple):
 
 
 class TextSamples(NamedTuple):
-    """Tokenized samples. `ids` names the token input. `marks` are the special tokens in every text, which are
-    ignored."""
+    """Tokenized samples. `ids` names the token input. The attack ignores `marks`, the tokens added to every text."""
 
     samples: Sequence[NamedArrays]
     ids: str
