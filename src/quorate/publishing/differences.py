@@ -1,6 +1,6 @@
-"""Says where a repeated run differs from the first one, and how far its numbers differ.
+"""Finds where a repeated run differs from the first one, and by how much its numbers differ.
 
-`client/results/result_diff.py` looks for the cause of a split vote, in which no run is the first.
+For the results of a split vote, among which no run is the first, see `client/results/result_diff.py`.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from quorate.files.job_paths import name_of
 
 STANDARD_OUTPUT = "standard output"
 EXCERPT_BYTES = 30
-"""So much of a line is quoted on each side of the difference."""
+"""The number of bytes that are quoted on each side of a difference."""
 NUMBER_BYTES_MAX = 8_000_000
-"""Numbers are compared only in so many bytes after the first difference, which takes a few seconds."""
+"""Numbers are compared for at most this many bytes after the first difference, which takes a few seconds."""
 _NUMBER = re.compile(rb"((?<![\w.])[-+]?(?:\d{1,400}\.?\d{0,400}|\.\d{1,400})(?:[eE][-+]?\d{1,4})?)")
 
 
@@ -58,7 +58,8 @@ class NumberDifferences(msgspec.Struct, frozen=True):
 class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
     """One output that differs between two runs.
 
-    `summary` quotes neither run, so it may be shown for a private one. `path` is empty for all but files.
+    `summary` quotes neither run, so it may be shown for a private output. `path` is set only for a file. `first` and
+    `again` are excerpts from the two runs.
     """
 
     summary: str
@@ -70,7 +71,7 @@ class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class SaltedDigest(NamedTuple):
-    """All that a reader with the opening file knows about a withheld output. Both fields are hexadecimal."""
+    """The salt of a withheld output, from the author's opening file, and its salted digest. Both are hexadecimal."""
 
     salt: str
     sha256: str
@@ -89,7 +90,7 @@ def hash_salted(salt: str, content: FileContent) -> str:
 def find_differences(
     first: Element, again: Element, *, withheld: Mapping[str, SaltedDigest] = {}
 ) -> Iterator[Difference]:
-    """Yield a Difference for each output that differs. `withheld` has further files of the `first` run, by path.
+    """Yield a Difference for each output that differs. `withheld` has the withheld outputs of `first`, by path.
 
     A different status or exit code comes first, because it explains the others.
     """
@@ -99,7 +100,7 @@ def find_differences(
     if WITHHELD_STDOUT in withheld and WITHHELD_STDOUT not in again.files:
         withheld = dict(withheld)
         expected = withheld.pop(WITHHELD_STDOUT)
-        # A rerun must not confirm a text that the bundle shows in place of the withheld one.
+        # If the standard output is withheld, the published one must be empty, or a rerun would confirm made-up text.
         if first.written or hash_salted(expected.salt, again.written) != expected.sha256:
             said = f"the withheld {STANDARD_OUTPUT} differs, or the opening file belongs to another bundle"
             yield Difference(said, WITHHELD_STDOUT)
@@ -121,7 +122,7 @@ def find_differences(
 
 
 def compare_contents(name: str, old: bytes | Path, new: bytes | Path) -> Difference:
-    """Describe how two contents differ, which are known not to be the same. Raises OSError."""
+    """Describe the difference between two contents that are known to differ. Raises OSError."""
     old_bytes, new_bytes = (len(one) if isinstance(one, bytes) else one.stat().st_size for one in (old, new))
     with _open_content(old) as old_file, _open_content(new) as new_file:
         return _compare_streams(name, "", f"({old_bytes:,} bytes then, {new_bytes:,} now)", old_file, new_file)
@@ -138,9 +139,10 @@ def describe_numbers(numbers: NumberDifferences) -> str:
 
 
 def differ_by_rounding(one: bytes, other: bytes) -> bool:
-    """Return whether two lines differ at most in the last digits of fractions.
+    """Return whether two lines differ only in the rounding of non-integer numbers.
 
-    Those begin at the seventh digit. A large value, such as a sum of money or a time, must also keep its decimals.
+    The numbers must agree to a relative 1e-6 and an absolute 1e-4, so that a large value, such as a sum of money or a
+    time, keeps its decimals. A relative difference of 1e-13 is always accepted.
     """
     if one == other:
         return True
@@ -164,7 +166,7 @@ def _differ(old: FileContent, new: FileContent) -> bool:
 
 
 def _compare(name: str, path: str, old: FileContent, new: FileContent) -> Difference:
-    """Describe two different contents. If a large one is not on this machine, only its digest is known."""
+    """Describe the difference between two contents. If a large file is not on this machine, compare only digests."""
     sizes = f"({measure_content(old):,} bytes then, {measure_content(new):,} now)"
     with contextlib.suppress(OSError), _open_content(old) as old_file, _open_content(new) as new_file:
         return _compare_streams(name, path, sizes, old_file, new_file)
@@ -195,7 +197,7 @@ def _compare_streams(name: str, path: str, sizes: str, old: BinaryIO, new: Binar
         for file in (old, new)
     )
     numbers = None
-    if old_lines == new_lines:  # lines are paired by their position
+    if old_lines == new_lines:  # Lines are paired by their position.
         size_bytes = NUMBER_BYTES_MAX + 1
         numbers = _compare_numbers(_read_at(old, line_start, size_bytes), _read_at(new, line_start, size_bytes), line)
     return Difference(f"{name} differs at byte {place:,}, in line {line:,} {sizes}", path, line, first, again, numbers)
@@ -259,7 +261,7 @@ def _compare_numbers(old: bytes, new: bytes, first_line: int) -> NumberDifferenc
 
 
 def _pair_numbers(one: bytes, other: bytes) -> list[tuple[float, float]]:
-    """Return the numbers that differ, if the lines differ in nothing else but the spaces that align them."""
+    """Return the pairs of numbers that differ between two lines, or [] if other text than whitespace differs too."""
     old = _NUMBER.split(one)
     new = _NUMBER.split(other)
     if [text.split() for text in old[::2]] != [text.split() for text in new[::2]]:

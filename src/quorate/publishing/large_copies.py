@@ -1,4 +1,4 @@
-"""Copies the large files of a run into the folder beside its bundle, and finds them there again.
+"""Copies the large files of a run into the directory beside its bundle, and finds them there again.
 
 They are copies, never links, because a later edit of the original must not change what was published.
 """
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class LargeFolderDraft:
-    """Collects large files in a temporary folder, so that a failure leaves an earlier bundle as it was."""
+    """Collects large files in a temporary directory, so that a failure leaves an earlier bundle unchanged."""
 
     def __init__(self, bundle: Path) -> None:
         self.bundle = bundle
@@ -45,7 +45,7 @@ class LargeFolderDraft:
 
     @contextlib.contextmanager
     def create(self) -> Iterator[tuple[BinaryIO, Path]]:
-        """Yield a new open file and its temporary path, which `name` replaces. Raises DiskFull or InvalidField."""
+        """Yield a new open file and its temporary path; rename it with `name`. Raises DiskFull or InvalidField."""
         with _explain_write_errors(self._target):
             self.folder.mkdir(exist_ok=True)
             place = self.folder / os.urandom(8).hex()
@@ -63,7 +63,7 @@ class LargeFolderDraft:
         return self.stamp(file)
 
     def add(self, file: InputFile | OutputFile, source: StampedFile | LargeContent) -> StampedFile:
-        """Copy a file into the draft, unless that has it already."""
+        """Copy a file into the temporary directory, unless it is already there."""
         if self.has(file):
             return self.stamp(file)
         with self.create() as (target, place):
@@ -77,8 +77,7 @@ class LargeFolderDraft:
     def commit(self) -> Iterator[None]:
         """Move the files into place before the `with` block writes the bundle.
 
-        Afterwards, remove those that only the replaced bundle listed. Other files in the folder are the user's, and
-        stay.
+        Afterwards, remove the files that only the replaced bundle listed. The user's other files there are kept.
         """
         names = set(os.listdir(self.folder)) if self.folder.exists() else set()
         obsolete = self._list_earlier_names() - names
@@ -135,7 +134,7 @@ def require_space_beside(bundle: Path, size_bytes: int) -> None:
 
 
 def stamp_local_files(files: Sequence[LocalFile]) -> dict[str, StampedFile]:
-    """Return the large inputs of a draft by their paths. Raises UnreadableFile."""
+    """Return the large inputs of a job draft by path. Raises UnreadableFile, also if one has changed since then."""
     stamped = {file.path: stamp_file(Path(file.source)) for file in files}
     for file in files:
         stamped[file.path]._replace(size_bytes=file.size_bytes, modified_ns=file.modified_ns).require_unchanged()
@@ -147,9 +146,9 @@ def describe_large_inputs(files: Mapping[str, StampedFile]) -> list[InputFile]:
 
 
 async def fetch_data_set(api: ApiClient, data: DataSet, draft: LargeFolderDraft, sent_from: Path) -> list[InputFile]:
-    """Store the files of a job's data set in `draft`.
+    """Store the files of a job's data set in `draft`, and return their recipe entries.
 
-    They come from the user's node, or else from the folder `sent_from`. Raises UnknownData if neither has them.
+    Try the user's node, then the directory `sent_from`, then the current one. Raises UnknownData if none has them.
     """
     try:
         return await _fetch_from_node(api, data, draft)
@@ -192,7 +191,7 @@ async def _fetch_from_node(api: ApiClient, data: DataSet, draft: LargeFolderDraf
 
 
 def _find_originals(data: DataSet, folder: Path) -> dict[str, StampedFile]:
-    """Return the files of the set in `folder`, or nothing if one of them is missing or differs."""
+    """Return the data set's files in `folder` by path, or an empty dictionary if one is missing or differs."""
     with contextlib.suppress(UnreadableFile):
         found = {file.path: stamp_file(folder / name_of(file.path)) for file in data.files}
         blocks = (block for file in found.values() for block in file.read_blocks())

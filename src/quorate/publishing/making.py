@@ -1,10 +1,10 @@
-"""Makes a bundle of the files that a job was given, for requests and for WebAssembly.
+"""Makes a bundle from the files that were passed to a job. This is used for requests and for WebAssembly.
 
-The bundle of a project holds what its run has read instead (`project_bundles.py`), and is written here too.
+A project's bundle holds only the files that its run read (`project_bundles.py`), but is also written here.
 
-maker = BundleMaker(path, withheld, progress)    # refuses a bad place before anything runs
-first = maker.run_first(request, runner)         # fixes the recipe, and runs until no file is missing
-made = maker.publish(first)                      # runs the recipe again, compares, signs and writes
+    maker = BundleMaker(path, withheld, progress)    # rejects an unusable path before anything runs
+    first = maker.run_first(request, runner)         # freezes the recipe, and runs until no file is missing
+    made = maker.publish(first)                      # runs the recipe again, compares, signs and writes
 """
 
 from __future__ import annotations
@@ -91,7 +91,7 @@ _IDLE_MAKE = re.compile(rb"(?m)^make(\[\d+\])?: ('.*' is up to date|Nothing to b
 
 
 class FirstRun(NamedTuple):
-    """A run of the fixed `recipe` that lacked no file. It may have failed."""
+    """A run of the final `recipe` in which no input file was missing. It may have failed."""
 
     draft: Draft
     ran: RanHere
@@ -136,7 +136,7 @@ class MadeBundle:
 class LocalRunner:
     """Drafts and starts the first run. A command overrides these steps, to add its options and to show the output.
 
-    `out` is the directory that will get the result files. `ask` puts a question to the user, if there is a terminal.
+    `out` is the directory for the result files. `ask` asks the user a yes/no question, if there is a terminal.
     """
 
     ask: Callable[[str], bool] | None = None
@@ -146,20 +146,20 @@ class LocalRunner:
         self.out = out
 
     def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
-        """Return the job of the request. A run on this machine has no use for a budget."""
+        """Return the job draft for the request. A local run ignores the budget."""
         return builder_of(request).proof(OWN.method).build()
 
     def announce(self, draft: Draft) -> None:
-        """Say which interpreters and packages the job has."""
+        """Report which interpreters and packages the job has."""
         for label, line in draft.lanes.packing.summary if draft.lanes else ():
             self.progress(label, line)
 
     def follow(self, work: Callable[[Watch], Coroutine[Any, Any, _Done]]) -> _Done:
-        """Run `work` to its end. It tells its argument what the script has written so far."""
+        """Run `work` to completion. It gets a callback, to which it passes the script's output so far."""
         return run_blocking(work(unwatched))
 
     def announce_repeat(self, why: str) -> None:
-        """Say that the last run does not count."""
+        """Report why the last run is discarded and will be repeated."""
         self.progress("again", why)
 
 
@@ -177,9 +177,9 @@ class BundleMaker:
         restore_sources(path)
 
     def run_first(self, request: RunRequest, runner: LocalRunner) -> FirstRun:
-        """Run the script until it lacks no file. The caller closes the run, which removes its large results.
+        """Run the script, adding missing input files and repeating until none is missing.
 
-        Raises a UserError, a JobError or a WorldError.
+        The caller closes the run, which removes its large results. Raises a UserError, a JobError or a WorldError.
         """
         request = self._add_withheld_files(request)
         first = runner.draft(request)
@@ -205,10 +205,10 @@ class BundleMaker:
         return run_until_complete(first, attempt, runner.draft, runner.announce_repeat, allowance)
 
     def review_recipe(self, run: RecipeRun) -> None:
-        """Let a subclass refuse a recipe before it runs."""
+        """Let a subclass reject a recipe before it runs."""
 
     def review_result(self, result: Element) -> None:
-        """Let a subclass refuse a run before anything is fetched or added for it."""
+        """Let a subclass reject a result before missing files or packages are added for another attempt."""
 
     def publish(self, first: FirstRun) -> MadeBundle:
         """Run the recipe as a reader will, and write the bundle if the result equals the successful `first` run."""
@@ -255,7 +255,7 @@ class BundleMaker:
     def _fix_recipe(self, draft: Draft, *, has_named_seed: bool) -> tuple[Draft, RecipeRun]:
         """Give the draft the clock and the seed of the bundle, and return it with its recipe.
 
-        Its limits are still the usual ones, below which the recipe never goes. Raises a UserError.
+        The recipe still has the default limits, which `publish` may raise but never lowers. Raises a UserError.
         """
         require_bundle_terms(draft)
         refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
@@ -269,14 +269,14 @@ class BundleMaker:
             self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
         run = withholding.withhold(run, {path: self._salts[path] for path in paths}, has_named_seed=has_named_seed)
         for own in (self._path, locate_large_folder(self._path)):
-            if _list_inputs_below(run, {placed(own)[0]}):  # each bundle would contain all earlier ones
+            if _list_inputs_below(run, {placed(own)[0]}):  # Each bundle would contain all earlier ones.
                 fix = "remove the old bundle, or write the new one outside the directories that you send"
                 raise errors.InvalidField(
                     f"the bundle file {own} would be an input of its own run", field="bundle", fix=fix
                 )
         require_publishable_run(run)
         given = build_input(run.recipe, run.files, run.stdin, run.recipe.clock_ms)
-        origin = draft.origin and msgspec.structs.replace(draft.origin, seed_kind="known")  # the bundle shows the seed
+        origin = draft.origin and msgspec.structs.replace(draft.origin, seed_kind="known")  # The bundle shows the seed.
         return dataclasses.replace(draft, input=encode(given), origin=origin), run
 
     def _confirm(self, run: RecipeRun, first: Element, first_memory_bytes: int) -> RecipeRun:
@@ -301,15 +301,15 @@ class BundleMaker:
         raise describe_difference(difference)
 
     def _compare_run(self, run: RecipeRun, first: Element) -> tuple[Difference | None, bool]:
-        """Run the recipe, and return how it differs from the `first` run and whether it has succeeded."""
+        """Run the recipe, and return its first difference from the `first` run, if any, and whether it succeeded."""
         with contextlib.closing(run_blocking(arun_here(draft_run(run), destination=self._path.parent))) as ran:
             run.require_unchanged_inputs()
             return next(find_differences(first, ran.elements[0]), None), ran.elements[0].ok
 
     def _add_memory(self, run: RecipeRun, first_memory_bytes: int) -> RecipeRun | None:
-        """Return the run with twice its memory, or None if it has that of the first run already.
+        """Return the run with twice the memory limit, up to that of the first run, or None if it has reached that.
 
-        The use of memory is only sampled, and a program may also reserve more than it uses.
+        The measured limit may be too low: memory use is only sampled, and a program may reserve more than it uses.
         """
         memory_bytes = run.recipe.limits.memory_bytes
         if memory_bytes >= first_memory_bytes:
@@ -352,7 +352,10 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
 
 
 def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
-    """Raise a UserError if this machine lacks a typed program. Those of a saved command may be only in the job."""
+    """Raise a UserError if a program named on the command line is not on this machine.
+
+    Do not pass a saved command: its programs may exist only inside the job.
+    """
     if words:
         require_program(words[0], words[1:], is_first=True)
     for command in then:
@@ -410,7 +413,7 @@ def quote_difference(difference: Difference) -> str:
 def describe_difference(difference: Difference, lower_memory_bytes: int = 0) -> errors.RerunDiffers:
     """Return the error for a second run that differs from the first.
 
-    Pass its `lower_memory_bytes` only if a run has shown that they are the cause.
+    Pass `lower_memory_bytes`, the second run's memory limit, only if a control run showed that it is the cause.
     """
     said = f"no bundle was written, because in a second run {quote_difference(difference)}"
     fix = "find what makes that output vary; if it is the order of threads or processes, sort it or use one core"

@@ -1,7 +1,8 @@
 """Chooses the limits that a recipe records, and checks them against the machine of a rerun.
 
-The first run has all that the author's machine offers. The recipe has only what that run needed, so that a smaller
-machine can repeat it. The amounts are rounded coarsely, so that two runs of one script nearly always get the same ones.
+The first run may use all resources of the author's machine. The recipe records only what that run needed, so that a
+smaller machine can repeat it. The amounts are rounded coarsely, so that two runs of one script nearly always get the
+same limits.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ from quorate.model.units import MIB
 
 SPACE_MARGIN = 1.25
 TIME_MARGIN = 4
-"""Another machine may be much slower, and a generous time excludes nobody."""
+"""Another machine may be much slower, and a generous time limit prevents nobody from rerunning."""
 
 
 def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed_ms: int) -> RecipeLimits:
-    """Return the limits to record for a run that had the `offered` ones.
+    """Return the limits to record in the recipe, after a run under the `offered` limits.
 
-    Each keeps its `usual` value if that was enough. A limit that the user has named is the same in both, and so does
+    Each limit keeps its `usual` value if that was enough. A limit that the user set is the same in both, and so does
     not change.
     """
     needed = {
@@ -64,7 +65,7 @@ def _measure_result(result: Element) -> int:
 
 
 def round_up(amount: int) -> int:
-    """Return the next amount of the series 2, 3, 4, 6, 8, 12 and so on."""
+    """Round up to a number of the series 2, 3, 4, 6, 8, 12 and so on."""
     power = 1 << (amount - 1).bit_length()
     return power * 3 // 4 if amount <= power * 3 // 4 else power
 
@@ -89,7 +90,7 @@ def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
 
 
 def require_room_on_providers(recipe: Recipe, outcome: RunOutcome) -> None:
-    """Raise ContradictoryOptions if the large results exceed the recipe's memory, where providers keep them."""
+    """Raise ContradictoryOptions if the large results exceed the memory limit. Providers keep results in memory."""
     if (size_bytes := _measure_large_results(outcome)) >= recipe.limits.memory_bytes:
         said = f"nothing was run, because providers would count {file_size(size_bytes)} of results as memory"
         limit = f"{recipe.limits.memory_bytes // MIB:,} MiB in this bundle"
@@ -101,10 +102,7 @@ def _measure_large_results(outcome: RunOutcome) -> int:
 
 
 def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> None:
-    """Raise DiskFull if the large results do not fit on the disk.
-
-    A run writes them there even if they are only compared.
-    """
+    """Raise DiskFull if the large results do not fit on disk. A run writes them even if they are only compared."""
     needed_bytes = _measure_large_results(outcome)
     folder = find_nearest_folder(destination)
     if needed_bytes and needed_bytes > (free_bytes := measure_free_bytes(folder)):

@@ -8,7 +8,7 @@ from typing import Any
 from quorate.scripts.languages.notebook_cells import parse_notebook
 
 _NOTEBOOK_TRACES = ("widgets", "papermill", "signature")
-"""The signature of format 3 is a digest that covers the outputs."""
+"""Metadata keys that a run leaves behind. In notebook format 3, `signature` is a digest that covers the outputs."""
 _CELL_TRACES = (
     *("execution", "ExecuteTime", "papermill"),
     *("executionInfo", "outputId", "colab"),  # Colab
@@ -31,9 +31,9 @@ def strip_outputs(content: bytes) -> bytes:
     _remove_metadata(notebook, _NOTEBOOK_TRACES)
     for sheet in (notebook, *_list_objects(notebook.get("worksheets"))):
         for cell in _list_objects(sheet.get("cells")):
-            _clear_cell(cell, has_count=sheet is notebook)  # format 3 has worksheets, and its cells need no count
+            _clear_cell(cell, has_count=sheet is notebook)  # Cells in worksheets (format 3) need no count.
     text = json.dumps(notebook, indent=1, sort_keys=True, ensure_ascii=False) + "\n"
-    return text.encode(errors="backslashreplace")  # half of a surrogate pair stays an escape of JSON
+    return text.encode(errors="backslashreplace")  # A lone surrogate is written as a JSON escape.
 
 
 def _clear_cell(cell: dict[str, Any], *, has_count: bool) -> None:

@@ -1,7 +1,7 @@
-"""Gets the runtime and the packages of a recipe: from the reader's own indexes, or from where the reader has allowed.
+"""Gets the runtime and the packages of a recipe, from the reader's own indexes or from sources that the reader allows.
 
-A package's code runs before the script does. So a file that merely lies in the cache is not enough, because a stranger
-may have put it there under a well-known name.
+A package's code runs before the script does. So a cached file is not trusted until its source is confirmed, because an
+attacker may have put it there under a well-known name.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ DOWNLOADS_AT_ONCE = 6
 
 
 async def carry_own_wheels(run: RecipeRun, sent: tuple[bytes, ...]) -> RecipeRun:
-    """Return the run with the wheels that a reader's index will not have. `sent` has those that its job has carried."""
+    """Return the run with the wheels added that no public index has. `sent` has the wheels sent with its job."""
     runtime = run.recipe.runtime
     if not isinstance(runtime, NativeRuntime):
         return run
@@ -74,7 +74,7 @@ async def prepare_runtime(
 
 
 def _require_virtual_machine(*, is_offline: bool) -> None:
-    from quorate.execute.machine import engine, image, qemu  # few machines need it
+    from quorate.execute.machine import engine, image, qemu  # Few machines need these modules.
 
     qemu.find_qemu(engine.find_machine_folder())
     if is_offline and not (engine.find_machine_folder() / image.name_image()).exists():
@@ -133,14 +133,17 @@ async def prepare_packages(
 
 
 def _needs_download(files: PackageFiles, package: PinnedPackage) -> bool:
-    """A source of the origin `address` claims no well-known name, and only the author's cache can supply it."""
+    """Return whether a package is not yet confirmed to come from its origin, and so must be downloaded.
+
+    A source of the origin `address` only needs to be cached: it claims no well-known name, and cannot be downloaded.
+    """
     if isinstance(package, SourceArchive) and package.is_elsewhere:
         return not files.path(package.sha256).exists()
     return not files.is_confirmed(package)
 
 
 def list_unconfirmed_sources(run: RecipeRun) -> list[SourceArchive]:
-    """Return the carried sources that this machine has never got from their origins."""
+    """Return the source archives in the bundle that this machine has never downloaded from their origins."""
     files = NativeStore().files
     return [one for one in list_sources(run.recipe) if one.sha256.hex() in run.sources and not files.is_confirmed(one)]
 
@@ -153,14 +156,14 @@ def list_sources(recipe: Recipe) -> list[SourceArchive]:
 async def _compare_with_origins(
     files: PackageFiles, sources: Sequence[SourceArchive], *, is_offline: bool
 ) -> dict[SourceArchive, str]:
-    """Return the carried sources that their origins do not confirm, each with the cause."""
+    """Return the bundled source archives that could not be confirmed at their origins, each with the reason."""
     doubts = dict.fromkeys(sources, "no server was asked")
     silent: set[str] = set()
 
     async def compare(source: SourceArchive) -> None:
         fault = NO_ANSWER
-        if source.place not in silent:  # or each source would wait for that server again
-            with contextlib.suppress(WorldError):  # the address of the default mirror is a download too
+        if source.place not in silent:  # Do not wait again for a server that is down.
+            with contextlib.suppress(WorldError):  # Looking up the default mirror is a download too.
                 fault = await files.confirm_source(source)
         if fault.startswith((NO_ANSWER, BUSY)):
             silent.add(source.place)
@@ -175,7 +178,7 @@ async def _compare_with_origins(
 
 
 def list_by_cause(causes: Mapping[SourceArchive, str]) -> str:
-    """Return the names of the sources, with each cause once."""
+    """Return one line that lists the names of the sources, grouped by cause."""
     names: dict[str, list[str]] = {}
     for source, cause in causes.items():
         names.setdefault(cause, []).append(f"{source.package} {source.version}")

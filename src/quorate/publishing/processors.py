@@ -1,4 +1,5 @@
-"""Tells whether a rerun may differ only because its processor computes some instructions unlike the author's."""
+"""Checks whether a rerun may differ only because its processor and the author's compute some instructions
+differently."""
 
 from __future__ import annotations
 
@@ -26,13 +27,13 @@ KINDS = {
     "estimates": "the estimates that -Ofast and fastmath use",
 }
 NAN_OF_PROCESSORS = "9e0a8a29"
-"""The architecture prescribes it, so only an emulator has another sum."""
+"""The checksum of the NaN test on real processors. x86 specifies these results, so only an emulator differs."""
 _VENDORS = {"amd": "AMD", "intel": "Intel"}
 
 
 async def measure_instructions(place: Place = HERE) -> Instructions:
-    """Return how the user's own runs compute the instructions. Raises a QuorateError."""
-    if place.cluster and place.cluster.processors:  # a job of its own would have to wait in the queue
+    """Run the processor test at `place`, and return a checksum for each of the `KINDS`. Raises a QuorateError."""
+    if place.cluster and place.cluster.processors:  # A separate test job would wait in the cluster's queue.
         done = place.cluster.processors[-1]
     else:
         async with open_own_engine(place) as engine:
@@ -45,8 +46,8 @@ async def measure_instructions(place: Place = HERE) -> Instructions:
 
 
 async def recall_instructions(place: Place) -> Instructions:
-    """As `measure_instructions`, but only once until the machine restarts."""
-    if place.cluster:  # a compute node may have another processor than this machine
+    """Return the result of `measure_instructions`, cached until the machine restarts."""
+    if place.cluster:  # A compute node may have another processor than this machine.
         return await measure_instructions(place)
     boot = hashlib.sha256(Path("/proc/sys/kernel/random/boot_id").read_bytes()).hexdigest()[:32]
     stored = cache_folder() / "native-tested" / f"instructions-{boot}"
@@ -59,7 +60,7 @@ async def recall_instructions(place: Place) -> Instructions:
 
 
 def name_used_sandbox(place: Place) -> str:
-    """Return the back end in which the scripts have run in this place. Of several, the tracer counts."""
+    """Return the name of the sandbox in which the scripts ran at `place`. If there were several, prefer the tracer."""
     used = place.cluster.sandboxes if place.cluster else {choose_own_backend().name}
     return TRACER if TRACER in used else min(used, default="")
 
@@ -67,9 +68,9 @@ def name_used_sandbox(place: Place) -> str:
 def describe_doubt(
     own: Instructions, recorded: Instructions | None, signers: Sequence[Signer], place: Place = HERE
 ) -> str:
-    """Return why a rerun that differs says nothing about the bundle, or an empty string if it does.
+    """Return why the processor could explain a rerun's different result, or an empty string if it could not.
 
-    A bundle of format 1 has recorded nothing, but its signatures name the vendor.
+    A bundle of format 1 has no `recorded` checksums, so the processor vendor in its signatures is compared instead.
     """
     is_emulated = own.nan != NAN_OF_PROCESSORS
     vendor = next((one.processor for one in signers if one.action == "made" and one.processor), "")

@@ -4,4 +4,4 @@ from collections.abc import Callable
 from typing import TypeAlias
 
 Progress: TypeAlias = Callable[[str, str], None]
-"""Gets a label, such as `note` or `again`, and one line for the user. An `ImportantNote` must not be left out."""
+"""Takes a label, such as `note` or `again`, and one line for the user. It must always show an `ImportantNote`."""

@@ -1,8 +1,8 @@
-"""Keeps what earlier runs of the project in the current directory have found, in the user's cache.
+"""Stores what earlier runs of the project in the current directory have found, in the user's cache.
 
-The record is not in the project, because a stranger's repository must not be able to claim that a step has run. It only
-saves work: a damaged or missing file counts as an empty one, and a failed write is no error. What every copy of the
-project must know is also in `quorate.lock`, which `project_lock` reads into the record.
+The record is kept outside the project, because an untrusted repository must not be able to claim that a step has run.
+It only saves work: a damaged or missing file counts as empty, and a failed write is ignored. Facts that every copy of
+the project needs are also in `quorate.lock` ("the lock"), which `project_lock` reads into the record.
 """
 
 from __future__ import annotations
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
     from quorate.publishing.saved_command import SavedCommand
 
 VERSIONS_MAX = 16
-"""So many earlier contents of a result file are recognized, for example after a checkout of an older commit."""
+"""The number of earlier contents of a result file that are recognized, for example after checking out an old commit."""
 CHECKS_MAX = 4 * ELEMENTS_MAX
 STEPS_KEPT = 128 + ELEMENTS_MAX
 ARGUMENTS_BYTES = 4
-"""So much of the digest of a step's arguments is compared."""
+"""The number of bytes of the digest of a step's arguments that are compared."""
 TEXT_BYTES_MAX = 64 * MIB
 ORPHAN_MS = 90 * 24 * HOUR_MS
 STANDARD_INPUT = "-"
@@ -53,11 +53,11 @@ _Stored = TypeVar("_Stored")
 
 
 class OwnFile(msgspec.Struct):
-    """A file in the project that a run has saved.
+    """A result file that a run has saved in the project.
 
-    `step` names the script that wrote it, and `arguments` is a digest of those that it had. `digests` has the SHA-256
-    of its contents, the newest last, and `stamp` the status of the file with that newest content. `output` is
-    the name that the step gave it. It `is_derived` if it is known to derive from withheld data.
+    `step` names the script that wrote it, and `arguments` is a digest of that script's arguments. `digests` has the
+    SHA-256 of its contents, the newest last, and `stamp` the file's size, times and inode with the newest content.
+    `output` is the name that the step gave it. `is_derived` is true if it is known to derive from withheld data.
     """
 
     step: str
@@ -67,16 +67,15 @@ class OwnFile(msgspec.Struct):
     output: str = ""
     is_derived: bool = False
     equivalent: tuple[bytes, ...] = ()
-    """If the user's own run has written the file: its digest, and that of a result that differs only in metadata."""
+    """If a run outside Quorate wrote the file: its digest, and that of the result, which differs only in metadata."""
     is_only_listed: bool = False
-    """Whether no run here has saved it. It then counts only for as long as the lock lists it."""
+    """True if no run here has saved the file. The entry is then dropped when the lock no longer lists it."""
 
 
 class LastRun(msgspec.Struct):
     """The last successful run: the digest of its `command`, its `inputs`, and the stamps of the code among them.
 
-    `found` has the values of `--file`, and `folders` the paths of empty folders, that the run turned out to need.
-    So it did the `programs` and the `r_packages`.
+    `found` (values of `--file`), `folders` (empty ones), `programs` and `r_packages` are what it turned out to need.
     """
 
     command: bytes
@@ -89,7 +88,7 @@ class LastRun(msgspec.Struct):
 
 
 class LastBundle(msgspec.Struct):
-    """The place of the last bundle, the paths of its inputs and empty folders, and its limit on memory."""
+    """The path of the last bundle, the paths of its inputs and empty directories, and its memory limit."""
 
     place: bytes
     inputs: list[str]
@@ -98,31 +97,31 @@ class LastBundle(msgspec.Struct):
 
 
 class ProjectState(msgspec.Struct):
-    """Files and folders are named from the project's directory.
+    """The stored part of a project's record. File and directory names are relative to the project's directory.
 
-    `inputs` has the paths in the job of the files that each step has read, and `checks` the keys of the confirmations
-    and probes that have passed.
+    `inputs` has the job paths of the files that each step has read, and `checks` the keys of the confirmations and
+    probes that have passed.
     """
 
     folder: bytes
     clock_ms: int
     files: dict[str, OwnFile] = {}
     folders: dict[str, str] = {}
-    """The folders that were created to save results, and the step of each."""
+    """The directories that were created to save results, each with its step."""
     inputs: dict[str, list[str]] = {}
     checks: list[bytes] = []
     last_bundle: LastBundle | None = None
     last_run: LastRun | None = None
     time_zone: str = ""
-    """That of the lock."""
+    """The time zone in the lock."""
     steps: list[str] = []
-    """The scripts that the saved command has or has had."""
+    """The scripts that are or were steps of the saved command."""
     sources: dict[str, list[str]] = {}
     """The files from which the results of each step derive."""
     packages: dict[str, dict[str, Any]] = {}
-    """The lock's packages after the last run. They only show whether the user has deleted some."""
+    """The lock's packages after the last run. They are only used to detect that the user has deleted some."""
     has_new_packages: bool = False
-    """Whether a run has chosen them since the last import. A host returns such packages for the user's lock."""
+    """Whether a run chose `packages` since `import_own_files`. A remote host then returns them for the user's lock."""
 
 
 class ProjectRecord:
@@ -135,17 +134,17 @@ class ProjectRecord:
         self.saved_paths: set[str] = set()
         """The paths in the job of the results that this command has saved."""
         self.claimed: set[str] = set()
-        """The results of which the lock has a content that this record did not know."""
+        """The results for which the lock listed a digest that this record did not have."""
         self.compared: dict[tuple[str, bytes], str | None] = {}
         """How the author's files have differed from this command's results, by the name and digest of each result."""
         self.differences: dict[str, str] = {}
-        """The real ones among those differences for the latest results, by name."""
+        """The entries of `compared` for the latest results that differ in more than metadata, by name."""
         self.is_first_run = self.state.last_run is None
         self.uncompared_digits: set[str] = set()
         """The outputs of a first run whose last digits may depend on the processor, and that were not compared."""
         self.has_told_differences = False
         self.withheld: Collection[str] = ()
-        """What this command withholds. `quorate.toml` may not have it yet."""
+        """The names that this command withholds. `quorate.toml` may not list them yet."""
         self.packages: dict[str, dict[str, Any]] | None = None
         """The packages for the lock, or None if the project has no lock."""
 
@@ -161,7 +160,7 @@ class ProjectRecord:
         path = self.folder / name
         with contextlib.suppress(OSError):
             make_private_folder(self.folder)
-            # The digest shows a file that a power cut has left incomplete, so it need not be synced.
+            # The digest detects a file that a power cut left incomplete, so no fsync is needed.
             with open_replacement(path, mode=FILE_MODE, sync=None, draft=self.folder / "draft") as file:
                 file.write(blob_digest(content) + content)
 
@@ -172,11 +171,11 @@ class ProjectRecord:
         self.state.files[name] = OwnFile(step, arguments, digests)
 
     def export_own_files(self) -> bytes:
-        """Return what runs have saved, for a copy on another machine. The lock lacks the private results."""
+        """Serialize the record of saved results for another machine. Unlike the lock, it includes private results."""
         return msgspec.msgpack.encode(replace(self.state, inputs={}, checks=[], last_bundle=None, last_run=None))
 
     def import_own_files(self, exported: bytes) -> None:
-        """Recognise the results that another machine has saved. Otherwise a step would take them for inputs."""
+        """Merge another machine's `export_own_files`, so that a step does not treat its results as inputs."""
         with contextlib.suppress(msgspec.MsgspecError):
             other = msgspec.msgpack.decode(exported, type=ProjectState)
             self.state.folders |= other.folders
@@ -203,7 +202,7 @@ class ProjectRecord:
         return bool(self.recognize(name))
 
     def recognize(self, name: str) -> bytes:
-        """Return the digest of the result that the file holds, or nothing if it holds none."""
+        """Return the digest of the recorded result that the file contains, or empty bytes if it contains none."""
         own = self.state.files.get(name)
         if own is None or not (stamp := _stamp(name)):
             return b""
@@ -216,7 +215,7 @@ class ProjectRecord:
                 return sha256
             file.seek(0)
             if stamp[0] <= TEXT_BYTES_MAX and b"\0" not in (text := file.read()):
-                # git may have converted the line ends. Such a file gets no stamp, which vouches for exact bytes.
+                # git may have converted the line endings. Store no stamp then, as a stamp implies exact bytes.
                 plain = text.replace(b"\r\n", b"\n")
                 digests = (hashlib.sha256(one).digest() for one in (plain, plain.replace(b"\n", b"\r\n")))
                 return next((one for one in digests if one in own.digests), b"")
@@ -225,8 +224,8 @@ class ProjectRecord:
     def list_old_results(self, scripts: Sequence[str], request: RunRequest) -> tuple[list[str], list[str]]:
         """Return the files and the directories that a run of these scripts must not see.
 
-        They are the results of these scripts, of scripts that are gone, and of former steps of the saved command. Those
-        of any other command are inputs, and so are those of a former step in a directory that the user has passed.
+        They are the results of these scripts, of deleted scripts, and of former steps of the saved command. Results of
+        any other command count as inputs, as do a former step's results in a directory that the user has passed.
         """
         state = self.state
         steps = {*(file.step for file in state.files.values()), *state.folders.values()}
@@ -240,20 +239,20 @@ class ProjectRecord:
         return files, [name for name, step in state.folders.items() if is_old(name, step)]
 
     def _follow_saved_command(self, scripts: Sequence[str], request: RunRequest) -> list[str]:
-        """Return the present and former steps of the saved command, or none if the request is another command."""
+        """Update and return the saved command's present and former steps. Return [] for any other command."""
         saved = find_saved_command(request)
         if saved is None:
             return []
         present = scripts[: 1 + len(saved.then)]
         earlier = [step for step in self.state.steps if not is_gone(step)]
-        # A command that shares no step with the earlier one is another command, unless a script was renamed.
+        # If no step is shared and no script was renamed, this is a new command, so forget the earlier steps.
         if earlier == self.state.steps and not set(earlier).intersection(present):
             earlier = []
         self.state.steps = sorted({*earlier, *present})
         return self.state.steps
 
     def follow_renamed_scripts(self, successors: Mapping[str, str]) -> dict[str, str]:
-        """Give all results of each script that is gone to its successor, and return those pairs."""
+        """Reassign the results of each script that no longer exists to its successor, and return those pairs."""
         renamed = {old: new for old, new in successors.items() if old != new and is_gone(old)}
         self.state.folders = {name: renamed.get(step, step) for name, step in self.state.folders.items()}
         for file in self.state.files.values():
@@ -268,7 +267,7 @@ class ProjectRecord:
         )
 
     def keep_last_run(self, given: RunRequest, used: RunRequest, inputs: Collection[str]) -> None:
-        """Remember the files that the `given` command has read, and what the request that was `used` has added."""
+        """Record the `inputs` of the `given` request, and what had to be added to it to get the `used` request."""
         code = {name: _stamp(name) for name in inputs if is_code(name)}
         found = sorted(os.fspath(name) for name in used.files if name not in given.files)
         folders = sorted({*used.empty_folders})
@@ -278,7 +277,7 @@ class ProjectRecord:
         self.save()
 
     def add_found(self, request: RunRequest) -> RunRequest:
-        """Return the request with what the command's last run turned out to need. Each would cost a second run."""
+        """Return the request with the additions that the command's last run needed. Finding each again costs a run."""
         last = self.state.last_run
         if last is None or last.command != _digest_command(request):
             return request
@@ -288,13 +287,14 @@ class ProjectRecord:
             if isinstance(name, str)
         )
         files = [name for name in last.found if os.path.isfile(placed(name)[1])]
-        files = [name for name in files if not f"{placed(name)[0]}/".startswith(tops)]  # the user's options decide
+        # The user's options take priority.
+        files = [name for name in files if not f"{placed(name)[0]}/".startswith(tops)]
         return dataclasses.replace(
             request,
             files=(*request.files, *files),
             empty_folders=(*request.empty_folders, *(path for path in last.folders if os.path.isdir(name_of(path)))),
             programs=last.programs,
-            r_packages=last.r_packages if _has_same_code(last) else (),  # a private one must leave with its use
+            r_packages=last.r_packages if _has_same_code(last) else (),  # Drop a private package once it is unused.
         )
 
     def list_inputs(self, steps: Collection[str]) -> list[str]:
@@ -304,11 +304,11 @@ class ProjectRecord:
 @contextlib.contextmanager
 def open_record(progress: Progress) -> Iterator[ProjectRecord]:
     """Yield the record of the current directory. A second run in the same project waits until the block ends."""
-    import fcntl  # not at the top: every job reads the record, also on a system that lacks the module
+    import fcntl  # Imported here, because jobs also read the record on systems without this module.
 
     folder = ProjectRecord().folder
     with contextlib.ExitStack() as stack:
-        with contextlib.suppress(OSError):  # without a lock, each file of the record is still replaced as a whole
+        with contextlib.suppress(OSError):  # Without the file lock, each write is still atomic.
             is_new = not folder.exists()
             make_private_folder(folder)
             lock = os.open(folder, os.O_RDONLY | os.O_CLOEXEC)
@@ -326,9 +326,9 @@ def open_record(progress: Progress) -> Iterator[ProjectRecord]:
 
 def find_saved_command(request: RunRequest) -> SavedCommand | None:
     """Return the saved command if the request begins with its steps."""
-    from quorate.publishing.saved_command import read_command  # other jobs should not wait for this
+    from quorate.publishing.saved_command import read_command  # Keeps the start of other jobs fast.
 
-    with contextlib.suppress(UserError):  # a command that names its program does not need the file
+    with contextlib.suppress(UserError):  # A command that names its program does not need `quorate.toml`.
         saved = read_command()
         if saved and saved.program and tuple(request.then[: len(saved.then)]) == saved.then:
             return saved if os.path.abspath(saved.program) == os.path.abspath(request.program) else None
@@ -348,7 +348,8 @@ def is_gone(step: str) -> bool:
 
 
 def read_clock_ms() -> int:
-    """Return the fixed clock of the project's runs: that of the first one, or else the present time."""
+    """Return the fixed clock of the project's runs: the time of the first run, or the current time if there was
+    none."""
     return ProjectRecord().state.clock_ms
 
 
@@ -378,7 +379,7 @@ def _read(path: Path, kind: type[_Stored]) -> _Stored | None:
 
 
 def _stamp(name: str) -> tuple[int, ...]:
-    """Return what changes with each write to a regular file, or nothing for any other entry."""
+    """Return a regular file's size, times and inode, which change with each write. Return () for anything else."""
     with contextlib.suppress(OSError):
         if stat.S_ISREG((status := os.lstat(name)).st_mode):
             return status.st_size, status.st_mtime_ns, status.st_ctime_ns, status.st_ino
@@ -392,10 +393,10 @@ def _remove_old_steps(folder: Path) -> None:
 
 
 def _take_over_orphans(record: ProjectRecord) -> None:
-    """Remove the copies of results from the records of directories that no longer exist, and later those records.
+    """Clean up the records of directories that no longer exist, and adopt one if its directory was renamed to this one.
 
-    If the current directory has the very files that one of them has saved, it was renamed, and keeps its results.
-    The lock does not list them all.
+    A rename is detected by a saved file with an unchanged stamp. The record is adopted because the lock does not list
+    all results. Other orphaned records lose their cached results at once, and are deleted after `ORPHAN_MS`.
     """
     for folder in record.folder.parent.iterdir():
         state = _read(folder / _STATE, ProjectState)
