@@ -342,10 +342,10 @@ def _check_large_files(bundle: Bundle) -> tuple[LargeFileCheck, ...]:
 def _list_members(bundle: Bundle, wheel: str) -> list[str]:
     """Return the paths in a wheel that the bundle contains. Raises BadBundle if it is not a valid zip."""
 
-    def refuse(fault: str, name: str, limit: str) -> BadBundle:
+    def refuse(problem: str, name: str, limit: str) -> BadBundle:
         """Return the error for a damaged wheel. `problem` and `limit` describe what is wrong with its entry `name`."""
         return BadBundle(
-            printable(f"the file is not a valid wheel: {name[-200:] or 'it'} {fault}"), field=wheel, limit=limit
+            printable(f"the file is not a valid wheel: {name[-200:] or 'it'} {problem}"), field=wheel, limit=limit
         )
 
     with tempfile.SpooledTemporaryFile(32 * MIB) as copy:

@@ -102,8 +102,8 @@ def find_differences(
         expected = withheld.pop(WITHHELD_STDOUT)
         # If the standard output is withheld, the published one must be empty, or a rerun would confirm made-up text.
         if first.written or hash_salted(expected.salt, again.written) != expected.sha256:
-            said = f"the withheld {STANDARD_OUTPUT} differs, or the opening file belongs to another bundle"
-            yield Difference(said, WITHHELD_STDOUT)
+            message = f"the withheld {STANDARD_OUTPUT} differs, or the opening file belongs to another bundle"
+            yield Difference(message, WITHHELD_STDOUT)
     elif first.written != again.written:
         yield _compare(STANDARD_OUTPUT, "", first.written, again.written)
     old_files = list_contents(first.files)

@@ -113,11 +113,11 @@ def draft_large_folder(bundle: Path) -> Iterator[LargeFolderDraft]:
 def _explain_write_errors(folder: Path) -> Iterator[None]:
     try:
         yield
-    except OSError as fault:
-        if fault.errno in DISK_FULL_CODES:
-            raise DiskFull(f"{folder}: {fault.strerror}", field="bundle", fix="free some space") from None
+    except OSError as error:
+        if error.errno in DISK_FULL_CODES:
+            raise DiskFull(f"{folder}: {error.strerror}", field="bundle", fix="free some space") from None
         fix = "move it away, or give the bundle another name"
-        raise InvalidField(f"{folder}: {fault.strerror}", field="bundle", fix=fix) from None
+        raise InvalidField(f"{folder}: {error.strerror}", field="bundle", fix=fix) from None
 
 
 def require_space_beside(bundle: Path, size_bytes: int) -> None:
@@ -126,11 +126,11 @@ def require_space_beside(bundle: Path, size_bytes: int) -> None:
         return
     folder = locate_large_folder(bundle)
     if os.path.lexists(folder) and not folder.is_dir():
-        said = f"the bundle's large files must be stored in {folder}, which is not a directory"
-        raise InvalidField(said, field="bundle", fix="move it away, or give the bundle another name")
+        message = f"the bundle's large files must be stored in {folder}, which is not a directory"
+        raise InvalidField(message, field="bundle", fix="move it away, or give the bundle another name")
     if size_bytes > (free_bytes := measure_free_bytes(folder.parent)):
-        said = f"the large files need {file_size(size_bytes)} in {folder}, and {file_size(free_bytes)} are free"
-        raise DiskFull(said, field="bundle", fix="free some space, or write the bundle to another disk")
+        message = f"the large files need {file_size(size_bytes)} in {folder}, and {file_size(free_bytes)} are free"
+        raise DiskFull(message, field="bundle", fix="free some space, or write the bundle to another disk")
 
 
 def stamp_local_files(files: Sequence[LocalFile]) -> dict[str, StampedFile]:
@@ -154,8 +154,8 @@ async def fetch_data_set(api: ApiClient, data: DataSet, draft: LargeFolderDraft,
         return await _fetch_from_node(api, data, draft)
     except (DiskFull, InvalidField):
         raise
-    except QuorateError as fault:
-        cause = fault.message
+    except QuorateError as error:
+        cause = error.message
     for folder in dict.fromkeys((sent_from, Path.cwd())):
         if originals := _find_originals(data, folder):
             files = describe_large_inputs(originals)
@@ -163,9 +163,9 @@ async def fetch_data_set(api: ApiClient, data: DataSet, draft: LargeFolderDraft,
                 draft.add(file, originals[file.path])
             return files
     names = printable(some([name_of(file.path) for file in data.files]))
-    said = f"no bundle was written, because your node cannot supply the large inputs ({cause})"
+    message = f"no bundle was written, because your node cannot supply the large inputs ({cause})"
     fix = f"run this command in a directory that has {names} exactly as the job read them"
-    raise UnknownData(said, field="data", fix=fix)
+    raise UnknownData(message, field="data", fix=fix)
 
 
 async def _fetch_from_node(api: ApiClient, data: DataSet, draft: LargeFolderDraft) -> list[InputFile]:

@@ -315,8 +315,8 @@ class BundleMaker:
         if memory_bytes >= first_memory_bytes:
             return None
         more_bytes = min(first_memory_bytes, 2 * memory_bytes)
-        said = f"that run failed with {memory_bytes // MIB:,} MiB of memory"
-        self._progress("again", f"{said}, so the next one gets {more_bytes // MIB:,} MiB")
+        message = f"that run failed with {memory_bytes // MIB:,} MiB of memory"
+        self._progress("again", f"{message}, so the next one gets {more_bytes // MIB:,} MiB")
         return run.with_limits(msgspec.structs.replace(run.recipe.limits, memory_bytes=more_bytes))
 
     def _find_withheld_paths(self, draft: Draft, run: RecipeRun) -> list[str]:
@@ -344,11 +344,11 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
         if not os.path.lexists(named) and Path(named).suffix:
             raise errors.UnreadableFile(f"{named} does not exist", field="program", fix="check the name of the script")
     if is_other_kind or not is_known or is_contract(Path(program)):
-        said = "a project or a bundle can contain only scripts, notebooks and commands, not other kinds of program"
+        message = "a project or a bundle can contain only scripts, notebooks and commands, not other kinds of program"
         plain = "run it without --bundle, --save, --seeds, --on and --slurm; --each runs it for many files"
         is_compiled = Path(program).suffix.lower() in (".c", ".cc", ".cpp", ".cxx", ".f", ".f90", ".f95", ".for")
         fix = "write the commands that compile and start it into run.sh, and pass that; a job has gcc, g++ and gfortran"
-        raise errors.InvalidField(said, field="bundle", fix=fix if is_compiled else plain)
+        raise errors.InvalidField(message, field="bundle", fix=fix if is_compiled else plain)
 
 
 def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
@@ -366,17 +366,17 @@ def require_result(result: Element) -> None:
     """Raise InvalidField if a rerun would have nothing to confirm."""
     _require_rebuilt_targets(result)
     if not (result.files or result.written.strip()):
-        said = (
+        message = (
             "no bundle was written, because the run printed nothing and wrote no file, so a rerun would confirm nothing"
         )
         fix = "let the script print its result to the standard output, or save it in a file"
-        raise errors.InvalidField(said, field="bundle", fix=fix)
+        raise errors.InvalidField(message, field="bundle", fix=fix)
 
 
 def _require_rebuilt_targets(result: Element) -> None:
     if _IDLE_MAKE.search(result.written) and not result.files:
-        said = "no bundle was written, because make rebuilt nothing, so a rerun would confirm nothing"
-        raise errors.InvalidField(said, field="bundle", fix="rebuild all targets with make -B")
+        message = "no bundle was written, because make rebuilt nothing, so a rerun would confirm nothing"
+        raise errors.InvalidField(message, field="bundle", fix="rebuild all targets with make -B")
 
 
 async def export_job(client: Client, job: str, path: Path, progress: Progress) -> MadeBundle:
@@ -415,12 +415,12 @@ def describe_difference(difference: Difference, lower_memory_bytes: int = 0) -> 
 
     Pass `lower_memory_bytes`, the second run's memory limit, only if a control run showed that it is the cause.
     """
-    said = f"no bundle was written, because in a second run {quote_difference(difference)}"
+    message = f"no bundle was written, because in a second run {quote_difference(difference)}"
     fix = "find what makes that output vary; if it is the order of threads or processes, sort it or use one core"
     if lower_memory_bytes:
         shown = "the result changed each time that the memory limit did"
         fix = f"{shown}, so add --memory-mib {lower_memory_bytes // MIB} or more to give all runs the same"
-    return errors.RerunDiffers(said, field="bundle", fix=fix)
+    return errors.RerunDiffers(message, field="bundle", fix=fix)
 
 
 def _list_inputs_below(run: RecipeRun, tops: Collection[str]) -> list[str]:

@@ -80,21 +80,21 @@ def check_memory(recipe: Recipe, outcome: RunOutcome, *, may_try: bool) -> str:
     own_bytes = machine_memory_bytes()
     if needed_bytes - _measure_large_results(outcome) * SPACE_MARGIN <= own_bytes:
         return ""
-    said = (
+    message = (
         f"the recipe asks for {needed_bytes // MIB:,} MiB of memory, and this machine offers {own_bytes // MIB:,} MiB"
     )
     if may_try:
-        return f"{said}; the run fails if it really needs more than that"
+        return f"{message}; the run fails if it really needs more than that"
     fix = "use a larger machine or --network, or try it here with --allow less-memory (the amount includes a margin)"
-    raise UnsupportedMachine(f"nothing was run, because {said}", field="memory", fix=fix)
+    raise UnsupportedMachine(f"nothing was run, because {message}", field="memory", fix=fix)
 
 
 def require_room_on_providers(recipe: Recipe, outcome: RunOutcome) -> None:
     """Raise ContradictoryOptions if the large results exceed the memory limit. Providers keep results in memory."""
     if (size_bytes := _measure_large_results(outcome)) >= recipe.limits.memory_bytes:
-        said = f"nothing was run, because providers would count {file_size(size_bytes)} of results as memory"
+        message = f"nothing was run, because providers would count {file_size(size_bytes)} of results as memory"
         limit = f"{recipe.limits.memory_bytes // MIB:,} MiB in this bundle"
-        raise ContradictoryOptions(said, field="network", limit=limit, fix="rerun it without --network")
+        raise ContradictoryOptions(message, field="network", limit=limit, fix="rerun it without --network")
 
 
 def _measure_large_results(outcome: RunOutcome) -> int:
@@ -106,6 +106,6 @@ def require_space_for_results(outcome: RunOutcome, destination: Path | None) -> 
     needed_bytes = _measure_large_results(outcome)
     folder = find_nearest_folder(destination)
     if needed_bytes and needed_bytes > (free_bytes := measure_free_bytes(folder)):
-        said = f"nothing was run, because the results need {file_size(needed_bytes)}"
+        message = f"nothing was run, because the results need {file_size(needed_bytes)}"
         fix = "free some space, or pass a directory on another disk with --out"
-        raise DiskFull(said, field="out", limit=f"{file_size(free_bytes)} free in {folder}", fix=fix)
+        raise DiskFull(message, field="out", limit=f"{file_size(free_bytes)} free in {folder}", fix=fix)

@@ -66,9 +66,9 @@ async def prepare_runtime(
             await copy_root_packages(store, archive)
         if choose_own_backend().name == MACHINE and not host_requirements.is_hidden():
             _require_virtual_machine(is_offline=archive is not None)
-        elif lack := await prepare_machine(note, is_own=True, on_downloaded=on_downloaded):
-            fix = lack.fix or f"run `quorate doctor`, or choose another sandbox with {VARIABLE}"
-            raise UnsupportedMachine(f"nothing was run: {lack.message}", field="runtime", fix=fix)
+        elif problem := await prepare_machine(note, is_own=True, on_downloaded=on_downloaded):
+            fix = problem.fix or f"run `quorate doctor`, or choose another sandbox with {VARIABLE}"
+            raise UnsupportedMachine(f"nothing was run: {problem.message}", field="runtime", fix=fix)
     else:
         await _install_webassembly(find_runtime(recipe.runtime), archive, note)
 
@@ -78,8 +78,8 @@ def _require_virtual_machine(*, is_offline: bool) -> None:
 
     qemu.find_qemu(engine.find_machine_folder())
     if is_offline and not (engine.find_machine_folder() / image.name_image()).exists():
-        said = "nothing was run, because the virtual machine is not set up, and an archive does not have its files"
-        raise MissingPackage(said, field="packages", fix="rerun any bundle once without --packages")
+        message = "nothing was run, because the virtual machine is not set up, and an archive does not have its files"
+        raise MissingPackage(message, field="packages", fix="rerun any bundle once without --packages")
 
 
 async def _install_webassembly(known: PublishedRuntime, archive: Path | None, note: Note) -> None:
@@ -119,17 +119,17 @@ async def prepare_packages(
         note(f"downloading its packages ({max(1, sum(package.size_bytes for package in missing) / 1e6):,.0f} MB), once")
 
     async def download(package: PinnedPackage) -> None:
-        if fault := await files.confirm_source(package):
-            fault = describe_fault(package, fault)
-            said = f"nothing was run, because {package.file_name} could not be downloaded: {fault}"
+        if error := await files.confirm_source(package):
+            error = describe_fault(package, error)
+            message = f"nothing was run, because {package.file_name} could not be downloaded: {error}"
             fix = "try again, or ask the author for an archive (--save-packages), and pass it with --packages"
-            raise MissingPackage(said, field="packages", fix=fix)
+            raise MissingPackage(message, field="packages", fix=fix)
         on_ready(package)
 
     await for_each(sort_largest_first(missing), download, DOWNLOADS_AT_ONCE)
     if doubts := await _compare_with_origins(files, list_unconfirmed_sources(run), is_offline=archive is not None):
-        said = f"these sources come from the bundle, and only its author vouches for them: {list_by_cause(doubts)}"
-        note(ImportantNote(f"{said}; their code runs before the script, and you can read it in {SOURCES}"))
+        message = f"these sources come from the bundle, and only its author vouches for them: {list_by_cause(doubts)}"
+        note(ImportantNote(f"{message}; their code runs before the script, and you can read it in {SOURCES}"))
 
 
 def _needs_download(files: PackageFiles, package: PinnedPackage) -> bool:
@@ -157,24 +157,24 @@ async def _compare_with_origins(
     files: PackageFiles, sources: Sequence[SourceArchive], *, is_offline: bool
 ) -> dict[SourceArchive, str]:
     """Return the bundled source archives that could not be confirmed at their origins, each with the reason."""
-    doubts = dict.fromkeys(sources, "no server was asked")
-    silent: set[str] = set()
+    unconfirmed = dict.fromkeys(sources, "no server was asked")
+    unreachable: set[str] = set()
 
     async def compare(source: SourceArchive) -> None:
-        fault = NO_ANSWER
-        if source.place not in silent:  # Do not wait again for a server that is down.
+        error = NO_ANSWER
+        if source.place not in unreachable:  # Do not wait again for a server that is down.
             with contextlib.suppress(WorldError):  # Looking up the default mirror is a download too.
-                fault = await files.confirm_source(source)
-        if fault.startswith((NO_ANSWER, BUSY)):
-            silent.add(source.place)
-        if fault:
-            doubts[source] = describe_fault(source, fault)
+                error = await files.confirm_source(source)
+        if error.startswith((NO_ANSWER, BUSY)):
+            unreachable.add(source.place)
+        if error:
+            unconfirmed[source] = describe_fault(source, error)
         else:
-            del doubts[source]
+            del unconfirmed[source]
 
     if not is_offline:
         await for_each(sources, compare, DOWNLOADS_AT_ONCE)
-    return doubts
+    return unconfirmed
 
 
 def list_by_cause(causes: Mapping[SourceArchive, str]) -> str:
@@ -199,18 +199,18 @@ async def save_archive(run: RecipeRun, folder: Path) -> tuple[int, int]:
     named = {package.file_name: package for package in packages if _find_carried(run, package) is None}
     for name, package in named.items():
         source = await files.fetch(package, from_peers)
-        await in_thread(partial(_copy_whole, source, folder / name))
+        await in_thread(partial(_copy_atomically, source, folder / name))
     return len(named), sum(package.size_bytes for package in named.values())
 
 
-def _copy_whole(source: Path, target: Path) -> None:
+def _copy_atomically(source: Path, target: Path) -> None:
     draft = target.with_name(f".{target.name}.part")
     try:
         target.parent.mkdir(parents=True, exist_ok=True)
         with open_replacement(target, sync=None, draft=draft):
             shutil.copyfile(source, draft)
-    except OSError as fault:
-        raise world_error(fault, target, "writing") from None
+    except OSError as error:
+        raise world_error(error, target, "writing") from None
 
 
 def _find_in_archive(archive: Path, package: PinnedPackage) -> Path:

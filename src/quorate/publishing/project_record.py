@@ -195,7 +195,7 @@ class ProjectRecord:
             self.save()
 
     def stamp_own_file(self, name: str) -> None:
-        self.state.files[name].stamp = _stamp(name)
+        self.state.files[name].stamp = _read_stamp(name)
 
     def is_own_file(self, name: str) -> bool:
         """Return whether the file exists with a content that a run has written."""
@@ -204,7 +204,7 @@ class ProjectRecord:
     def recognize(self, name: str) -> bytes:
         """Return the digest of the recorded result that the file contains, or empty bytes if it contains none."""
         own = self.state.files.get(name)
-        if own is None or not (stamp := _stamp(name)):
+        if own is None or not (stamp := _read_stamp(name)):
             return b""
         if stamp == own.stamp:
             return own.digests[-1]
@@ -263,12 +263,12 @@ class ProjectRecord:
         """Return a saved file that still has this content."""
         names = (name for name, own in self.state.files.items() if own.digests[-1] == sha256)
         return next(
-            (Path(name).absolute() for name in names if _stamp(name) == self.state.files[name].stamp != ()), None
+            (Path(name).absolute() for name in names if _read_stamp(name) == self.state.files[name].stamp != ()), None
         )
 
     def keep_last_run(self, given: RunRequest, used: RunRequest, inputs: Collection[str]) -> None:
         """Record the `inputs` of the `given` request, and what had to be added to it to get the `used` request."""
-        code = {name: _stamp(name) for name in inputs if is_code(name)}
+        code = {name: _read_stamp(name) for name in inputs if is_code(name)}
         found = sorted(os.fspath(name) for name in used.files if name not in given.files)
         folders = sorted({*used.empty_folders})
         self.state.last_run = LastRun(
@@ -362,7 +362,7 @@ def find_recorded_inputs(request: RunRequest) -> list[str]:
 
 
 def _has_same_code(last: LastRun) -> bool:
-    return all(_stamp(name) == stamp for name, stamp in last.code.items())
+    return all(_read_stamp(name) == stamp for name, stamp in last.code.items())
 
 
 def _digest_command(request: RunRequest) -> bytes:
@@ -378,7 +378,7 @@ def _read(path: Path, kind: type[_Stored]) -> _Stored | None:
     return None
 
 
-def _stamp(name: str) -> tuple[int, ...]:
+def _read_stamp(name: str) -> tuple[int, ...]:
     """Return a regular file's size, times and inode, which change with each write. Return () for anything else."""
     with contextlib.suppress(OSError):
         if stat.S_ISREG((status := os.lstat(name)).st_mode):
@@ -402,7 +402,7 @@ def _take_over_orphans(record: ProjectRecord) -> None:
         state = _read(folder / _STATE, ProjectState)
         if state is None or os.path.lexists(state.folder):
             continue
-        if any(file.stamp and file.stamp == _stamp(name) for name, file in state.files.items()):
+        if any(file.stamp and file.stamp == _read_stamp(name) for name, file in state.files.items()):
             record.state = replace(state, folder=record.state.folder, checks=[], last_bundle=None, last_run=None)
             record.save()
         elif state.files and now_ms() - 1000 * (folder / _STATE).stat().st_mtime < ORPHAN_MS:
