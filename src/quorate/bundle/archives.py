@@ -1,4 +1,4 @@
-"""Finds a bundle in what a data archive delivers: a zip or a directory that has it among other files."""
+"""Finds a bundle in a download from a data archive: a zip or a directory that contains it among other files."""
 
 from __future__ import annotations
 
@@ -21,10 +21,12 @@ from quorate.model.units import MIB
 
 INNER_BYTES_FREE = 16 * MIB
 INNER_RATIO_MAX = 4
-"""The zips in a zip may have `INNER_BYTES_FREE` plus this multiple of its size, or their ratios would multiply."""
+"""Nested zips may total `INNER_BYTES_FREE` plus this multiple of the outer zip's size. This guards against zip
+bombs."""
 _MARKS = (RECIPE, OUTCOME, *REQUEST_MARKS)
 _SIGNATURE = re.compile(r"(|.*/)signatures/[0-9a-f]{16}\.json", re.DOTALL)
-"""It marks a bundle too, so that an intact copy elsewhere never stands in for one that lacks its documents."""
+"""A signature also marks a bundle, so that one without its documents is not passed over for an intact copy
+elsewhere."""
 _INVISIBLE = re.compile(r"[\x00-\x1f\x7f\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
 _PROJECT_METADATA = re.compile(r"(\.zenodo|codemeta|datapackage|package(-lock)?|ro-crate-metadata)\.json")
 _DEPTH_MAX = 200
@@ -32,7 +34,7 @@ _UNPACK = "unpack the archive, and pass the bundle itself"
 
 
 class FoundBundle(NamedTuple):
-    """The `path` of a bundle. If it was found among other files, `inner` is its name there."""
+    """The `path` of a bundle. If the bundle was found among other files, `inner` is its relative path there."""
 
     path: Path
     inner: str = ""
@@ -54,7 +56,7 @@ def find_bundle(path: Path) -> Iterator[FoundBundle]:
             raise UnreadableFile(f"nothing was judged, because {path} is not a zip", field="bundle", fix=_UNPACK)
         elif path.is_file():
             stored: Mapping[str, StoredFile] = {}
-            with contextlib.suppress(BadBundle, UnreadableFile):  # the check of the file itself reports these
+            with contextlib.suppress(BadBundle, UnreadableFile):  # verifying the file reports these later
                 stored = stack.enter_context(list_files(path, allows_links=True))
             if stored and not _has_mark(stored):
                 folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-")))
@@ -63,7 +65,7 @@ def find_bundle(path: Path) -> Iterator[FoundBundle]:
 
 
 def may_hold_receipts(path: Path) -> bool:
-    """Return whether a directory has files that may be receipts, even damaged ones. A bundle must not hide those."""
+    """Return whether a directory has files that may be receipts, even damaged ones, which a bundle must not mask."""
     return path.is_dir() and not all(_PROJECT_METADATA.fullmatch(file.name) for file in path.glob("*.json"))
 
 
@@ -108,7 +110,7 @@ def _search_zip(path: Path, stored: Mapping[str, StoredFile], folder: Path) -> F
         if f"{name}/".startswith(tops) and not file.is_link:
             _unpack(file, name, folder)
         elif folded.startswith(folded_tops) or folded_tops[0].startswith(folded):
-            # A reader who unpacks the archive could get other files than those that were checked.
+            # Otherwise a reader who unpacks the archive could get different files from those that were checked.
             said = printable(f"{name[-200:]} is a link in the bundle, or would be unpacked over it")
             raise UnreadableFile(said, field="bundle", fix=_UNPACK)
     return found
@@ -121,7 +123,8 @@ def _fold(name: str) -> str:
 
 
 def _list_candidates(names: Collection[str]) -> tuple[list[str], list[str]]:
-    """Return the directories that are bundles or requests, and the zips. Those inside such a directory are its data."""
+    """Return the directories that are bundles or requests, and the zips. Anything inside such a directory is
+    skipped."""
     own = {name for name in names if not is_added_by_tool(name) and not re.search(r"(^|/)\.[^/]*/", name)}
     tops = {name.removesuffix(mark) for name in own for mark in REQUEST_MARKS if name.endswith(f"/{mark}")}
     parents = (name.removesuffix(RECIPE) for name in own if name.endswith(f"/{RECIPE}"))
@@ -155,7 +158,7 @@ def _choose(top: Path, candidates: list[str], fix: str) -> FoundBundle | None:
 
 def _unpack(file: StoredFile, name: str, folder: Path) -> None:
     """Write a file of the archive below `folder`."""
-    # The listing rejects `..`, but not a drive below the top directory.
+    # The listing rejects `..`, but not a Windows drive name below the top directory.
     if name.count("/") > _DEPTH_MAX or not (folder / name).is_relative_to(folder):
         raise UnreadableFile(f"cannot unpack {name[-200:]!a}", field="bundle", fix=_UNPACK)
     try:

@@ -1,6 +1,6 @@
-"""Tells the code of a bundle from its data, so that a reader knows what to read before a rerun.
+"""Distinguishes a bundle's code from its data, so that a reader knows what to review before a rerun.
 
-A script can execute any file, so this only sorts the list. Every file of a bundle is shown in one of the lists.
+A script can execute any file, so this only groups the listing. Every file of a bundle appears in one of the groups.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ CODE_PATH = (
     r"(\.(py|pyw|pyx|ipy|ipynb|r|rmd|qmd|rnw|rprofile|sh|bash|mk|awk|sed|pl|lua|js|sql|stan|c|cc|cpp|h|f|f90|wasm|whl|egg"
     r"|pth|m|jl|smk|so(\.[0-9]+)*)|(^|/)(((gnu)?make|snake)file|_(quarto|output|site)\.ya?ml))$"
 )
-"""A pattern that is also valid in JavaScript. Case is ignored."""
+"""A case-insensitive pattern for the paths of code files. It is also valid in JavaScript."""
 FORMER_DATA_PATH = r"^(?!\.packages/)(.*\.(m|jl|smk)|(.*/)?(snakefile|_(quarto|output|site)\.ya?ml))$"
-"""Data has such names too, as JSON lines do. So these files can be withheld, unless a launcher starts them."""
+"""Code paths that data files also use, such as .jl for JSON Lines. They may be withheld unless a launcher runs them."""
 SERIALIZED_PATH = r"\.(pkl|pickle|joblib|dill|pt|rds|rda|rdata)$"
 """Loading these formats can run code, although they usually hold data."""
 CODE_HEADS = (b"#!", b"\x7fELF")
@@ -33,6 +33,6 @@ def is_serialized(path: str) -> bool:
 
 
 def is_never_withheld(path: str, inputs: Collection[str], head: bytes = b"") -> bool:
-    """Return whether a file is code that readers must see. `inputs` has the paths of all files of the run."""
+    """Return whether a file is code that readers must see. `inputs` lists the paths of all files of the run."""
     may_be_data = re.search(FORMER_DATA_PATH, path, re.IGNORECASE) and f"{path}.launcher.sh" not in inputs
     return is_code("" if may_be_data else path, head)

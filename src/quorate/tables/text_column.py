@@ -1,4 +1,4 @@
-"""A column of texts in pyarrow's memory, without a Python object for each cell.
+"""A column of strings in pyarrow's memory, without a Python object for each cell.
 
 Arrays pass between pyarrow and numpy as buffers, because pyarrow's own converters import pandas if it is installed.
 """
@@ -14,7 +14,7 @@ import pyarrow.compute as pc
 
 
 class TextColumn:
-    """A column of texts. Cell `at` is the UTF-8 in `data[offsets[at] : offsets[at + 1]]`."""
+    """A column of strings. Cell `at` is the UTF-8 in `data[offsets[at] : offsets[at + 1]]`."""
 
     def __init__(self, array: Any) -> None:
         self.array = array
@@ -51,23 +51,23 @@ class TextColumn:
 
     def blanks(self) -> Any:
         is_empty = self.offsets[1:] == self.offsets[:-1]
-        # As signed bytes, the starts of all kinds of spaces are at most 32.
+        # Fast path: read as a signed byte, the first byte of every whitespace character is at most 32.
         if not self.data.size or self.data.view(np.int8).take(self.offsets[:-1], mode="clip").min() > ord(" "):
             return is_empty
         return is_empty | numpy_of(pc.utf8_is_space(self.array), bool)
 
     def joined(self) -> TextColumn:
-        """Return all cells as one, which is faster to search."""
+        """Return all cells concatenated into a single cell, which is faster to search."""
         return column_from(self.data, np.array([0, len(self.data)]))
 
     def split(self, sign: str) -> list[TextColumn]:
-        """Split the cells at `sign` into several columns. Each cell must have the sign equally often."""
+        """Split the cells at the character `sign` into several columns. Each cell must contain it equally often."""
         pieces = TextColumn(pc.split_pattern(self.array, sign).flatten())
         count = len(pieces) // len(self)
         return [pieces.take(np.arange(at, len(pieces), count)) for at in range(count)]
 
     def distinct(self) -> tuple[TextColumn, Any]:
-        """Return the different cells in the order in which they appear, and for each cell its index among them."""
+        """Return the distinct cells in order of first appearance, and each cell's index among them."""
         coded = self.array.dictionary_encode()
         return TextColumn(coded.dictionary), numpy_of(coded.indices, np.int32)
 

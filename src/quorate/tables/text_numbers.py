@@ -1,7 +1,7 @@
-"""Reads a column of texts as numbers. Only its own cells prove its decimal mark.
+"""Parses a column of strings as numbers. Only the column's own cells can prove its decimal mark.
 
-Cells that differ only in their digits have one *shape*, such as `9.999,99 €`. A column has few shapes, so the rules of
-`spelling.py` run once for each, and pyarrow converts the digits.
+Cells that differ only in their digits have the same *shape*, such as `9.999,99 €`. A column has few shapes, so the
+rules of `spelling.py` run once for each shape, and pyarrow converts the digits.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ MARK_NAMES = {".": "decimal point", ",": "decimal comma"}
 
 
 def numbers_of(cells: TextColumn, name: str, options: ReadingOptions, is_point_usual: Callable[[], bool]) -> Numbers:
-    """Read the column `name`. `is_point_usual` says whether the kind of file suggests a decimal point in 1.234."""
+    """Parse the column `name`. `is_point_usual` returns whether the file's format suggests that 1.234 is a decimal."""
     if bare := _bare_numbers(cells, options.decimal):
         return bare
     if cells.joined().matches("[０-９]")[0]:
@@ -49,12 +49,12 @@ def proved_marks(cells: TextColumn) -> set[str]:
 
 
 def find_decimal_mark(cells: TextColumn, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
-    """Return the decimal mark with which `numbers_of` reads a column, and its doubt if the cells do not decide."""
+    """Return the decimal mark that `numbers_of` uses for a column, and a Doubt if the cells are ambiguous."""
     return _Shapes(cells).find_mark("", is_point_usual)
 
 
 def offer_mark(mark: str) -> Choice:
-    """Return the choice that states this decimal mark."""
+    """Return the choice that sets this decimal mark."""
     return Choice({"decimal": mark}, f"read a {MARK_NAMES[mark]}")
 
 
@@ -67,7 +67,7 @@ def _with_points(data: Any) -> Any:
 
 
 def _bare_numbers(cells: TextColumn, decimal: str) -> Numbers | None:
-    """Convert a column of only digits, minus signs and a known mark without finding its shapes, or return None."""
+    """Parse a column of only digits, minus signs and one known decimal mark on a fast path, or return None."""
     data = cells.data
     if not data.size or data.min() < ord(",") or data.max() > ord("9"):
         return None
@@ -94,7 +94,7 @@ class _Shapes:
     def __init__(self, cells: TextColumn, *, has_footnotes: bool = False) -> None:
         self._cells = cells
         data = cells.data
-        # A leading zero belongs to the shape: 0.125 has no mark for thousands.
+        # A leading zero stays in the shape, because it shows that the point in 0.125 is no thousands separator.
         is_digit = data - np.uint8(ord("0")) < 10
         inside = np.zeros(len(data) + 1, bool)
         inside[1:] = is_digit
@@ -109,7 +109,7 @@ class _Shapes:
         self._drop_series_number()
 
     def _drop_series_number(self) -> None:
-        """Treat a code such as 004711002 as text. Statistics offices put one above the values of a series."""
+        """Treat an ID such as 004711002 as text. Statistics offices put such IDs above the values of a series."""
         padded = [code for code, one in self._spellings.items() if re.match("0[0-9]", one.digits)]
         if len(padded) != 1 or self._counts[padded[0]] > 1 or not self._first(padded[0]) < 3 < len(self._cells):
             return
@@ -182,7 +182,7 @@ class _Shapes:
             return ".", None
         cell = self._example(unclear[0])
         said = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
-        # The search for totals still needs numbers. Read as thousands, they add up in either case.
+        # The search for totals still needs numbers. Treating the mark as a thousands separator preserves the sums.
         return "." if has_comma else ",", Doubt(
             self._first(unclear[0]), said, choices=(offer_mark("."), offer_mark(","))
         )
@@ -206,17 +206,17 @@ class _Shapes:
         return bool(self._counts[marked].sum() > 4 * proofs) and self._looks_grouped(marked)
 
     def _looks_grouped(self, unclear: list[int]) -> bool:
-        """Return whether the ambiguous mark seems to group thousands.
+        """Return whether the ambiguous mark seems to be a thousands separator.
 
-        A program that writes 980 without decimals does not write 1.250 for 1.25, nor three places in all other cells.
+        A program that writes 980 without decimals would not write 1.25 as 1.250, or give all other cells three places.
         """
         bare = {len(one.digits) for one in self._spellings.values() if one.digits.isdigit() and one.digits != "0"}
         return bool(bare) and ((3 in bare and not self.proofs) or self._has_last_zero(unclear))
 
     def _mixed_units(self, floats: Any) -> Doubt | None:
-        """Return a doubt if the cells have different units.
+        """Return a Doubt if the cells have different units.
 
-        Accountants put the currency on some rows only, but 0.5 beside 50% is unclear.
+        A currency sign on only some rows is common in accounting and is accepted, but 0.5 next to 50% is ambiguous.
         """
         units = {one.unit: code for code, one in reversed(self._spellings.items())}
         bare = [code for code, one in self._spellings.items() if not one.unit]

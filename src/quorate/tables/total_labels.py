@@ -20,7 +20,7 @@ _SUMS = (
 )
 _WHOLES = r"all|alle|overall|ensemble|tous|todos|both sexes|ambos sexos|全国|^전국$|^00\+$"
 _PLACES = {"somme": "aisne|oise|amiens|abbeville", "sumy": "kharkiv|poltava"}
-"""Words for a sum that are places if their neighbours are listed too."""
+"""Words for a sum that are place names if the neighbouring places given here are also listed."""
 _SUMMARIES = (
     "average|avg|mean|median|durchschnitt|mittelwert|moyenne|promedio|média|gemiddelde|średni[ae]|среднее|平均|ø"
     "|min(?:imum)?|max(?:imum)?|year.to.date|ytd|std|count|anzahl|rows"
@@ -77,14 +77,14 @@ _ANY = f"{_SUMS}|{_WHOLES}|{_SUMMARIES}"
 _WORDS = f"{_ANY}|{_EVERY}|{_BROAD}|{_UNIONS}|{_REGIONS}|{_NATIONS}"
 _NO_LETTER = "[^a-zà-žа-я]"
 _PROSE = r"(?:\S+ ){11}|(?:[一-鿿][ -@、。]*){16}|[統主會会設]計|計[畫画算]"
-"""A sentence, or a word such as statistics that merely has the sign for a sum."""
+"""Matches a sentence, or a CJK word such as "statistics" that merely contains the character for "sum"."""
 _AT_AN_END = rf"^\PL*(?:[a-zà-ž]+ )?(?:{_WORDS})(?:$|\PL)|[^統主會会設](?:{_WORDS})\PL*$|[,:;(-] ?(?:{_SUMS})\b"
 
 
 class Categories(NamedTuple):
     """The distinct labels of a column.
 
-    `codes` numbers the label of each row. The masks over the labels say how surely one contains others.
+    `codes` gives each row's label index. `certain`, `likely` and `possible` mask the labels that may include others.
     """
 
     codes: Any
@@ -92,48 +92,48 @@ class Categories(NamedTuple):
     likely: Any
     possible: Any
     regions: Any
-    """Continents among countries. No list of such groups is complete, so they cannot all be left out."""
+    """Regions such as continents among countries. No list of them is complete, so they cannot be dropped reliably."""
     wholes: Any
-    """A mask of the rows that, if they are totals, contain all others: World, but not OECD."""
+    """A mask of the rows that, if they are totals, include all other rows: World, but not OECD."""
     nation: Any
-    """The first or last label, if it is the only country: the others may be its provinces."""
+    """Marks the first or last label if it is the only country, so that the other labels may be its provinces."""
 
 
 class Labels(NamedTuple):
-    """Masks over the rows, for one column of texts."""
+    """Row masks that classify the labels in one text column."""
 
     hinted: Any
-    """The cell has such a word, or is one of a few empty ones."""
+    """The cell contains a word for a total or a summary, or is one of a few empty cells."""
     sums: Any
-    """It is a word for a sum, and little else."""
+    """The cell is just a word for a sum, such as Total."""
     phrases: Any
-    """It has a word for a sum."""
+    """The cell contains a word for a sum, such as Total East."""
     summaries: Any
-    """It is a word for an average, a count or a balance."""
+    """The cell is a word for an average, a count or a balance."""
     sweeping: Any
-    """It is or begins with a word such as All, which is also an answer in a survey or a part of a name."""
+    """The cell starts with a word such as All, which may also be a survey answer or part of a name."""
     repeats: bool = False
-    """One such label, among many others, has several rows: the nation among its provinces, year by year."""
+    """Whether such labels recur among many other rows, like a nation's yearly rows among its provinces'."""
     wholes: Any = False
-    """It is just such a word."""
+    """The cell is just a word such as All."""
     grand: Any = False
-    """It is what spreadsheets call their last total, and nothing else is called."""
+    """The cell is a term such as Grand Total, which spreadsheets use only for their final total."""
     homonyms: Any = False
-    """It is a word for a sum that is also the name of a place."""
+    """The cell is a word for a sum that is also the name of a place."""
     categories: Categories | None = None
     nameless: Any = False
     """The first cell of the row is empty."""
 
 
 def derived(column: TextColumn) -> Any:
-    """Return a mask of the rows that, below a total, are calculated from it."""
+    """Return a mask of the rows whose label, such as Tax or Change, suggests a value calculated from a total."""
     return column.matches(f"(?i)(?:^|{_NO_LETTER})(?:{_DERIVED}|{_OF_WHICH}|{_ANY})(?:$|{_NO_LETTER})")
 
 
 def is_ledger_side(keys: Sequence[TextColumn], group: Any, rows: Any) -> bool:
-    """Return whether a column labels the `group` as one side of a ledger, and all other `rows` as its other side.
+    """Return whether a column labels the `group` as one side of a ledger, and all other `rows` as the other side.
 
-    Revenues balance expenses without containing them. Only words tell that from states beside their counties.
+    Revenues equal expenses without including them. Only the labels distinguish this from states and their counties.
     """
     first, second = (rf"(?i)^\s*(?:{words})\s*$" for words in _LEDGER_SIDES)
     return any(
@@ -144,26 +144,26 @@ def is_ledger_side(keys: Sequence[TextColumn], group: Any, rows: Any) -> bool:
 
 
 def may_name_totals(column: TextColumn) -> bool:
-    """Return whether the column may have a word for a total. This fast test spares most columns a closer look."""
+    """Return whether the column may contain a word for a total. This fast test rules out most columns."""
     if column.data.size <= len(column) and ord("T") in column.data:
         return True
     return bool(column.joined().matches(rf"(?i){_WORDS}|계|00\+")[0])
 
 
 def above_of_which(column: TextColumn) -> Any:
-    """Return the rows that announce their parts, and those above a row that calls itself a part."""
+    """Return the rows whose label ends with "of which", and the rows directly above an "of which" item."""
     if not column.joined().matches(f"(?i){_OF_WHICH}")[0]:
         return []
     is_part = column.matches(f"(?i)(?:^{_NO_LETTER}*|[,:;(-] ?)(?:{_OF_WHICH})(?:$|[ :,])")
-    is_part &= ~column.matches(r"^Davon \p{Lu}\. ")  # a given name before an initial
+    is_part &= ~column.matches(r"^Davon \p{Lu}\. ")  # the given name Davon, not the German "of which"
     announces = column.matches(rf"(?i)\pL.*[ (](?:{_OF_WHICH})[ :)]*$")
     return np.flatnonzero(announces | np.r_[(is_part & ~announces)[1:], False])
 
 
 def area_levels(names: TextColumn) -> Any:
-    """Return the level of each kind of area, such as county or state: the wider, the higher.
+    """Return the level of each area type, such as county or state, with higher levels for larger areas.
 
-    All levels are 0 unless the column mostly names such kinds.
+    All levels are 0 unless most of the names are area types.
     """
     levels = np.zeros(len(names), int)
     for level, words in enumerate(_AREAS if len(names) < 12 else (), 1):
@@ -232,7 +232,7 @@ def _labels(column: TextColumn) -> Labels | None:
             rf"(?i)\b({neighbours})\b"
         ).any():
             worded &= ~is_place | _matches(names, is_place, "total|ensemble")
-    if not worded.any():  # only inside of words, as in Sally
+    if not worded.any():  # the word occurred only inside another, like "all" in Sally
         return None
     categories = _categories(names, codes, worded)
     hinted = _matches(names, worded, f"(?:^|{_NO_LETTER})(?:{_ANY})(?:$|{_NO_LETTER})")[codes]

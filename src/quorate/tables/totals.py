@@ -1,7 +1,7 @@
-"""Finds the rows that may be totals of others.
+"""Finds the rows that may be totals of other rows.
 
-A row is left out unasked only if its formula says that it is a total, or if it has a plain label and adds up. Every
-other sign is a guess, and then the user decides. Within the search, a *sure* row is one that later steps can build on.
+A row is dropped automatically only if its formula is a total, or if it has a clear label and adds up. With weaker
+evidence, the user decides. During the search, a *sure* row is one that later steps may treat as a total.
 """
 
 from __future__ import annotations
@@ -24,33 +24,30 @@ if TYPE_CHECKING:
 
 LEVELS_MAX = 5
 CERTAIN_DIGITS = 15
-"""A row that agrees with the sum of all others in so many digits is sure without a label."""
+"""An unlabelled row is sure if it matches the sum of all other rows in this many digits."""
 
 
 class Totals(NamedTuple):
-    """The indexes of the rows that are or may be totals, by kind.
-
-    `namesakes` have the label of a total, but numbers that are too small for one.
-    """
+    """The indexes of the rows that are or may be totals, by kind. `namesakes` only have the label of a total."""
 
     sure: Sequence[int] = ()
-    """The file states that these are totals."""
+    """Totals that a formula, or a clear label with a matching sum, identifies. They are dropped automatically."""
     doubtful: Sequence[int] = ()
     namesakes: Sequence[int] = ()
     nested: Sequence[int] = ()
-    """These contain other rows, and leaving them out would not make all count once."""
+    """Rows that include other rows, in a hierarchy where dropping them would not remove all double counting."""
     trailing: Sequence[int] = ()
-    """These follow the last total, are not in it, and count as data."""
+    """Rows that follow the last total and are not included in it. They count as data."""
     breakdown: Sequence[int] = ()
-    """These follow the first total and add up to it, and other rows follow them."""
+    """Rows that directly follow the first total and add up to it, if further rows follow them."""
     ratios: Sequence[int] = ()
-    """These have a label such as Percent change, in a table that has nested rows."""
+    """Rows with a label such as Percent change, in a table that has nested rows."""
 
 
 def totals_of(
     columns: Sequence[Any], labelled: Sequence[Labels], keys: Sequence[TextColumn], formulas: Any = (False, False)
 ) -> Totals:
-    """Find the totals. `keys` may group the rows, and `formulas` has masks of the sure and the doubtful formulas."""
+    """Find the totals. `keys` are label columns, and `formulas` holds masks of sure and doubtful total formulas."""
     if not columns or len(columns[0]) < 2:
         return Totals(*(np.flatnonzero(mask).tolist() for mask in formulas))
     sums = RowSums(columns)
@@ -65,7 +62,7 @@ def totals_of(
     nested[_mark_unlabelled(sums, keys, sure, doubtful, has_number)] = True
     left = has_number & ~(sure | doubtful)
     highest = highest_totals(sums, labelled, sure | doubtful)
-    # The parts give more without counting twice where totals have gaps, or where a formula covers only some rows.
+    # Parts may exceed the totals without double counting if totals have missing values or cover only some rows.
     is_explained = np.any(formulas[0]) or _adds_up_between_gaps(sums, labelled, keys, highest, sure | doubtful)
     if not is_explained and (largest := overlapping(sums, highest, left, keys)):
         subtotals = _explaining(sums, highest, np.flatnonzero(left))
@@ -85,7 +82,7 @@ def totals_of(
 
 
 def _find_breakdown(sums: RowSums, is_total: Any, has_number: Any) -> list[int]:
-    """Return the rows right below the first total that add up to it, unless no others follow."""
+    """Return the rows directly below the first total that add up to it, but only if further rows follow."""
     if not is_total.any():
         return []
     total = int(is_total.argmax())
@@ -95,9 +92,9 @@ def _find_breakdown(sums: RowSums, is_total: Any, has_number: Any) -> list[int]:
 
 
 def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubtful: Any, has_number: Any) -> list[int]:
-    """Add the totals that only arithmetic shows to `sure` and `doubtful`, and return the nested rows."""
+    """Mark the totals that are found by arithmetic alone in `sure` and `doubtful`, and return the nested rows."""
     if len(lone := np.flatnonzero(doubtful & ~sure)) == 1 and not (sure | doubtful).all():
-        # a weak label does not weaken the arithmetic
+        # an exact sum makes a row sure even if its label is ambiguous
         sure[lone] = sums.digits(int(lone[0]), np.flatnonzero(~(sure | doubtful))) >= CERTAIN_DIGITS
     tree = tree_of(sums, np.flatnonzero(~(sure | doubtful)))
     if tree.guessed:
@@ -106,7 +103,7 @@ def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubt
     left[list(tree.heads)] = False
     unnamed = sorted(tree.heads) + _unnamed(sums, keys, left)
     if unnamed:
-        # If the remaining rows are just the parts of one total, those that were set aside are not.
+        # If the remaining rows add up exactly to one total, the unlabelled rows that were excluded are surely totals.
         parts = np.setdiff1d(np.flatnonzero(~(sure | doubtful)), unnamed, assume_unique=True)
         tops = (unnamed[0], unnamed[-1], *np.flatnonzero(sure)[:1], *np.flatnonzero(sure)[-1:])
         sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
@@ -127,13 +124,13 @@ def _adds_up_between_gaps(
 
 
 def _explaining(sums: RowSums, totals: Any, rows: Any) -> list[int]:
-    """Return the subtotals without which the rows add up to their one total, as in a pivot table."""
+    """Return the subtotals whose removal makes the rows add up to their single total, as in a pivot table."""
     found = sums.subtotals(rows, digits_min=0) if len(totals) == 1 else []
     return found if found and sums.digits(totals[0], np.setdiff1d(rows, found)) else []
 
 
 def _grouped(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_number: Any) -> tuple[list[int], list[int]]:
-    """Return the rows of each label that is the sum of the others, and of one that they contain several times."""
+    """Return the rows of labels that sum the others, and those of a label that the others exceed by a multiple."""
     rows: list[int] = []
     for _ in range(LEVELS_MAX):
         group = summing_group(sums, keys, left, has_number)
@@ -160,7 +157,7 @@ def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
 
 
 def _unnamed(sums: RowSums, keys: Sequence[TextColumn], left: Any) -> list[int]:
-    """Find the totals that only arithmetic shows, level by level."""
+    """Find unlabelled totals by arithmetic alone, level by level."""
     unnamed: list[int] = []
     for _ in range(LEVELS_MAX):
         rows = np.flatnonzero(left)
@@ -173,14 +170,14 @@ def _unnamed(sums: RowSums, keys: Sequence[TextColumn], left: Any) -> list[int]:
 
 
 def _below_total(sums: RowSums, sure: Any, has_number: Any, keys: Sequence[TextColumn]) -> tuple[Any, Any]:
-    """Return masks of the last rows outside the total: those calculated from it, such as a tax, and the others."""
+    """Return two masks of the trailing rows outside the total: those derived from it, such as a tax, and the rest."""
     calculated, below = np.zeros((2, sums.height), bool)
     if sure.any() and len(rows := _outside_total(sums, sure, has_number)):
         below[rows] = True
         calculated[rows] = sums.digits(np.flatnonzero(sure)[-1], rows) > 0  # a second breakdown
         for key in keys[:2]:
             is_derived = derived(key)
-            if not (is_derived & has_number & ~sure & ~below).any():  # else Tax is an item like any other
+            if not (is_derived & has_number & ~sure & ~below).any():  # otherwise Tax is an ordinary item
                 calculated |= is_derived & below
     return calculated, below & ~calculated
 

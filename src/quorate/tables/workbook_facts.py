@@ -1,4 +1,4 @@
-"""Reads what an xlsx sheet states besides its values. It runs only in the bounded process of `workbook_process.py`."""
+"""Reads an xlsx sheet's formulas, hidden rows and currencies. It runs only in the subprocess `workbook_process.py`."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ LOCAL_CURRENCY_FORMATS = ("5", "6", "7", "8", "42", "44")
 
 
 def read_facts(archive: zipfile.ZipFile, name: str) -> dict[str, Any]:
-    """Return the hidden rows of a sheet, and by column its aggregates and currencies. Rows count from 1."""
+    """Return a sheet's hidden rows, and by column its rows with aggregate formulas or currencies. Rows count from 1."""
     sheets = fromstring(archive.read("xl/workbook.xml")).iterfind(".//{*}sheet")
     ids = [value for one in sheets if one.get("name") == name for key, value in one.items() if key.endswith("}id")]
     links = {one.get("Id"): one.get("Target", "") for one in fromstring(archive.read("xl/_rels/workbook.xml.rels"))}
@@ -58,7 +58,7 @@ def _count_columns(letters: str) -> int:
 
 
 def classify_formula(text: str, row: int, column: int, origin: tuple[int, int]) -> str:
-    """Return `sure` if a formula only aggregates its own column, `doubtful` if it does so in part, and else nothing.
+    """Return "sure" if a formula only aggregates its own column, "doubtful" if it partly does, and otherwise "".
 
     A shared formula is written for the cell `origin`, and its relative references move with the cell.
     """

@@ -1,8 +1,9 @@
-"""A script that turns one sheet of a workbook into CSV, with python-calamine.
+"""A script that converts one sheet of a workbook into CSV, with python-calamine.
 
-That library ends its process if memory runs out, and two cells in far corners of a sheet ask for gigabytes. So it runs
-here, under a limit. It reads the workbook from standard input, and writes one line of JSON and then the CSV.
-A byte that UTF-8 never has follows, and a line of JSON for the facts of the sheet and for the top of each other sheet.
+That library aborts the process if memory runs out, and two cells in far corners of a sheet need gigabytes. It therefore
+runs in this subprocess, under a memory limit. The script reads the workbook from standard input, and writes one line of
+JSON and then the CSV. On request, it appends the byte 0xFF, which never occurs in UTF-8, and more JSON lines: one with
+the facts from `workbook_facts.py`, and one with the column names of each other sheet.
 """
 
 from __future__ import annotations
@@ -27,10 +28,10 @@ MARKED = rb'<c\1 t="inlineStr"><is><t>uncalculated-formula</t></is></c>'
 
 
 def with_marked_formulas(data: bytes) -> bytes:
-    """Return the workbook with uncalculated formulas as text, so that they pass neither as gaps nor as numbers.
+    """Return the workbook with uncalculated formulas replaced by text, so they are read as neither empty nor 0.
 
-    Programs that write xlsx do not calculate. They store nothing for a formula, or 0 for all of them, and ask for a
-    calculation on loading.
+    Libraries that write xlsx do not evaluate formulas. They store no value, or store 0 for every formula and set a flag
+    that requests a calculation on loading.
     """
     if not data.startswith(b"PK"):
         return data
@@ -54,7 +55,7 @@ def with_marked_formulas(data: bytes) -> bytes:
 
 
 def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
-    """Return the `wanted` sheet, or by default the first visible one with numbers, since many begin with a cover."""
+    """Return the `wanted` sheet, or by default the first visible sheet with numbers, which skips a cover sheet."""
     if wanted:
         known = {str(number): name for number, name in enumerate(names, 1)}
         known |= {name.strip().casefold(): name for name in names}
@@ -94,7 +95,7 @@ def write_facts(data: bytes, book: Any, chosen: str, others: list[str]) -> None:
     """
     facts = None
     if data.startswith(b"PK") and "xl/workbook.xml" in (archive := zipfile.ZipFile(io.BytesIO(data))).namelist():
-        # Importing the package would load numpy under the limit.
+        # Run the file directly, because importing the package would load numpy under the memory limit.
         facts = runpy.run_path(str(Path(__file__).with_name("workbook_facts.py")))["read_facts"](archive, chosen)
     hidden = [one.name for one in book.sheets_metadata if one.visible != SheetVisibleEnum.Visible]
     sys.stdout.buffer.write(b"\xff")

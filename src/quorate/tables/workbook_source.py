@@ -1,4 +1,4 @@
-"""A sheet of an xlsx, xls or ods workbook. It is turned into CSV, and then read by the same rules."""
+"""Reads a sheet of an xlsx, xls or ods workbook by converting it to CSV and applying the rules for CSV."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from quorate.tables.spelling import STORED
 SPARE_BYTES = 96 * MIB
 MEMORY_PER_BYTE = 8
 CELL_BYTES = 32
-"""What python-calamine takes for a cell. The empty ones above and left of a table count the same."""
+"""The memory that python-calamine needs for a cell, including the empty cells above and left of a table."""
 FACTS_START = b"\xff"
 SHEET_CHOICES_MAX = 12
 SAVE_AGAIN = "open it in a spreadsheet program, and save it as CSV or xlsx without a password"
@@ -75,7 +75,7 @@ class WorkbookSource(CsvSource):
             sure, doubtful = (
                 np.isin(self.rows, self._facts[kind].get(str(index), [])) for kind in ("sure", "doubtful")
             )
-            # Formulas that fill a column make a series, such as a forecast or a running number.
+            # Formulas that fill most of a column are a series, such as a forecast or a running total, not totals.
             is_series = 2 * np.count_nonzero(sure | doubtful) > len(self.rows) > 3
             is_certain = (index in used or not used) and not is_series
             masks[0 if is_certain else 1] |= sure
@@ -100,10 +100,10 @@ class WorkbookSource(CsvSource):
 def convert_sheet(
     data: bytes, name: str, sheet: str, type_mark: str = "", *, with_facts: bool = False
 ) -> tuple[str, list[str], bytes]:
-    """Return the name of the chosen sheet, those of all sheets, and the CSV.
+    """Return the name of the chosen sheet, the names of all sheets, and the CSV.
 
-    `type_mark` is appended to each cell that the workbook does not hold as text. `with_facts` appends FACTS_START
-    and lines of JSON to the CSV.
+    `type_mark` is appended to each cell that the workbook does not store as text. `with_facts` appends FACTS_START and
+    lines of JSON to the CSV.
     """
     if find_spec("python_calamine") is None:
         raise MissingExtra("python-calamine", "shares")
@@ -123,7 +123,7 @@ def convert_sheet(
                 raise
         errors.seek(0)
         said = errors.read(MIB).decode(errors="replace")
-    if b"\n" in found[2].partition(FACTS_START)[2]:  # only another sheet can have failed
+    if b"\n" in found[2].partition(FACTS_START)[2]:  # this sheet is complete; any failure concerns another
         return found
     if process.returncode < 0 or "MemoryError" in said or "limit exceeded" in said:
         raise _too_wide(name, memory_bytes)
@@ -135,13 +135,13 @@ def convert_sheet(
 
 def _captured(output: IO[bytes], name: str, memory_bytes: int) -> tuple[str, list[str], bytes]:
     head = output.readline()
-    if not head.endswith(b"\n"):  # the exit code tells why
+    if not head.endswith(b"\n"):  # the caller reports the failure from the exit code
         return "", [], b""
     sheet, sheets, rows, columns = json.loads(head)
     if CELL_BYTES * rows * columns > memory_bytes:
         raise _too_wide(name, memory_bytes)
     require_within(name, rows=rows - 1, columns=columns, cells=rows * columns)
-    # A workbook stores a text once, however many cells repeat it.
+    # Limit the read: a workbook stores a repeated string once, so the CSV can be far larger than the file.
     text = output.read(min(memory_bytes // 2, FILE_BYTES_MAX) + 1)
     require_within(name, bytes=len(text))
     if len(text) > memory_bytes // 2:
@@ -160,9 +160,9 @@ def _too_wide(name: str, memory_bytes: int) -> TooLarge:
 
 
 def _unpacked_bytes(data: bytes, name: str) -> int:
-    """Return the unpacked size that a workbook states, or an estimate if it is no archive.
+    """Return the unpacked size that a workbook declares, or an estimate if it is not a zip archive.
 
-    The memory limit follows from it, so an archive that understates its size gets too little memory.
+    The memory limit is derived from this size, so an archive that understates it gets too little memory.
     """
     if not data.startswith(b"PK"):
         return 2 * len(data)
