@@ -78,8 +78,8 @@ def _search_directory(top: Path) -> FoundBundle | None:
         return None
     names = list(islice(_walk_visible(top), ENTRIES_MAX + 1))
     if names[ENTRIES_MAX:]:
-        said = f"{top} has too many files to search it for a bundle"
-        raise UnreadableFile(said, field="bundle", limit=f"{ENTRIES_MAX:,} files", fix="pass the bundle itself")
+        message = f"{top} has too many files to search it for a bundle"
+        raise UnreadableFile(message, field="bundle", limit=f"{ENTRIES_MAX:,} files", fix="pass the bundle itself")
     if _has_mark(names):
         return None
     folders, zips = _list_candidates(names)
@@ -111,8 +111,8 @@ def _search_zip(path: Path, stored: Mapping[str, StoredFile], folder: Path) -> F
             _unpack(file, name, folder)
         elif folded.startswith(folded_tops) or folded_tops[0].startswith(folded):
             # Otherwise a reader who unpacks the archive could get different files from those that were checked.
-            said = printable(f"{name[-200:]} is a link in the bundle, or would be unpacked over it")
-            raise UnreadableFile(said, field="bundle", fix=_UNPACK)
+            message = printable(f"{name[-200:]} is a link in the bundle, or would be unpacked over it")
+            raise UnreadableFile(message, field="bundle", fix=_UNPACK)
     return found
 
 
@@ -151,8 +151,8 @@ def _is_bundle_zip(path: Path) -> bool:
 
 def _choose(top: Path, candidates: list[str], fix: str) -> FoundBundle | None:
     if candidates[1:]:
-        said = f"nothing was judged, because there are {len(candidates):,} bundles: {some(sorted(candidates), 10)}"
-        raise UnreadableFile(said, field="bundle", fix=fix)
+        message = f"nothing was judged, because there are {len(candidates):,} bundles: {some(sorted(candidates), 10)}"
+        raise UnreadableFile(message, field="bundle", fix=fix)
     return FoundBundle(top / candidates[0], candidates[0]) if candidates else None
 
 
@@ -165,6 +165,6 @@ def _unpack(file: StoredFile, name: str, folder: Path) -> None:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         with (folder / name).open("xb") as target:
             target.writelines(file.blocks())
-    except (OSError, BadBundle) as fault:
-        cause = fault.strerror if isinstance(fault, OSError) else "the archive is damaged"
+    except (OSError, BadBundle) as error:
+        cause = error.strerror if isinstance(error, OSError) else "the archive is damaged"
         raise UnreadableFile(printable(f"cannot unpack {name[-200:]}: {cause}"), field="bundle", fix=_UNPACK) from None

@@ -159,21 +159,21 @@ class _Shapes:
     def find_mark(self, decimal: str, is_point_usual: Callable[[], bool]) -> tuple[str, Doubt | None]:
         if mark := decimal or min(self.proofs, key=self.proofs.__getitem__, default=""):
             for other in self.proofs.keys() - {mark}:
-                said = f"{self._example(self.proofs[other])!r} is not a number with a {MARK_NAMES[mark]}"
-                said += "" if decimal else f", which {self._example(self.proofs[mark])} in this column uses"
+                message = f"{self._example(self.proofs[other])!r} is not a number with a {MARK_NAMES[mark]}"
+                message += "" if decimal else f", which {self._example(self.proofs[mark])} in this column uses"
                 choices = () if mark in self.proofs else (offer_mark(other),)
                 odd = self._find_cells(lambda one: mark not in one.marks)
                 return mark, Doubt(
-                    int(odd[0]), said, "select the rows of one kind with --rows or --where", choices, odd
+                    int(odd[0]), message, "select the rows of one kind with --rows or --where", choices, odd
                 )
         for code in range(len(self._texts)) if mark == "," and not decimal else ():
             if LIST.fullmatch(self._texts[code]):
-                said = f"{self._example(code)} is a list, so {self._example(self.proofs[mark])} may be one too"
-                return mark, Doubt(self._first(code), said, choices=(offer_mark(","),))
+                message = f"{self._example(code)} is a list, so {self._example(self.proofs[mark])} may be one too"
+                return mark, Doubt(self._first(code), message, choices=(offer_mark(","),))
         unclear = [code for code, one in self._spellings.items() if one.is_ambiguous]
         if decimal or not unclear:
             return mark or ".", None
-        if mark and not self._is_proof_a_slip(mark, unclear):
+        if mark and not self._is_proof_a_typo(mark, unclear):
             return mark, None
         has_comma = any("," in self._spellings[code].digits for code in unclear)
         if not mark and self._is_surely_grouped(unclear):
@@ -181,10 +181,10 @@ class _Shapes:
         if not mark and not has_comma and not self._looks_grouped(unclear) and is_point_usual():
             return ".", None
         cell = self._example(unclear[0])
-        said = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
+        message = f"{cell} can mean {plain_number(cell, '.')} or {plain_number(cell, ',')}"
         # The search for totals still needs numbers. Treating the mark as a thousands separator preserves the sums.
         return "." if has_comma else ",", Doubt(
-            self._first(unclear[0]), said, choices=(offer_mark("."), offer_mark(","))
+            self._first(unclear[0]), message, choices=(offer_mark("."), offer_mark(","))
         )
 
     def _is_surely_grouped(self, unclear: list[int]) -> bool:
@@ -199,7 +199,7 @@ class _Shapes:
     def _has_last_zero(self, codes: list[int]) -> bool:
         return bool(self._cells.take(np.flatnonzero(np.isin(self._codes, codes))).matches(r"[.,]\d\d0").any())
 
-    def _is_proof_a_slip(self, mark: str, unclear: list[int]) -> bool:
+    def _is_proof_a_typo(self, mark: str, unclear: list[int]) -> bool:
         """Return whether the cells that prove `mark` may be typos, such as one 1.25 among many like 2.400 and 980."""
         proofs = sum(self._counts[code] for code, one in self._spellings.items() if one.marks == mark)
         marked = [code for code in unclear if mark in self._spellings[code].digits]
@@ -225,9 +225,9 @@ class _Shapes:
         if len(units) < 2:
             return None
         first, second = sorted(units.values())[:2]
-        said = f"{self._example(second)} has a different unit than {self._example(first)}"
+        message = f"{self._example(second)} has a different unit than {self._example(first)}"
         odd = self._find_cells(lambda one: one.unit in units and units[one.unit] != first)
-        return Doubt(self._first(second), said, "select the rows of one unit with --rows or --where", odd=odd)
+        return Doubt(self._first(second), message, "select the rows of one unit with --rows or --where", odd=odd)
 
     def _remarks(self, mark: str) -> tuple[str, ...]:
         spellings = self._spellings.values()

@@ -65,7 +65,7 @@ def totals_of(
     # Parts may exceed the totals without double counting if totals have missing values or cover only some rows.
     is_explained = np.any(formulas[0]) or _adds_up_between_gaps(sums, labelled, keys, highest, sure | doubtful)
     if not is_explained and (largest := overlapping(sums, highest, left, keys)):
-        subtotals = _explaining(sums, highest, np.flatnonzero(left))
+        subtotals = _find_subtotals(sums, highest, np.flatnonzero(left))
         doubtful[subtotals] = True
         left[subtotals] = False
         nested[largest] |= not subtotals
@@ -101,7 +101,7 @@ def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubt
         return sorted(tree.heads)
     left = ~(sure | doubtful)
     left[list(tree.heads)] = False
-    unnamed = sorted(tree.heads) + _unnamed(sums, keys, left)
+    unnamed = sorted(tree.heads) + _find_unlabelled(sums, keys, left)
     if unnamed:
         # If the remaining rows add up exactly to one total, the unlabelled rows that were excluded are surely totals.
         parts = np.setdiff1d(np.flatnonzero(~(sure | doubtful)), unnamed, assume_unique=True)
@@ -109,7 +109,7 @@ def _mark_unlabelled(sums: RowSums, keys: Sequence[TextColumn], sure: Any, doubt
         sure[unnamed] = any(sums.digits(top, parts) >= CERTAIN_DIGITS for top in tops)
     grouped, nested = _grouped(sums, keys, ~(sure | doubtful), has_number)
     doubtful[grouped] = True
-    doubtful[_unnamed(sums, keys, ~(sure | doubtful)) if grouped else unnamed] = True
+    doubtful[_find_unlabelled(sums, keys, ~(sure | doubtful)) if grouped else unnamed] = True
     doubtful[_second_breakdowns(sums, sure | doubtful)] = True
     return nested
 
@@ -123,7 +123,7 @@ def _adds_up_between_gaps(
     return share_proved(sums, keys, highest, np.flatnonzero(~(is_total | is_withheld))) == 1
 
 
-def _explaining(sums: RowSums, totals: Any, rows: Any) -> list[int]:
+def _find_subtotals(sums: RowSums, totals: Any, rows: Any) -> list[int]:
     """Return the subtotals whose removal makes the rows add up to their single total, as in a pivot table."""
     found = sums.subtotals(rows, digits_min=0) if len(totals) == 1 else []
     return found if found and sums.digits(totals[0], np.setdiff1d(rows, found)) else []
@@ -156,7 +156,7 @@ def _second_breakdowns(sums: RowSums, is_total: Any) -> list[int]:
     return found
 
 
-def _unnamed(sums: RowSums, keys: Sequence[TextColumn], left: Any) -> list[int]:
+def _find_unlabelled(sums: RowSums, keys: Sequence[TextColumn], left: Any) -> list[int]:
     """Find unlabelled totals by arithmetic alone, level by level."""
     unnamed: list[int] = []
     for _ in range(LEVELS_MAX):

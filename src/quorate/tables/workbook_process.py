@@ -114,8 +114,8 @@ def main(wanted: str, stored: str, memory_bytes: str, type_mark: str, with_facts
         book = CalamineWorkbook.from_filelike(io.BytesIO(with_marked_formulas(data)))
         names = [one.name for one in book.sheets_metadata if one.typ == SheetTypeEnum.WorkSheet]
         sheet = chosen_sheet(book, names, wanted)
-    except CalamineError as fault:
-        sys.exit(str(fault))
+    except CalamineError as error:
+        sys.exit(str(error))
     with open(sys.stdout.fileno(), "w", encoding="utf-8", newline="", closefd=False) as out:
         extent = [last + 1 for last in sheet.end] if sheet and sheet.end else [0, 0]
         out.write(json.dumps([sheet.name if sheet else "", names, *extent]) + "\n")

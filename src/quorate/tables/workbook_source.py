@@ -55,8 +55,8 @@ class WorkbookSource(CsvSource):
         self.elsewhere = f"; this is sheet {sheet!r}, and --sheet chooses among {listed}" if len(sheets) > 1 else ""
         try:
             super().__init__(text, name, replace(options, separator="\t", quotes="enclose"))
-        except BadTable as fault:
-            fault.fix = Fix(fault.advice, self.elsewhere)
+        except BadTable as error:
+            error.fix = Fix(error.advice, self.elsewhere)
             raise
         self.form = f"sheet {sheet!r} ({sheets.index(sheet) + 1} of {len(sheets)}), {self._header_words}"
         if not facts:
@@ -88,10 +88,10 @@ class WorkbookSource(CsvSource):
             return None
         sheets = ([self._sheet] * is_found + others)[:SHEET_CHOICES_MAX]
         words = [f"the {'hidden ' * (one in self._hidden_sheets)}sheet {one!r}" for one in sheets]
-        said = f"the column {name!r} is in {' and in '.join(words[:4])}" + " and in others" * (len(words) > 4)
-        said += "" if is_found else f", but not in the sheet {self._sheet!r}"
+        message = f"the column {name!r} is in {' and in '.join(words[:4])}" + " and in others" * (len(words) > 4)
+        message += "" if is_found else f", but not in the sheet {self._sheet!r}"
         choices = [Choice({"sheet": one}, f"read {word}") for one, word in zip(sheets, words, strict=True)]
-        return UnclearTable(said, field=self._name, choices=choices)
+        return UnclearTable(message, field=self._name, choices=choices)
 
     def find_currencies(self, index: int) -> dict[str, Any]:
         return {sign: np.isin(self.rows, rows) for sign, rows in self._facts["currencies"].get(str(index), {}).items()}
@@ -117,23 +117,23 @@ def convert_sheet(
             try:
                 with suppress(BrokenPipeError), process.stdin:
                     process.stdin.write(data)
-                found = _captured(process.stdout, name, memory_bytes)
+                found = _read_output(process.stdout, name, memory_bytes)
             except BaseException:
                 process.kill()
                 raise
         errors.seek(0)
-        said = errors.read(MIB).decode(errors="replace")
+        stderr = errors.read(MIB).decode(errors="replace")
     if b"\n" in found[2].partition(FACTS_START)[2]:  # this sheet is complete; any failure concerns another
         return found
-    if process.returncode < 0 or "MemoryError" in said or "limit exceeded" in said:
+    if process.returncode < 0 or "MemoryError" in stderr or "limit exceeded" in stderr:
         raise _too_wide(name, memory_bytes)
     if process.returncode:
-        cause = said.strip().rpartition("\n")[2][:100]
+        cause = stderr.strip().rpartition("\n")[2][:100]
         raise BadTable(f"the file cannot be parsed as a workbook: {cause}", field=name, fix=SAVE_AGAIN)
     return found
 
 
-def _captured(output: IO[bytes], name: str, memory_bytes: int) -> tuple[str, list[str], bytes]:
+def _read_output(output: IO[bytes], name: str, memory_bytes: int) -> tuple[str, list[str], bytes]:
     head = output.readline()
     if not head.endswith(b"\n"):  # the caller reports the failure from the exit code
         return "", [], b""
