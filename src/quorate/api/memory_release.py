@@ -1,4 +1,4 @@
-"""Gives a node's unused memory back to the system, so that its size follows its present work and not its worst hour."""
+"""Returns a node's unused memory to the system, so that its size follows its current load and not its peak."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ import time
 
 PAUSE_S_MIN = 10.0
 TIME_SHARE_MAX = 0.005
-"""A ledger with many accounts takes longer to search, and is searched less often."""
+"""The largest share of time spent on garbage collection. A large heap is slower to scan, so it is scanned less
+often."""
 _M_ARENA_MAX = -8
 
 
@@ -24,7 +25,7 @@ def share_one_heap() -> None:
 
 
 async def release_memory_regularly() -> None:
-    """Python collects cycles by their number, although a few can hold large buffers. glibc keeps freed pages."""
+    """Collect garbage and trim the heap: Python's collector ignores object sizes, and glibc keeps freed pages."""
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     spent_s = 0.0
     while True:

@@ -1,4 +1,4 @@
-"""Finds a spoke's way to each hub: directly, through a proxy, or none."""
+"""Connects a spoke (a node that is not a hub) to each hub, directly or through a proxy."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class HubDialer:
         proxy = find_proxy(target.host) if self._settings.links[0] == "tls" else None
         is_paused = time.monotonic() < self._paused_until.get(address, -inf)
         try:
-            if is_paused:  # only the proxy is spared, because a hub on the LAN may just be restarting
+            if is_paused:  # pause only the proxy, because a hub on the LAN may just be restarting
                 (await connect(target, None, _PROXY_PAUSE_S)).close()
                 proxy = None
             await (self._dial_either(target, proxy, open_session) if proxy else open_session(address))
@@ -81,7 +81,7 @@ class HubDialer:
                     return
 
     async def _dial_either(self, target: NodeAddress, proxy: Proxy, open_session: OpenSession) -> None:
-        """Try the other way if the first has no hub at its end: a firewall may accept connections that it blocks."""
+        """Dial directly or by proxy, and then try the other route: a firewall may accept connections that it blocks."""
         connection, way = await connect_either(target, proxy, _CONNECT_S)
         if way is None:
             connection.close()

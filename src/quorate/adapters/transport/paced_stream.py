@@ -16,17 +16,17 @@ from quorate.model.units import KIB, MIB
 PIECE_BYTES = 60 * KIB
 """With its headers, a piece fits into one batch of Zenoh, so no hub waits in the middle of it."""
 FIRST_WINDOW_BYTES = 3 * PIECE_BYTES
-"""The assignment of a small script fits, so it needs no further round trip."""
+"""The assignment of a small script fits into the first window, so it needs no further round trip."""
 WINDOW_BYTES_MAX = 2 * MIB
 _PIECES_PER_ANSWER = 8
 _QUICK_TICKS = 2
 _SLOW_TICKS = 6
 _IDLE_TICKS = 10
-"""After so long without traffic, nothing is known about the peer's line any more."""
+"""After this many ticks without traffic, the estimate of the link's capacity is out of date."""
 
 
 class PacedStream(Stream):
-    """`piece_bytes` returns the largest piece that the peer accepts, or 0 while nothing can be sent to it."""
+    """A stream with flow control. `piece_bytes` returns the peer's largest piece size, or 0 if it is unreachable."""
 
     kinds = frozenset(FrameKind)
 
@@ -38,7 +38,7 @@ class PacedStream(Stream):
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._offset = 0
-        """So much of the first waiting message has been sent."""
+        """The number of bytes of the first waiting message that have been sent."""
         self._unanswered_ticks = 0
         self._idle_ticks = 0
         self._partial = bytearray()
@@ -91,7 +91,7 @@ class PacedStream(Stream):
         body = super().receive(frame)
         kind = frame[0]
         if self.kept_bytes == kept_bytes and kind != FrameKind.ANSWER:
-            self.silent_ticks = silent_ticks  # each direction has its own path, and only this one may be broken
+            self.silent_ticks = silent_ticks  # incoming data does not prove that the outgoing path works
         self._fill_window()
         return body if body is None or kind == FrameKind.MESSAGE else self._join(kind, body)
 
@@ -120,7 +120,7 @@ class PacedStream(Stream):
             self._window_bytes = min(WINDOW_BYTES_MAX, self._window_bytes + growth_bytes)
         self._unanswered_ticks = 0
         if has_lost and self._kept[0][0] != FrameKind.MESSAGE and self._piece_bytes() > PIECE_BYTES:
-            self.discard()  # the peer has gone back to a release that would refuse this piece for ever
+            self.discard()  # the peer was downgraded to a release that would never accept this piece
         elif has_lost:
             self._send_again(self._window_bytes)
 
@@ -131,7 +131,7 @@ class PacedStream(Stream):
             self._forget_partial()
             if not is_first:
                 return None
-        if self._arrived % _PIECES_PER_ANSWER == 0:  # so that the line does not run empty until the next probe
+        if self._arrived % _PIECES_PER_ANSWER == 0:  # acknowledge early, so the sender need not wait for a probe
             self._frame(FrameKind.ANSWER, 0)
         self._partial += piece
         self._next_piece = (self._other, self._arrived + 1)

@@ -31,11 +31,11 @@ from quorate.scripts.request import RunRequest
 
 FILES_MAX = 100_000
 HEADER_BYTES = 64 * KIB
-"""The room that a job's input keeps for a file's name, wherever the arguments have it."""
+"""The bytes that a job's input reserves for the file's name, which may occur several times in the arguments."""
 
 
 class EachFile(NamedTuple):
-    """A file that the pattern matches. `name` is its path from here, and `folder` gets its results."""
+    """A file that the pattern matches. `name` is its relative path, and `folder` is the directory for its results."""
 
     name: str
     folder: str
@@ -64,7 +64,7 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
 
 
 def _describe(name: str, folder: str) -> EachFile:
-    """Describe a file. It keeps its path in the job if it can, and otherwise has only its last name."""
+    """Describe a file. In the job it keeps its path if that is valid there, and otherwise only its base name."""
     path = os.path.basename(name) if path_fault(name) else name
     if fault := path_fault(path):
         raise InvalidField(f"the name {name[:80]!r} {fault}", field="each", fix="rename the file")
@@ -73,7 +73,7 @@ def _describe(name: str, folder: str) -> EachFile:
 
 
 def _fill(words: Sequence[str], path: str) -> list[str]:
-    """Return the words with the path for each placeholder. A name with a dash must not pass for an option."""
+    """Replace each placeholder with the path. A path that starts with a dash gets `./`, so it is not an option."""
     filled = []
     for word in words:
         is_like_option = word.startswith(PLACEHOLDER) and path.startswith("-")
@@ -105,7 +105,7 @@ class FileDrafts:
             file.path for file in template.local_files
         }
         self._arrays: dict[int, Draft] = {}
-        # Neither money nor patience changes a result, so more of them must not repeat the finished runs.
+        # Budget and timeouts do not change a result, so raising them must not repeat the finished runs.
         timeouts = msgspec.structs.replace(template.timeouts, match_ms=1, transfer_ms=1, verify_ms=1)
         plain = replace(template, budget_micro=0, timeouts=timeouts, expires_in_ms=0, local_files=())  # type: ignore[arg-type]
         # Large files count by their content, and not by their dates. The program of a container names its image.
@@ -121,7 +121,7 @@ class FileDrafts:
         return len(self.template.input) + file.local.size_bytes + HEADER_BYTES > INPUT_BYTES_MAX
 
     def _require_room(self, file: EachFile) -> None:
-        """Refuse a file that no job can have, before any job is paid for."""
+        """Reject a file that is too large or whose path is taken, before any job is paid for."""
         path = file.local.path
         if path in self._shared:
             if not os.path.exists(path) or not os.path.samefile(path, file.name) or path in self._renamed():
@@ -140,7 +140,7 @@ class FileDrafts:
         return digest("draft", self.identity, file.local.path.encode(), content).hex()
 
     def draft(self, places: Sequence[int]) -> Draft:
-        """Read the files at these places, and return their job. Several make an array. Raises a UserError."""
+        """Read the files at these indexes, and return their job, which is an array for several. Raises a UserError."""
         files = [self.files[place] for place in places]
         if len(files) > 1:
             draft = self._draft_array(files)
@@ -158,7 +158,7 @@ class FileDrafts:
         found = []
         if path not in self._shared and not self._is_large(file):
             found.append(FoundFile(path, Path(file.name), file.local.size_bytes, "each"))
-        # What an image puts before the user's words is not searched for placeholders.
+        # The arguments that a container image puts before the user's are not searched for placeholders.
         arguments = self._given.arguments
         typed = max(0, len(arguments) - len(self._request.arguments))
         return RunInput(
@@ -181,7 +181,7 @@ class FileDrafts:
     def _draft_array(self, files: Sequence[EachFile]) -> Draft:
         if len(files) not in self._arrays:
             draft = self._builder.with_empty_inputs(len(files)).build()
-            # Only providers with the second engine know such arrays, so it keeps the others out of the cohort.
+            # Only providers with the second engine support such arrays, so requiring it excludes the others.
             entry = draft.program.entry + OWN_FILES
             program = msgspec.structs.replace(draft.program, entry=entry, needs_second_engine=True)
             self._arrays[len(files)] = replace(draft, program=program, module=self.template.module, input=b"")
@@ -221,7 +221,7 @@ def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:
 
 
 def _require_unchanged(file: EachFile) -> None:
-    """Raise UnreadableFile if a result would be recorded for another content than the job has."""
+    """Raise UnreadableFile if the file has changed, because its result would be recorded under the old digest."""
     if not os.path.isfile(file.name) or _describe(file.name, file.folder) != file:
         said = f"{file.name} has changed since the command began"
         raise UnreadableFile(said, field="each", fix="run the same command again")

@@ -27,8 +27,10 @@ KEPT_S = 365 * 24 * 3600
 
 
 class SavedRun(msgspec.Struct, frozen=True):
-    """What lies in the directory `part`: the `files` by their paths in it, each with its size and time of change.
-    `name` is that of the run, or empty if the run has to be repeated."""
+    """A run's saved results. `files` maps each path in the directory `part` to its size and modification time.
+
+    `name` is the run's digest, or empty if the run has to be repeated.
+    """
 
     part: str
     name: str = ""
@@ -37,7 +39,7 @@ class SavedRun(msgspec.Struct, frozen=True):
 
 
 class Ending(NamedTuple):
-    """How the run of one file has ended. `element` is None if it has no result, and `job` is empty on this machine."""
+    """The outcome of one file's run. `element` is None if it has no result, and `job` is empty for a local run."""
 
     element: Element | None
     error: QuorateError | None
@@ -45,21 +47,21 @@ class Ending(NamedTuple):
 
 
 class FileResults:
-    """The results in the directory `out`. `endings` has those of this command, by the places of their files."""
+    """The results in the directory `out`. `endings` holds the outcomes of this command's runs, by file index."""
 
     def __init__(self, drafts: FileDrafts, out: Path | None, journal: Journal[SavedRun]) -> None:
         self.endings: dict[int, Ending] = {}
         self.saved: list[SavedFile] = []
         self.earlier_micro = 0
-        """What the results that were there already have cost."""
+        """The cost of the results that earlier commands have produced."""
         self.removed_count = 0
-        """How many earlier files have made way for runs that failed."""
+        """The number of earlier result files that were deleted for runs that have now failed."""
         self._drafts = drafts
         self._out = out
         self._journal = journal
 
     def list_missing(self, *, is_forced: bool) -> list[int]:
-        """Return the places of the files that have to run, the largest file first."""
+        """Return the indexes of the files that have to run, the largest file first."""
         missing = []
         for place, file in enumerate(self._drafts.files):
             run = self._journal.earlier.get(file.folder, SavedRun(file.folder))
@@ -99,7 +101,7 @@ class FileResults:
             raise
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
-        # If another file has kept the result from its place, the next command must not call that file unchanged.
+        # If a result could not be saved at its own path, the next command must repeat the run.
         is_done = error is None and not any(file.how in ("withheld", "beside") for file in saved)
         self._journal.add(SavedRun(folder, self._drafts.names[place] if is_done else "", stamps, paid_micro))
         self.saved += saved

@@ -45,14 +45,14 @@ ARRAY_FUEL = 2**35
 ARRAY_BYTES = 16 * MIB
 """An array is meant to compute for a few seconds, and to have files and results of at most this size."""
 PRICE_MARGIN = 16
-"""A share of the budget also limits a job's fuel. So it covers a run that is this much dearer than any so far."""
+"""A job's share of the budget also limits its fuel, so the share is at least this multiple of the highest price yet."""
 SHARED_LIMITS: dict[str, str] = {RunStatus.OUT_OF_FUEL: "fuel", RunStatus.OUTPUT_LIMIT: "output_bytes"}
-"""The elements of an array share these limits, unless the user has named them."""
+"""The elements of an array share these limits, unless the user has set them explicitly."""
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
 class StartedFiles(StartedPart):
-    """`elements` has the place in the job of each file of the part."""
+    """A started job. `elements` gives, for each file of the part, the index of its element in the job."""
 
     elements: Sequence[int]
 
@@ -83,7 +83,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         has_room = len(drafts.template.input) + 2 * ARRAY_BYTES <= INPUT_BYTES_MAX
         self._allows_arrays = kind_of(drafts.template.program).is_module and has_room and not drafts.template.privacy
         self._array_files = 0
-        """How many runs like the last ones fit into an array. It is 0 until one has succeeded."""
+        """How many runs like the last ones fit into an array. It is 0 until a run has succeeded."""
         self._dearest_micro = 0
         self._alone: set[int] = set()
         self._noted: set[str] = set()
@@ -134,7 +134,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             self._forget([place for place, end in self._results.endings.items() if self._may_end_otherwise(end)])
 
     def _may_end_otherwise(self, ending: Ending) -> bool:
-        """Return whether a failed run is worth a new job next time. Any other failure is shown again for free."""
+        """Return whether a failed run may end differently in a new job. Other failures are shown again for free."""
         if not (ending.error and ending.element):
             return False
         program = self._drafts.template.program
@@ -145,7 +145,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._journal.add(*(JournalEntry(self._drafts.names[place], "", 0) for place in places))
 
     def _resume(self, compute: Quorate) -> None:
-        """Take up the jobs that an earlier command has started for the waiting files."""
+        """Resume the jobs that an earlier command has started for the waiting files."""
         places = [part.places[0] for part in self._waiting]
         if self._is_forced:
             self._forget(places)
@@ -178,7 +178,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
 
     def _observe(self, elements: Sequence[Element], fuel: int) -> None:
         if not all(element.ok for element in elements):
-            return  # a run that fails early says nothing about the others
+            return  # a run that fails early is no measure of the others
         count = len(elements)
         most = [ARRAY_FILES_MAX, count * ARRAY_FUEL // max(1, fuel)]
         most.append(count * ARRAY_BYTES // max(1, measure_results(elements)))
@@ -187,7 +187,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._array_files = max(1, min(most))
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
-        """Return the job of these files. It shares what is left of the budget with those that start beside it."""
+        """Return the job for these files. It shares the remaining budget with the jobs that start at the same time."""
         draft = self._drafts.draft(places)
         replicas = draft.proof.replicas
         self._size_window(replicas)
@@ -232,7 +232,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         key = f"each-{secrets.token_hex(16)}"
         names = (self._drafts.names[place] for place in places)
         self._journal.add(*(JournalEntry(name, key, 0, element=element) for element, name in enumerate(names)))
-        # The program is chosen, and each use of the key would hash the other choices again.
+        # The program is already chosen. Drop the alternatives, or each use of the key would hash them again.
         job = compute.submit(draft if draft.lanes else replace(draft, choices=()), key)
         for _ in places[1:]:
             self._waiting.popleft()
@@ -287,15 +287,16 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         return [Part([place]) for place in again]
 
     def _failed(self, started: StartedFiles, fault: errors.QuorateError) -> list[Part]:
-        """One run can end a whole array, for example by its time limit. So the files of that array run alone."""
+        """Handle a failed job. One run can end a whole array, as by a timeout, so an array's files are retried
+        alone."""
         self._alone.update(started.part.places)
         if started.draft.elements > 1 and not isinstance(fault, errors.JobCancelled):
             return [Part([place]) for place in started.part.places]
-        if isinstance(fault, errors.RunTimeout) or not started.job:  # it is this file's fault, so the others go on
+        if isinstance(fault, errors.RunTimeout) or not started.job:  # only this file is affected, so go on
             self._results.endings[started.part.places[0]] = Ending(None, fault, started.job)
             self.ended_calls += 1
             return []
-        if isinstance(fault, errors.UnsentFiles | errors.BadScript):  # other providers would find the same
+        if isinstance(fault, errors.UnsentFiles | errors.BadScript):  # other providers would fail too
             started = replace(started, part=started.part._replace(is_second_try=True), resumed=None)
         return super()._failed(started, fault)
 

@@ -1,8 +1,8 @@
-"""Estimates from bytecode which containers some code writes to, so that one which it only reads stays at home.
+"""Estimates from bytecode which containers some code writes to, so that containers it only reads are not sent.
 
-The estimate works on names. A *flow* says that a write to one name is a write to another one, as after
-`settings = config.SETTINGS`. The name of a function stands for its result, `name()` for its arguments, and `name.self`
-for the object on which it is called.
+The estimate works on names. A *flow* records that a write to one name is also a write to another, as after `settings =
+config.SETTINGS`. The name of a function stands for its result, `name()` for its arguments, and `name.self` for the
+object on which it is called.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def find_writes(code: CodeType, steps: list[dis.Instruction]) -> tuple[set[Write
     given = [name for name in [*parameters.args, parameters.varargs] if name and name != "self"]
     flows = {(_local_name(code, name), f"{function}()") for name in given}
     flows.add((_local_name(code, "self"), f"{function}.self"))
-    loaded: list[tuple[Position, str]] = []  # by the current statement, without the arguments of finished calls
+    loaded: list[tuple[Position, str]] = []  # names that this statement loaded, except arguments of finished calls
     is_finished = False
     for place, step in enumerate(steps):
         before = steps[max(0, place - 1)]
@@ -50,7 +50,7 @@ def find_writes(code: CodeType, steps: list[dis.Instruction]) -> tuple[set[Write
             loaded = []
             is_finished = False
         names = _list_names(code, step)
-        # The parts of `a.b[c].d` that lead to its value all start where it starts.
+        # In `a.b[c].d`, the instructions for `a`, `a.b` and the whole expression have the same start position.
         leading = {name for start, name in loaded if start == _start(step)}
         if step.opname in ("STORE_SUBSCR", "DELETE_SUBSCR", "STORE_SLICE"):
             has_key = step.opname == "STORE_SUBSCR" and before.opname == "LOAD_CONST" and type(before.argval) is str
@@ -101,14 +101,14 @@ def follow_writes(writes: set[Write], flows: set[Flow]) -> dict[str, set[str | N
 
 
 def _find_unbound_writes(callee: set[str], arguments: list[tuple[Position, str]]) -> set[Write]:
-    """A call such as `dict.update(table, ...)` writes to its first argument."""
+    """Return the write to the first argument of an unbound method call, such as `dict.update(table, ...)`."""
     if callee.isdisjoint(("dict", "list", "set")) or not any(map(_WRITING_METHODS.fullmatch, callee)):
         return set()
     return {(name, None) for start, name in arguments if start == arguments[0][0]}
 
 
 def _follows_copy(steps: list[dis.Instruction], place: int) -> bool:
-    """Since Python 3.12, `or` and `and` test a copy of the operand that may become their result."""
+    """Return whether a COPY precedes the step. Since Python 3.12, `or` and `and` test a copy of their operand."""
     return any(step.opname == "COPY" for step in steps[max(0, place - 2) : place])
 
 

@@ -19,7 +19,7 @@ _PURE_MODULES = (
 )
 
 Entry = tuple[list[Any], list[Any], Any]
-"""The positional arguments of a call, the names and values of the others in turn, and the result."""
+"""The positional arguments of a call, its keyword arguments as alternating names and values, and the result."""
 
 
 def list_entries(cache: Any) -> list[Entry] | None:
@@ -30,7 +30,7 @@ def list_entries(cache: Any) -> list[Entry] | None:
     if info.currsize > ENTRIES_MAX or not tables or len(tables[-1]) != info.currsize:
         return None
     pairs = list(tables[-1].items())
-    if info.maxsize is not None:  # after the type of the cache come the key, the result and the type of each link
+    if info.maxsize is not None:  # the referents are the cache's type, then each entry's key, result and type
         links = held[1 : 1 + 3 * info.currsize]
         pairs = list(zip(links[::3], links[1::3], strict=False))
         if {id(key) for key, _ in pairs} != set(map(id, tables[-1])):
@@ -57,7 +57,7 @@ def may_read_input(reach: Reach) -> bool:
 
 
 def _split_key(key: Any, is_typed: bool) -> tuple[list[Any], list[Any]]:
-    """A key has the positional arguments, a mark before the others, and finally all types if the cache `is_typed`."""
+    """Split a cache key, which holds positional arguments, a marker, keyword arguments and, if `is_typed`, types."""
     parts = list(key) if type(key) is tuple else [key]
     mark = next((place for place, part in enumerate(parts) if type(part) is object), None)
     if mark is None:

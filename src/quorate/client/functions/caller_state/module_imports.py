@@ -1,7 +1,7 @@
-"""Tells which of the user's loaded modules import each other.
+"""Finds out which of the user's loaded modules import each other.
 
 A process may hold modules that have nothing to do with a function, as under pytest. The other files of this package
-compare names, so they would take the assignments of such a module for changes to the function's values.
+compare names, so they would mistake the assignments of such a module for changes to the function's values.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ class ModuleImports:
         # A module that is imported under a computed name shows only as the value of a global.
         held = {value.__name__ for value in namespace.values() if type(value) is ModuleType}
         names = held | _parse_imports(source, namespace.get("__package__") or "")
-        # A package without `__init__.py` is not among the modules, and leads to those inside it.
+        # A package without `__init__.py` is not among the modules. Importing it counts for all modules inside it.
         packages = tuple(f"{name}." for name in held - self._modules.keys())
         return {name for name in self._modules if name in names or name.startswith(packages)}
 

@@ -1,7 +1,7 @@
 """Estimates from bytecode which parts of the user's modules some code can reach.
 
-This chooses the changed values that travel, so that a token which the function never names stays at home. If the
-estimate misses a value, the job notices the read and stops.
+The estimate selects the changed values that are sent with a job, so that a secret which the function never names is not
+sent. If the estimate misses a value, the job detects the read and stops.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FAST", "LOAD_DEREF", "LOAD_ATTR", "L
 _DOTS = ("LOAD_ATTR", "LOAD_METHOD", "STORE_ATTR", "DELETE_ATTR")
 _SUBSCRIPTS = ("BINARY_SUBSCR", "BINARY_OP", "STORE_SUBSCR", "DELETE_SUBSCR")
 _AFTER_A_WHOLE_TEXT = ("PRECALL", "CALL", "LOAD_CONST", "LOAD_SMALL_INT")
-"""After any other instruction, a text among the arguments may be only the start of a computed name."""
+"""After any other instruction, a string argument may be only the start of a computed name."""
 
 
 @dataclass
@@ -65,7 +65,7 @@ def usage_of(code: CodeType, last_offset: int | None = None, unused: CodeType | 
     steps = [step for step in dis.get_instructions(code) if step.opname != "EXTENDED_ARG"]
     if last_offset is not None:
         loops = [step.offset for step in steps if "BACKWARD" in step.opname and step.argval <= last_offset]
-        # The handlers of exceptions lie at the end, and jump back too. Line numbers tell them from loops.
+        # Exception handlers come last and also jump backwards. Line numbers distinguish them from loops.
         lines = [_line(step) for step in steps if step.offset <= last_offset or step.offset in loops]
         last_line = max(lines, default=0)
         steps = [step for step in steps if _line(step) <= last_line]
@@ -87,7 +87,7 @@ def usage_of(code: CodeType, last_offset: int | None = None, unused: CodeType | 
             usage.imported.update(step.argval.split("."))
         elif step.opname == "IMPORT_FROM" and is_function:
             usage.names.add(step.argval)
-            if steps[place + 1].argval != step.argval:  # its uses have another name
+            if steps[place + 1].argval != step.argval:  # it is imported under an alias
                 usage.bare.add(step.argval)
         elif step.opname in ("STORE_ATTR", "STORE_GLOBAL", "DELETE_ATTR", "DELETE_GLOBAL"):
             _note_store(usage, code, steps[place - 1], step)
@@ -134,7 +134,7 @@ def _note_load(usage: Usage, code: CodeType, before: dis.Instruction, steps: lis
 
 def _note_store(usage: Usage, code: CodeType, before: dis.Instruction, step: dis.Instruction) -> None:
     if before.argval == "self" and code.co_name in ("__init__", "__post_init__"):
-        return  # it fills a new object
+        return  # the constructor only initializes a new object
     usage.stored.add(step.argval)
     if step.opname.startswith("DELETE"):
         usage.deleted.add(step.argval)
@@ -144,7 +144,7 @@ def _note_store(usage: Usage, code: CodeType, before: dis.Instruction, step: dis
 
 
 def _is_written_by_user(function: Any) -> bool:
-    """The methods that `dataclasses` writes do not count: they name every field, whether or not they are called."""
+    """Return whether the user wrote the function. Generated dataclass methods name every field, and are excluded."""
     file = function.__code__.co_filename
     return file != "<string>" and (is_own_file(file) or "_ih" in function.__globals__)
 
