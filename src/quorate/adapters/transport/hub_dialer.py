@@ -46,13 +46,13 @@ class HubDialer:
                 (await connect(target, None, _PROXY_PAUSE_S)).close()
                 proxy = None
             await (self._dial_either(target, proxy, open_session) if proxy else open_session(address))
-        except (QuorateError, OSError) as fault:
+        except (QuorateError, OSError) as error:
             if is_paused:
                 return False
             line = f"no hub responds at {address}; retrying"
-            if isinstance(fault, NoNetwork):
-                line = str(fault)
-                self._paused_until[address] = time.monotonic() + (fault.retry_after_s or _PROXY_PAUSE_S)
+            if isinstance(error, NoNetwork):
+                line = str(error)
+                self._paused_until[address] = time.monotonic() + (error.retry_after_s or _PROXY_PAUSE_S)
             if self._logged.get(address) != line:
                 _LOG.warning("%s", line)
             self._logged[address] = line
@@ -73,17 +73,17 @@ class HubDialer:
 
     async def _probe(self, address: str) -> None:
         target = parse_endpoint(address, "hub")
-        for way in dict.fromkeys((None, find_proxy(target.host))):
+        for route in dict.fromkeys((None, find_proxy(target.host))):
             with contextlib.suppress(QuorateError, OSError):
-                if await self._shows_member_certificate(target, way):
+                if await self._shows_member_certificate(target, route):
                     self._reachable.add(address)
                     self._paused_until.pop(address, None)
                     return
 
     async def _dial_either(self, target: NodeAddress, proxy: Proxy, open_session: OpenSession) -> None:
         """Dial directly or by proxy, and then try the other route: a firewall may accept connections that it blocks."""
-        connection, way = await connect_either(target, proxy, _CONNECT_S)
-        if way is None:
+        connection, route = await connect_either(target, proxy, _CONNECT_S)
+        if route is None:
             connection.close()
             with contextlib.suppress(QuorateError):
                 return await open_session(str(target))
@@ -92,7 +92,7 @@ class HubDialer:
             await self._open_through(connection, open_session)
             _LOG.info("connected to the hub at %s through the proxy at %s", target, proxy.parse()[0])
             return None
-        if way is not None:
+        if route is not None:
             with contextlib.suppress(QuorateError):
                 return await open_session(str(target))
         with contextlib.suppress(OSError):

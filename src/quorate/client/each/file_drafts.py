@@ -66,8 +66,8 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
 def _describe(name: str, folder: str) -> EachFile:
     """Describe a file. In the job it keeps its path if that is valid there, and otherwise only its base name."""
     path = os.path.basename(name) if path_fault(name) else name
-    if fault := path_fault(path):
-        raise InvalidField(f"the name {name[:80]!r} {fault}", field="each", fix="rename the file")
+    if problem := path_fault(path):
+        raise InvalidField(f"the name {name[:80]!r} {problem}", field="each", fix="rename the file")
     facts = os.stat(name)
     return EachFile(name, folder, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))
 
@@ -125,12 +125,12 @@ class FileDrafts:
         path = file.local.path
         if path in self._shared:
             if not os.path.exists(path) or not os.path.samefile(path, file.name) or path in self._renamed():
-                said = f"{file.name} and another file would both be {path} in the job"
-                raise InvalidField(said, field="each", fix="rename one of them")
+                message = f"{file.name} and another file would both be {path} in the job"
+                raise InvalidField(message, field="each", fix="rename one of them")
         elif self._is_large(file) and not (kind_of(self.template.program).reads_data and self.template.private):
-            said = f"{file.name} has {file.local.size_bytes:,} bytes, which is too large for this kind of job"
+            message = f"{file.name} has {file.local.size_bytes:,} bytes, which is too large for this kind of job"
             limit = f"{INPUT_BYTES_MAX - HEADER_BYTES:,} bytes, with the files that all runs share"
-            raise TooLarge(said, field="each", limit=limit, fix="split it into smaller parts")
+            raise TooLarge(message, field="each", limit=limit, fix="split it into smaller parts")
 
     def _renamed(self) -> Sequence[str]:
         return self.template.origin.renamed if self.template.origin else ()
@@ -201,8 +201,8 @@ class FileDrafts:
         # The user has agreed to the files of the template only, and only those were checked and are in `names`.
         others = {one.path for one in _list_own_files(draft) ^ _list_own_files(self.template)} - {path}
         if others:
-            said = f"{min(others)} has changed meanwhile, or is needed only for {file.name}"
-            raise UnsentFiles(said, field="each", fix="pass it with --file, and run the command again")
+            message = f"{min(others)} has changed meanwhile, or is needed only for {file.name}"
+            raise UnsentFiles(message, field="each", fix="pass it with --file, and run the command again")
         return draft
 
 
@@ -210,8 +210,8 @@ def _hash_file(name: str) -> bytes:
     try:
         with open(name, "rb") as stream:
             return hashlib.file_digest(stream, "sha256").digest()
-    except OSError as fault:
-        raise UnreadableFile(f"{name}: {fault.strerror}", field="each", fix="make it readable") from None
+    except OSError as error:
+        raise UnreadableFile(f"{name}: {error.strerror}", field="each", fix="make it readable") from None
 
 
 def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:
@@ -223,5 +223,5 @@ def _list_own_files(draft: Draft) -> set[RunFile | LocalFile]:
 def _require_unchanged(file: EachFile) -> None:
     """Raise UnreadableFile if the file has changed, because its result would be recorded under the old digest."""
     if not os.path.isfile(file.name) or _describe(file.name, file.folder) != file:
-        said = f"{file.name} has changed since the command began"
-        raise UnreadableFile(said, field="each", fix="run the same command again")
+        message = f"{file.name} has changed since the command began"
+        raise UnreadableFile(message, field="each", fix="run the same command again")

@@ -96,8 +96,8 @@ class FileResults:
                 self.removed_count += 1
         try:
             saved = save_files(files, self._out)
-        except (DiskFull, InvalidField) as fault:
-            fault.fix = "make room there or pass --out another directory, and run the command again"
+        except (DiskFull, InvalidField) as failure:
+            failure.fix = "make room there or pass --out another directory, and run the command again"
             raise
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}

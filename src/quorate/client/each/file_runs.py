@@ -107,8 +107,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
     def _run_part_here(self, started: StartedFiles, run: Callable[[Draft], RanHere]) -> list[Part]:
         try:
             elements, logs, fuel = run(started.draft)
-        except errors.JobError as fault:
-            return self._failed(started, fault)
+        except errors.JobError as error:
+            return self._failed(started, error)
         self._observe(elements, fuel)
         return self._keep(started, elements, logs, lambda one, log: error_of(started.draft, (one,), log), 0)
 
@@ -130,7 +130,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
                 self._start_some(compute)
                 while self.running and not self._look(compute):
                     pass
-            self._results.endings |= {place: Ending(None, fault) for place, fault in self.lost.items()}
+            self._results.endings |= {place: Ending(None, error) for place, error in self.lost.items()}
             self._forget([place for place, end in self._results.endings.items() if self._may_end_otherwise(end)])
 
     def _may_end_otherwise(self, ending: Ending) -> bool:
@@ -180,11 +180,11 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         if not all(element.ok for element in elements):
             return  # a run that fails early is no measure of the others
         count = len(elements)
-        most = [ARRAY_FILES_MAX, count * ARRAY_FUEL // max(1, fuel)]
-        most.append(count * ARRAY_BYTES // max(1, measure_results(elements)))
+        limits = [ARRAY_FILES_MAX, count * ARRAY_FUEL // max(1, fuel)]
+        limits.append(count * ARRAY_BYTES // max(1, measure_results(elements)))
         if "output_bytes" not in self._drafts.template.left_open:
-            most.append(ARRAY_OUTPUT_BYTES_MAX // self._drafts.template.limits.output_bytes)
-        self._array_files = max(1, min(most))
+            limits.append(ARRAY_OUTPUT_BYTES_MAX // self._drafts.template.limits.output_bytes)
+        self._array_files = max(1, min(limits))
 
     def _fit(self, compute: Quorate, places: Sequence[int]) -> Fitted:
         """Return the job for these files. It shares the remaining budget with the jobs that start at the same time."""
@@ -200,8 +200,8 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
             draft = replace(draft, budget_micro=MicroCredits(max(1, share_micro)))
         fitted = compute.fit(draft)
         if fitted.quote.error == errors.UnaffordableJob.__name__ and self._budget_micro is not None:
-            said = "the budget, which is for all files together, does not cover the next job"
-            raise errors.UnaffordableJob(said, field="budget", fix="run it again with a higher --budget")
+            message = "the budget, which is for all files together, does not cover the next job"
+            raise errors.UnaffordableJob(message, field="budget", fix="run it again with a higher --budget")
         if fitted.quote.error:
             raise error_named(fitted.quote.error, fitted.quote.detail)
         return fitted
@@ -286,19 +286,19 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._alone.update(again)
         return [Part([place]) for place in again]
 
-    def _failed(self, started: StartedFiles, fault: errors.QuorateError) -> list[Part]:
+    def _failed(self, started: StartedFiles, error: errors.QuorateError) -> list[Part]:
         """Handle a failed job. One run can end a whole array, as by a timeout, so an array's files are retried
         alone."""
         self._alone.update(started.part.places)
-        if started.draft.elements > 1 and not isinstance(fault, errors.JobCancelled):
+        if started.draft.elements > 1 and not isinstance(error, errors.JobCancelled):
             return [Part([place]) for place in started.part.places]
-        if isinstance(fault, errors.RunTimeout) or not started.job:  # only this file is affected, so go on
-            self._results.endings[started.part.places[0]] = Ending(None, fault, started.job)
+        if isinstance(error, errors.RunTimeout) or not started.job:  # only this file is affected, so go on
+            self._results.endings[started.part.places[0]] = Ending(None, error, started.job)
             self.ended_calls += 1
             return []
-        if isinstance(fault, errors.UnsentFiles | errors.BadScript):  # other providers would fail too
+        if isinstance(error, errors.UnsentFiles | errors.BadScript):  # other providers would fail too
             started = replace(started, part=started.part._replace(is_second_try=True), resumed=None)
-        return super()._failed(started, fault)
+        return super()._failed(started, error)
 
     def _add_price(self, started: StartedFiles, price_micro: int) -> None:
         if started.resumed:  # the files of that job whose results were saved are counted already

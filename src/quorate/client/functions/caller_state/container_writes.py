@@ -91,12 +91,12 @@ def follow_writes(writes: set[Write], flows: set[Flow]) -> dict[str, set[str | N
     for name, target in flows:
         targets[name].append(target)
     written: dict[str, set[str | None]] = {}
-    due: list[Write] = [*writes, *((f"{name}()", None) for name in _WRITING_FUNCTIONS.split())]
-    while due:
-        name, key = due.pop()
+    pending: list[Write] = [*writes, *((f"{name}()", None) for name in _WRITING_FUNCTIONS.split())]
+    while pending:
+        name, key = pending.pop()
         if key not in written.setdefault(name, set()):
             written[name].add(key)
-            due += [(target, key) for target in targets[name]]
+            pending += [(target, key) for target in targets[name]]
     return written
 
 

@@ -190,7 +190,7 @@ class Reach:
         if is_whole or name in self.usage.bare or (node.kind == "dict" and name in self.usage.dotted):
             self._whole.add(id(value))
         kinds = value.__mro__ if node.kind == "class" else type(value).__mro__
-        if id(value) not in self.objects and node.kind in ("class", "instance") and self._hands_itself_on(kinds):
+        if id(value) not in self.objects and node.kind in ("class", "instance") and self._may_expose_self(kinds):
             self._whole.add(id(value))
         for kind in kinds:
             self.objects.setdefault(id(kind), self._node_of(kind))
@@ -201,7 +201,7 @@ class Reach:
             if node.kind == "function":
                 self._add_function(value)
 
-    def _hands_itself_on(self, kinds: tuple[type, ...]) -> bool:
+    def _may_expose_self(self, kinds: tuple[type, ...]) -> bool:
         """Return whether a library's base class, or a method that passes `self` on, may read any attribute."""
         nodes = [self._node_of(kind) for kind in kinds if kind.__module__ not in ("builtins", "abc", "typing")]
         if not nodes or nodes[0].kind == "leaf":
