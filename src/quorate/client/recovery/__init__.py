@@ -1,1 +1,1 @@
-"""Keys that outlive a device (docs/guides/access/recovery.md)."""
+"""Recovers a user's keys after a device is lost (docs/guides/access/recovery.md)."""

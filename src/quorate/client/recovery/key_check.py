@@ -1,4 +1,4 @@
-"""Checks that keys belong to an account, without believing the node."""
+"""Checks that public keys belong to an account, without trusting the node."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from quorate.receipt.events import verify_event
 
 
 async def keys_at(api: ApiClient, account: NodeId) -> AccountKeys:
-    """What the node says. `check_keys_of` checks its bundle."""
+    """Return the account's keys as the node reports them. Verify them with `check_keys_of`."""
     return await api.ask(keys.account_keys, keys.KeysName(account.hex()))
 
 
 def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, genesis: Genesis) -> None:
-    """Raises a PeerError unless `bundle` are the first keys of `account`, or the ledger has given them to it."""
+    """Raise a PeerError unless `bundle` is the account's original keys, or the ledger recorded it as a replacement."""
     if node_id(bundle) == account:
         return
     event = (
@@ -39,7 +39,7 @@ def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, g
 
 
 async def require_keys_of(api: ApiClient, network: Digest, account: NodeId, bundle: KeyBundle) -> None:
-    """Like `check_keys_of`. It asks the node for proof and genesis only if they are needed."""
+    """Check like `check_keys_of`, but fetch the proof and the genesis from the node if they are needed."""
     if node_id(bundle) != account:
         genesis = await api.ask(endpoints.genesis, None)
         proof = (await keys_at(api, account)).proof if value_digest(genesis) == network else None

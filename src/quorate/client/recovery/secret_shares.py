@@ -1,4 +1,5 @@
-"""Splits the secret of a recovery key, and joins it again (docs/spec/keys.md). It reads and writes nothing."""
+"""Splits a recovery key's secret into shares for other people ("holders"), and joins them (docs/spec/keys.md). No
+I/O."""
 
 from __future__ import annotations
 
@@ -29,23 +30,23 @@ from quorate.model.users.key_recovery import (
 )
 
 VAULTS_MAX = 100
-"""Of a first plan. Each recovery adds one."""
+"""The limit for an account's first recovery plan. Each recovery adds one vault."""
 PLAN_VAULTS_MAX = 127
-"""As many as the ledger keeps in a plan."""
+"""The most vaults that the ledger stores in a recovery plan."""
 _VAULT_BYTES = 2 * KEY_BYTES
 _CODE_BYTES = 10
-"""Whoever swaps a request needs about 2^80 tries to find another one with its code."""
+"""The length of a request's verification code. Forging another request with the same code takes about 2^80 tries."""
 
 
 class SharedAccount(NamedTuple):
-    """Whose shares they are. Every wrap names it, so a share cannot be passed off as one of another account."""
+    """The account that the shares belong to. Each encrypted share is bound to it, so it is useless for another."""
 
     network: Digest
     account: NodeId
 
 
 class Regained(NamedTuple):
-    """What enough shares give. The newest vault comes first."""
+    """The secrets that are recovered from enough shares. The newest vault comes first."""
 
     recovery_key: Identity
     vaults: list[Vault]
@@ -87,7 +88,7 @@ def check_vaults(vaults: Sequence[Vault], most: int = VAULTS_MAX) -> None:
 def new_plan(
     whose: SharedAccount, holders: Mapping[NodeId, bytes], needed: int, vaults: Sequence[Vault], draw: RandomBytes
 ) -> RecoveryPlan:
-    """`holders` has the seal key of each. The secret exists only during this call."""
+    """Create and split a new secret, which is never stored. `holders` maps each holder to its encryption key."""
     check_holders(whose.account, list(holders), needed)
     check_vaults(vaults, PLAN_VAULTS_MAX)
     secret = draw(KEY_BYTES)
@@ -106,7 +107,7 @@ def code_of(request: RecoveryRequest) -> str:
 
 
 def require_code(request: RecoveryRequest, code: str) -> None:
-    """The error does not show the right code, because a holder would then copy it from there."""
+    """Raise WrongKey unless `code` is the request's. The error omits the right code, so a holder cannot copy it."""
     said = "".join(code.upper().replace("-", " ").split()).translate(str.maketrans("018", "OIB"))
     if not compare_digest(said.encode(errors="replace"), code_of(request).replace("-", "").encode()):
         fix = "call the owner and let them read it again; if it still differs, somebody else has made this request"
@@ -144,7 +145,7 @@ def given_for(request: RecoveryRequest, holder: NodeId, share: bytes) -> GivenSh
 
 
 def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: Iterable[GivenShare]) -> Regained:
-    """Raises for the first share that is wrong or a stranger's, and if there are too few."""
+    """Join the shares, and decrypt the vaults. Raises for a wrong share, an unknown holder, or too few shares."""
     shares = dict(_opened(request, own, plan, one) for one in given)
     holders = [one.holder for one in plan.shares]
     if len(shares) < plan.needed:
@@ -152,7 +153,7 @@ def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: 
         said = f"only {len(shares)} of {len(holders)} holders gave their shares, which is too few to recover your key"
         raise TooFewSignatures(said, field="shares", limit=f"at least {plan.needed}", fix=f"ask one of {missing}")
     secret = shamir.join(shares)
-    # The box opens only with the true holders and number, so a node cannot slip its own into a true plan.
+    # The vaults' encryption is bound to the holders and the threshold, so a node cannot substitute its own.
     terms = _terms(SharedAccount(request.network, request.account), plan.needed, holders)
     plain = open_chunks(_box_key(secret), plan.vaults, terms)
     vaults = [Vault.from_bytes(plain[at : at + _VAULT_BYTES]) for at in range(0, len(plain), _VAULT_BYTES)]
@@ -167,7 +168,7 @@ def replacing_order(network: Digest, recovery_key: Identity, new: Identity, succ
 
 
 def _opened(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: GivenShare) -> tuple[int, bytes]:
-    """The place of the share, and its bytes."""
+    """Decrypt and verify a share, and return its number (from 1) and its bytes."""
     name = given.holder.hex()[:8]
     place = next((place for place, one in enumerate(plan.shares, 1) if one.holder == given.holder), None)
     if place is None or given.account != request.account:

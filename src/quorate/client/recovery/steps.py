@@ -1,14 +1,14 @@
-"""The steps of an owner and of a holder. A recovery that is under way has a folder beside the keys:
+"""The steps of key recovery, for an account's owner and for the holders of its shares. A recovery uses these files:
 
-    client/recovery/<account>/seal.key             opens what the holders give
-    client/recovery/<account>/<key>/identity.key   the new keys, on disk before the ledger hears of them
-    client/recovery/<account>/<key>/vault-*.key    the old vaults, and last the one for new jobs, which no thief has
+    client/recovery/<account>/seal.key             decrypts the shares that the holders send
+    client/recovery/<account>/<key>/identity.key   the new keys, written before they are sent to the ledger
+    client/recovery/<account>/<key>/vault-*.key    the old vaults, then one for new jobs, which no thief has
     client/recovery/<account>/<key>/shared         the digest of the next recovery key
-    client/recovered                               which recovery has reached its last step, until the next request
+    client/recovered                               marks the recovery that reached its last step, until the next request
 
-`<key>` is the digest of the recovery key, which itself is never written. A node can make up a whole plan with holders
-of its own, who then get the next one. So each recovery key has its own folder, which counts only once the ledger has
-taken its keys.
+`<key>` is the digest of the recovery key, which itself is never written. A dishonest node can invent a plan with its
+own holders, who would then get shares of the next recovery key. So each recovery key has its own directory, whose keys
+are installed only after the ledger has accepted them.
 """
 
 from __future__ import annotations
@@ -53,8 +53,8 @@ RECOVERED_MARK = "recovered"
 
 
 class Recovered(NamedTuple):
-    """`aside` is the pseudonym that now has the identity which this device had before. It is empty if that was the
-    same account."""
+    """The result of a recovery. `aside` names the pseudonym that now holds this device's previous identity, or is empty
+    if that was the same account."""
 
     account: NodeId
     plan: RecoveryPlan
@@ -62,7 +62,8 @@ class Recovered(NamedTuple):
 
 
 class KeyRecovery:
-    """For the keys in one folder, at one API. `warnings` says what the plan of a recovery cannot restore."""
+    """Runs the recovery steps for one keyring. `warnings` collects what a later recovery will not be able to
+    restore."""
 
     def __init__(self, genesis: Genesis, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
         self._genesis = genesis
@@ -72,18 +73,18 @@ class KeyRecovery:
         self._draw = draw
         self.warnings: list[str] = []
 
-    # A holder
+    # A holder's steps
 
     async def hold(self) -> NodeId:
-        """Puts the key on the ledger for which others wrap their shares. Returns the id that they name."""
+        """Publish on the ledger the key for which others encrypt shares. Return the id that they list as the holder."""
         identity, public = self._keyring.identity(), self._keyring.vault(self._draw).holder_key().public
         signature = identity.sign(HOLDER_DOMAIN, self._network, seal_key_digest(public))
         await self._post(HoldShares(self._network, public, signature, Millis(now_ms() + VALID_MS)))
         return identity.node_id
 
     async def give(self, request: RecoveryRequest, code: str, owner: NodeId) -> GivenShare:
-        """`code` is what the `owner` has said by another channel than the one that brought the request. It shows only
-        who has made the request, and anybody can ask for any account."""
+        """Return this holder's share, encrypted for `request`. The `owner` must give `code` over a separate channel.
+        The code only identifies who made the request, and anyone can request any account, so `owner` is checked too."""
         secret_shares.require_code(request, code)
         if request.account != owner:
             fix = "do not give your share: the caller asks for the identity of somebody else"
@@ -101,10 +102,10 @@ class KeyRecovery:
         share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
         return secret_shares.given_for(request, holder, share)
 
-    # The owner
+    # The owner's steps
 
     async def share(self, holders: Sequence[NodeId], needed: int) -> RecoveryPlan:
-        """Names the first recovery key."""
+        """Create the account's first recovery key, split it among `holders`, and register the plan on the ledger."""
         account = self._keyring.identity().node_id
         secret_shares.check_holders(account, holders, needed)
         if named := (await keys_at(self._api, account)).record.plan:
@@ -124,7 +125,7 @@ class KeyRecovery:
         return plan
 
     async def request(self, account: NodeId) -> tuple[RecoveryRequest, RecoveryPlan]:
-        """What the holders need. It stays the same until this device has recovered the account."""
+        """Return the request for the holders, and the plan. The request stays the same until the recovery is done."""
         plan = _plan_in(found := await keys_at(self._api, account))
         if found.record.replaced >= REPLACEMENTS_MAX:
             fix = "while you still have its keys, send its credits to a new identity"
@@ -138,8 +139,8 @@ class KeyRecovery:
     async def recover(
         self, given: Sequence[GivenShare], holders: Sequence[NodeId] = (), needed: int | None = None
     ) -> Recovered:
-        """Replaces the keys, and shares the next recovery key: like the last one, unless `holders` or `needed` are
-        given. After an interruption, call it again."""
+        """Replace the account's keys, and share a new recovery key. Its holders and threshold stay the same unless
+        `holders` or `needed` are given. After an interruption, call this again."""
         wish = digest("recovery wish", str(needed).encode(), b"".join(holders), *sorted(map(value_digest, given)))
         if done := await self._installed(wish):
             return done
@@ -162,7 +163,7 @@ class KeyRecovery:
         return Recovered(account, plan, self._install(new, wish))
 
     async def _installed(self, wish: bytes) -> Recovered | None:
-        """Ends a recovery whose keys this device has already. Its shares fit the ledger's plan no more."""
+        """Finish a recovery whose keys are already installed, or return None. Its shares no longer fit the new plan."""
         identity, path = self._keyring.identity(), self._keyring.folder / RECOVERED_MARK
         if not path.exists() or not (mark := path.read_bytes()).startswith(wish + value_digest(identity.bundle)):
             return None
@@ -174,7 +175,8 @@ class KeyRecovery:
         return Recovered(identity.node_id, _plan_in(found), mark[2 * DIGEST_BYTES :].decode(errors="replace"))
 
     async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
-        """An earlier try may have ended the keys that sign in. The node knows the keys of at most one try."""
+        """Fetch the account's keys. If an earlier try replaced the sign-in keys, sign in with each try's keys in
+        turn."""
         for one in tries:
             with contextlib.suppress(errors.WrongKey, errors.NotSignedIn):
                 return await keys_at(self._api, account)
@@ -199,7 +201,7 @@ class KeyRecovery:
         return account
 
     def _regain(self, account: NodeId, plan: RecoveryPlan, given: Sequence[GivenShare]) -> tuple[Identity, Keyring]:
-        """The recovery key, and a folder with the old vaults, a fresh one after them, and the new keys."""
+        """Return the recovery key, and a keyring with the old vaults, a fresh vault, and the new identity keys."""
         folder, suite = self._folder(account), self._keyring.identity().bundle.suite
         own = SealKey.from_bytes(read_secret(folder / "seal.key"))
         recovery_key, vaults = secret_shares.regained(
@@ -212,27 +214,27 @@ class KeyRecovery:
         return recovery_key, new
 
     def _vaults_to_share(self, new: Keyring, *, is_chosen: bool) -> list[Vault]:
-        """Later vaults of the same identity go only to holders that the user has chosen: now, or in the last plan
-        that this device has made. An old vault in a plan proves nothing, because a thief has it too."""
+        """Return the vaults for the next plan. Vaults that are newer than the old plan go only to holders that the user
+        chose, now or in this device's last plan. An old vault in a plan proves nothing, because a thief has it too."""
         fresh, *old = new.vaults()
         known = {vault.to_bytes() for vault in old}
         later = [vault for vault in self._keyring.vaults() if vault.to_bytes() not in known]
         is_same = self._keyring.identity().node_id == new.identity().node_id
         vaults, most = [fresh, *(later if is_same and is_chosen else ()), *old], secret_shares.PLAN_VAULTS_MAX
-        if len(vaults) > most:  # a refusal would leave the account to whoever has its former keys
+        if len(vaults) > most:  # failing would leave the account to whoever has its former keys
             self.warnings.append(f"the holders keep only the newest {most} of {len(vaults)} vaults: copy the others")
         return vaults[:most]
 
     def _install(self, new: Keyring, wish: bytes) -> str:
-        """The identity that this device had becomes a pseudonym, because it may have money and jobs."""
+        """Install the new keys. Another identity on this device may have money and jobs, so it becomes a pseudonym."""
         home = self._keyring.folder
         before = self._keyring.identity()
         account = new.identity().node_id
         aside = ""
         if before.node_id != account:
-            aside = f"before-{node_id(before.bundle).hex()[:8]}"  # its former keys may have stepped aside too
+            aside = f"before-{node_id(before.bundle).hex()[:8]}"  # by key, as its older keys may be set aside too
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
-            if not (path := kept.folder / "identity.key").exists():  # else the device may have the new vaults by now
+            if not (path := kept.folder / "identity.key").exists():  # on a retry, do not copy the new vaults
                 kept.add_vaults(reversed(list(self._keyring.vaults())))
                 write_secret(path, before.to_bytes())
             if (home / ADDRESS_FILE).exists():
@@ -284,12 +286,12 @@ def _plan_in(found: AccountKeys) -> RecoveryPlan:
 
 
 def _own_plan_key(keyring: Keyring) -> bytes:
-    """The digest of the last recovery key that was made for these keys on this device, if any."""
+    """Return the digest of the last recovery key that this device created for this keyring, or empty bytes."""
     return path.read_bytes() if (path := keyring.folder / SHARED_MARK).exists() else b""
 
 
 def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
-    """What an earlier try has saved stays."""
+    """Return the secret at `path`, and create it with `make` unless an earlier try has saved it."""
     if not path.exists():
         write_secret(path, make())
     return read_secret(path)

@@ -1,1 +1,1 @@
-"""Opens, checks, compares and saves the result of a job. Begin at `result`."""
+"""Decrypts, checks, compares and saves the result of a job. Start reading at `result`."""

@@ -1,7 +1,5 @@
-"""The elements of an array, for the client: inputs from a list or a file, and one result for each.
-
-An array of one input is an ordinary job: nothing is packed then.
-"""
+"""Packs the inputs and unpacks the results of an array job, which runs a program once for each input ("element"). An
+array of one input is an ordinary job, whose input is not packed."""
 
 from __future__ import annotations
 
@@ -35,7 +33,7 @@ from quorate.model.text_encodings import plain_bytes, utf8_blocks
 
 
 class Given(NamedTuple):
-    """An input: the bytes to seal, the number of its elements, and whether any element is not empty."""
+    """A job's input: the bytes to send, the number of elements, and whether any element is non-empty."""
 
     private: bool
     content: bytes
@@ -50,9 +48,9 @@ class Given(NamedTuple):
 
 @dataclass(frozen=True)
 class Element:
-    """How the run of one element ended. `status` is a word of `quorate.model.runs.trap`. `exit_code` is 0 if the
-    program set none. `files` are the files that it made or changed, by their paths; a large one is read when it is
-    looked up. `record` is what the starter of a script has noted."""
+    """How the run of one element ended. `place` is its index, and `status` a name from `quorate.model.runs.trap`.
+    `exit_code` is 0 if the program set none. `files` has the files that it created or changed, by path; a large file is
+    read when it is looked up. `record` logs what a script did, such as the files that it did not find."""
 
     place: int
     status: str
@@ -75,8 +73,7 @@ class Element:
 
     @property
     def output(self) -> bytes:
-        """What the run wrote to standard output, or returned. Raises JobFailed if the run failed. `written` has its
-        output even then."""
+        """The run's standard output or return value. Raises JobFailed if it failed; `written` is readable even then."""
         if self.error is not None:
             raise self.error
         return self.written
@@ -98,10 +95,7 @@ def element_of(
 
 
 def joined_legs(stopped: Output | ArrayOutcome, later: Output | ArrayOutcome) -> Output | ArrayOutcome:
-    """Join the outcomes of a stopped job and of its continuation.
-
-    Raises MalformedBytes if the two do not fit together.
-    """
+    """Join the outcomes of a stopped job and of its continuation. Raises MalformedBytes if they do not match."""
     if isinstance(stopped, Output) and isinstance(later, Output):
         files = {file.path: file for file in stopped.files if file.path != RESUME_FILE}
         record = b"".join(file.content for file in (*stopped.files, *later.files) if file.path == RECORD)
@@ -163,10 +157,7 @@ def with_workspace(given: Given, workspace: Workspace, arguments: tuple[str, ...
 
 
 def packed(private: bool, inputs: Iterable[bytes | bytearray]) -> Given:
-    """Pack several inputs into one.
-
-    Raises InvalidField for too few or too many inputs, and TooLarge for too many bytes.
-    """
+    """Pack several inputs into one. Raises InvalidField for none or too many, and TooLarge for too many bytes."""
     items: list[bytes] = []
     if isinstance(inputs, (bytes, bytearray, str)):
         raise _no_array(f"the array must be a list, not a single {type(inputs).__name__}")
@@ -204,11 +195,8 @@ def _no_array(what: str) -> InvalidField:
 
 
 def lines_of(data: bytes) -> list[bytes]:
-    """Split a file into inputs: each line without its end.
-
-    Blank lines after the last input are dropped; those before it keep their places. Raises InvalidField for too many
-    inputs and TooLarge for too long ones, before they fill the memory.
-    """
+    """Split a file into inputs, one for each line, without line endings. Only trailing blank lines are dropped. Raises
+    InvalidField for too many inputs and TooLarge for too many bytes, before they fill the memory."""
     count, size = _measured(data)
     if count > ELEMENTS_MAX:
         fix = "split the file over several jobs, or let each run work on several lines"
@@ -229,10 +217,7 @@ def lines_of(data: bytes) -> list[bytes]:
 
 
 def _measured(data: bytes) -> tuple[int, int]:
-    """Return the number of lines, and of bytes other than CR and LF.
-
-    Blank lines at the end do not count, unless all lines are blank.
-    """
+    """Count the lines, and the bytes other than CR and LF. Trailing blank lines count only if all lines are blank."""
     ends = {b"\n": 0, b"\r": 0}
     ends_before_text: dict[bytes, int] = {}
     size = 0

@@ -1,4 +1,5 @@
-"""Reads how the calls of a chunk ended. Providers made these bytes, so they are validated and never executed."""
+"""Splits the result of a chunk (a group of function calls in one run) into the results of its calls. The bytes come
+from untrusted providers, so they are validated and never executed."""
 
 from __future__ import annotations
 
@@ -17,21 +18,19 @@ _STATUSES = frozenset(RunStatus)
 
 
 class CallRun(NamedTuple):
-    """What a call would have left as a run of its own. The element has its place in the chunk."""
+    """The result and log of one call, as if it had run alone. `element.place` is its index in the chunk."""
 
     element: Element
     log: bytes
 
 
 def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
-    """Return the runs of the calls that a chunk has finished; the later calls have to run again.
-
-    The list is empty if a chunk of several calls has failed as a whole. Raises MalformedBytes.
-    """
+    """Return the runs of the calls that a chunk finished; the later calls must run again. The list is empty if a chunk
+    of several calls failed as a whole. Raises MalformedBytes."""
     if not chunk.ok or ENDS not in chunk.files:
         return [CallRun(replace(chunk, place=0), log)] if calls == 1 else []
     runs = [_run_of(place, *end) for place, end in enumerate(read_ends(chunk, calls))]
-    # Calls that share an interpreter also share their files and their record.
+    # Calls that share an interpreter also share files and record, which go to the last successful call.
     last, logged = next((run for run in reversed(runs) if run.element.ok), runs[-1])
     files = {path: content for path, content in chunk.files.items() if path != ENDS} | dict(last.files)
     last = replace(last, written=last.written + chunk.written, files=files, record=last.record + chunk.record)
@@ -40,7 +39,7 @@ def runs_of_chunk(chunk: Element, log: bytes, calls: int) -> list[CallRun]:
 
 
 def read_ends(chunk: Element, calls: int = sys.maxsize) -> list[tuple[str, int, bytes, bytes, dict[str, bytes]]]:
-    """Return the entries of the chunk's file ENDS, which may have at most `calls`. Raises MalformedBytes."""
+    """Return the call outcomes in the chunk's file ENDS. Raises MalformedBytes if invalid or more than `calls`."""
     try:
         ends = unpack(chunk.files[ENDS])
     except (ValueError, ImportError):

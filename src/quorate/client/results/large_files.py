@@ -1,8 +1,8 @@
-"""The large files of a result, as the client sees them.
+"""Gives the client access to the large files of a result.
 
-A result names them by digest in one reserved file (`quorate.model.runs.large_files`). Their content comes from a
-`LargeSource`: the folder of a run on this machine, or the user's node. `ResultFiles` presents both kinds of files as
-one mapping, so that no reader can overlook the large ones.
+A result lists them by digest in one reserved file (`quorate.model.runs.large_files`). Their content comes from a
+`LargeSource`: the directory of a local run, or the user's node. `ResultFiles` presents small and large files as one
+mapping, so that no caller can overlook the large ones.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ COPY_BYTES = MIB
 
 
 class LargeSource(Protocol):
-    """Has the content of the large files of one result."""
+    """Provides the content of the large files of one result."""
 
     def write_into(self, file: LargeFile, target: BinaryIO) -> None:
         """Write the content of `file` into `target`. Raises a QuorateError if it differs from its size or digest;
@@ -56,8 +56,8 @@ FileContent: TypeAlias = bytes | LargeContent
 
 
 class FolderSource:
-    """Large files that are stored in a local folder under their paths. `owner` is kept alive as long as this source,
-    for a folder that is removed with it."""
+    """Large files that are stored under their paths in a local directory. `owner` is an object whose garbage collection
+    would remove that directory, so the source keeps a reference to it."""
 
     def __init__(self, folder: Path, owner: object = None) -> None:
         self.folder = folder
@@ -79,8 +79,8 @@ class FolderSource:
 
 
 class RunFolderSource(FolderSource):
-    """The folder of a run on this machine. Its files were hashed there and belong to nobody else, so each can be
-    moved to its destination once, instead of being copied."""
+    """The directory of a local run. Its files are already hashed and have no other user, so each can be moved to its
+    destination once, instead of being copied."""
 
     def can_move(self, file: LargeFile, device: int) -> bool:
         """Return whether `move` needs no space on the file system `device`."""
@@ -106,8 +106,8 @@ class RunFolderSource(FolderSource):
 
 class NodeSource:
     """Large files at the user's node. They form one data set, in the order of their list. `read_chunks` yields the
-    opened chunks with the given numbers, and ends with an error once `stop` is set. `progress` is called with how many
-    bytes of all files lie before the present position, and with their total size."""
+    decrypted chunks with the given numbers, and raises an error once `stop` is set. `progress` is called with the
+    current byte position in the data set, and with its total size."""
 
     def __init__(
         self, files: Sequence[LargeFile], read_chunks: Callable[[range, Event], Generator[bytes, None, None]]
@@ -126,9 +126,7 @@ class NodeSource:
 
     def resume_into(self, file: LargeFile, target: BinaryIO) -> None:
         """Write like `write_into`, but continue after the bytes that an earlier attempt left in the readable `target`.
-
-        If that beginning turns out to be wrong, the whole file is downloaded again.
-        """
+        If those bytes turn out to be wrong, the whole file is downloaded again."""
         if 0 < (kept_bytes := target.seek(0, os.SEEK_END)) <= file.size_bytes:
             target.seek(0)
             hashed = hashlib.sha256()
@@ -144,7 +142,7 @@ class NodeSource:
         self.write_into(file, target)
 
     def stream(self, file: LargeFile) -> Iterator[bytes]:
-        """Yield the content of `file`. The last part comes only after the check, so a wrong file never looks whole."""
+        """Yield the content of `file`. The last part is held until the digest is verified, so a bad file ends early."""
         hashed = hashlib.sha256()
         held = b""
         with closing(self._read_parts(file, 0)) as parts:
@@ -171,7 +169,7 @@ class NodeSource:
 
 
 class _NoSource:
-    """Stands in where a result was opened without access to its large files."""
+    """The placeholder source for a result that was opened without access to its large files."""
 
     def write_into(self, file: LargeFile, target: BinaryIO) -> None:
         said = f"{file.path} is a large file ({file.size_bytes:,} bytes), which cannot be read in this way"
@@ -182,8 +180,8 @@ NO_SOURCE: LargeSource = _NoSource()
 
 
 class ResultFiles(Mapping[str, bytes]):
-    """The files of a result that has large ones. A large file is read into memory only when it is looked up, and
-    `quorate.client.results.result_files.save_files` writes it without that."""
+    """The files of a result that has large files. A large file is read into memory only when it is looked up.
+    `quorate.client.results.result_files.save_files` streams it to disk instead."""
 
     def __init__(self, contents: Mapping[str, FileContent]) -> None:
         self.contents = dict(contents)
@@ -207,7 +205,7 @@ class ResultFiles(Mapping[str, bytes]):
 
 
 def list_large_files(files: Sequence[RunFile]) -> tuple[LargeFile, ...]:
-    """Return the large files that the ordinary files of a result name. Raises MalformedBytes."""
+    """Return the large files that are listed among a result's ordinary `files`. Raises MalformedBytes."""
     listing = next((file.content for file in files if file.path == LARGE_RESULTS_FILE), None)
     if listing is None:
         return ()
@@ -229,7 +227,7 @@ def measure_content(content: FileContent) -> int:
 
 
 def hash_content(content: FileContent) -> bytes:
-    """Return the SHA-256 of a file of either kind."""
+    """Return the SHA-256 of a small or large file."""
     return content.file.sha256 if isinstance(content, LargeContent) else hashlib.sha256(content).digest()
 
 

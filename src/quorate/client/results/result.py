@@ -1,8 +1,8 @@
-"""Opens and checks the result of a finished job on the client's machine (protocol message 10, R1).
+"""Decrypts and checks the result of a finished job on the client's machine (protocol message 10, R1).
 
-Each agreeing member delivers its own sealed copy. The client opens a copy with the job's result key and compares its
-tag with the one that the members voted on. Only holders of the input key can make that tag. If a copy is bad, the
-client tries the next. A public result is compared with its plain digest.
+Each agreeing member delivers its own sealed copy. The client decrypts a copy with the job's result key, and compares
+its tag (a keyed digest that needs the input key) with the tag that the members voted on. If a copy is bad, the client
+tries the next. A public result is compared with its plain digest.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Result:
     def __init__(self, outcome: Outcome, opened: Output | ArrayOutcome | errors.QuorateError) -> None:
         self.outcome = outcome
         self.job = outcome.job.hex()
-        # The tag covers the status in the output. The one in the vote is the node's word.
+        # Prefer the output's status, which the tag authenticates. The vote's status is only the node's claim.
         self.status = opened.status if isinstance(opened, Output) else outcome.accepted.status
         self._opened = opened
 
@@ -85,8 +85,7 @@ class Result:
         return self._own or self
 
     def after(self, earlier: tuple[Result, ...]) -> Result:
-        """Return this result joined with `earlier`, the results of the preempted jobs that this one resumed, oldest
-        first.
+        """Join this result with the `earlier` results of the preempted jobs that it resumed, oldest first.
 
         For internal use.
         """
