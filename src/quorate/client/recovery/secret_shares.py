@@ -75,30 +75,30 @@ def check_holders(account: NodeId, holders: Sequence[NodeId], needed: int) -> No
         )
 
 
-def check_vaults(vaults: Sequence[Vault], most: int = VAULTS_MAX) -> None:
-    if len(vaults) > most:
+def check_vaults(vaults: Sequence[Vault], limit: int = VAULTS_MAX) -> None:
+    if len(vaults) > limit:
         raise AboveCap(
             f"{len(vaults)} vaults are too many for one recovery key",
             field="vaults",
-            limit=str(most),
+            limit=str(limit),
             fix="move the oldest vaults away",
         )
 
 
 def new_plan(
-    whose: SharedAccount, holders: Mapping[NodeId, bytes], needed: int, vaults: Sequence[Vault], draw: RandomBytes
+    owner: SharedAccount, holders: Mapping[NodeId, bytes], needed: int, vaults: Sequence[Vault], draw: RandomBytes
 ) -> RecoveryPlan:
     """Create and split a new secret, which is never stored. `holders` maps each holder to its encryption key."""
-    check_holders(whose.account, list(holders), needed)
+    check_holders(owner.account, list(holders), needed)
     check_vaults(vaults, PLAN_VAULTS_MAX)
     secret = draw(KEY_BYTES)
     key = value_digest(_recovery_key(secret).bundle)
     shares = tuple(
-        HeldShare(holder, _check_of(share), wrap(holders[holder], share, _held_info(whose, key, holder)))
+        HeldShare(holder, _hash_share(share), wrap(holders[holder], share, _held_info(owner, key, holder)))
         for holder, share in zip(holders, shamir.split(secret, len(holders), needed, draw), strict=True)
     )
     plain = b"".join(vault.to_bytes() for vault in vaults)
-    return RecoveryPlan(key, needed, shares, seal_chunks(_box_key(secret), plain, _terms(whose, needed, holders)))
+    return RecoveryPlan(key, needed, shares, seal_chunks(_box_key(secret), plain, _terms(owner, needed, holders)))
 
 
 def code_of(request: RecoveryRequest) -> str:
@@ -108,8 +108,8 @@ def code_of(request: RecoveryRequest) -> str:
 
 def require_code(request: RecoveryRequest, code: str) -> None:
     """Raise WrongKey unless `code` is the request's. The error omits the right code, so a holder cannot copy it."""
-    said = "".join(code.upper().replace("-", " ").split()).translate(str.maketrans("018", "OIB"))
-    if not compare_digest(said.encode(errors="replace"), code_of(request).replace("-", "").encode()):
+    entered = "".join(code.upper().replace("-", " ").split()).translate(str.maketrans("018", "OIB"))
+    if not compare_digest(entered.encode(errors="replace"), code_of(request).replace("-", "").encode()):
         fix = "call the owner and let them read it again; if it still differs, somebody else has made this request"
         raise WrongKey(
             "the code does not match this recovery request, so the request may not come from the owner of the lost key",
@@ -118,18 +118,18 @@ def require_code(request: RecoveryRequest, code: str) -> None:
         )
 
 
-def own_share(whose: SharedAccount, plan: RecoveryPlan, holder: NodeId, vaults: Iterable[Vault]) -> bytes:
+def own_share(owner: SharedAccount, plan: RecoveryPlan, holder: NodeId, vaults: Iterable[Vault]) -> bytes:
     held = next((one for one in plan.shares if one.holder == holder), None)
     if held is None:
         fix = "if a pseudonym of yours holds one, select it with --as"
         raise NotAllowed(
-            f"you hold no share of {whose.account.hex()[:16]}, so you cannot help to recover that identity's key",
+            f"you hold no share of {owner.account.hex()[:16]}, so you cannot help to recover that identity's key",
             field="request",
             fix=fix,
         )
     for vault in vaults:
         try:
-            return unwrap(vault.holder_key(), held.wrap, _held_info(whose, plan.key, holder))
+            return unwrap(vault.holder_key(), held.wrap, _held_info(owner, plan.key, holder))
         except BadSeal:
             continue
     raise MissingKey(
@@ -146,12 +146,14 @@ def given_for(request: RecoveryRequest, holder: NodeId, share: bytes) -> GivenSh
 
 def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: Iterable[GivenShare]) -> Regained:
     """Join the shares, and decrypt the vaults. Raises for a wrong share, an unknown holder, or too few shares."""
-    shares = dict(_opened(request, own, plan, one) for one in given)
+    shares = dict(_open_share(request, own, plan, one) for one in given)
     holders = [one.holder for one in plan.shares]
     if len(shares) < plan.needed:
         missing = ", ".join(holder.hex()[:8] for place, holder in enumerate(holders, 1) if place not in shares)
-        said = f"only {len(shares)} of {len(holders)} holders gave their shares, which is too few to recover your key"
-        raise TooFewSignatures(said, field="shares", limit=f"at least {plan.needed}", fix=f"ask one of {missing}")
+        message = (
+            f"only {len(shares)} of {len(holders)} holders gave their shares, which is too few to recover your key"
+        )
+        raise TooFewSignatures(message, field="shares", limit=f"at least {plan.needed}", fix=f"ask one of {missing}")
     secret = shamir.join(shares)
     # The vaults' encryption is bound to the holders and the threshold, so a node cannot substitute its own.
     terms = _terms(SharedAccount(request.network, request.account), plan.needed, holders)
@@ -161,13 +163,13 @@ def regained(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: 
 
 
 def replacing_order(network: Digest, recovery_key: Identity, new: Identity, successor: RecoveryPlan) -> ReplaceKeys:
-    wish = KeyReplacement(new.node_id, new.bundle, successor)
-    signed = value_digest(wish)
+    replacement = KeyReplacement(new.node_id, new.bundle, successor)
+    signed = value_digest(replacement)
     signatures = recovery_key.sign(RECOVERY_DOMAIN, network, signed), new.sign(NEW_KEYS_DOMAIN, network, signed)
-    return ReplaceKeys(network, wish, recovery_key.bundle, *signatures)
+    return ReplaceKeys(network, replacement, recovery_key.bundle, *signatures)
 
 
-def _opened(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: GivenShare) -> tuple[int, bytes]:
+def _open_share(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: GivenShare) -> tuple[int, bytes]:
     """Decrypt and verify a share, and return its number (from 1) and its bytes."""
     name = given.holder.hex()[:8]
     place = next((place for place, one in enumerate(plan.shares, 1) if one.holder == given.holder), None)
@@ -179,7 +181,7 @@ def _opened(request: RecoveryRequest, own: SealKey, plan: RecoveryPlan, given: G
         share = unwrap(own, given.wrap, _given_info(request, given.holder))
     except BadSeal:
         share = b""
-    if not compare_digest(_check_of(share), plan.shares[place - 1].check):
+    if not compare_digest(_hash_share(share), plan.shares[place - 1].check):
         fix = "let that holder give it again for this device, or omit that holder's file"
         raise WrongKey(
             f"the share of {name} is wrong, or for another request, so it cannot be used to recover your key",
@@ -197,16 +199,16 @@ def _box_key(secret: bytes) -> Digest:
     return digest("recovery vaults", secret)
 
 
-def _check_of(share: bytes) -> Digest:
+def _hash_share(share: bytes) -> Digest:
     return digest("recovery share", share)
 
 
-def _terms(whose: SharedAccount, needed: int, holders: Iterable[NodeId]) -> Digest:
-    return digest("recovery terms", *whose, needed.to_bytes(8), *holders)
+def _terms(owner: SharedAccount, needed: int, holders: Iterable[NodeId]) -> Digest:
+    return digest("recovery terms", *owner, needed.to_bytes(8), *holders)
 
 
-def _held_info(whose: SharedAccount, key: Digest, holder: NodeId) -> Digest:
-    return digest("held share", *whose, key, holder)
+def _held_info(owner: SharedAccount, key: Digest, holder: NodeId) -> Digest:
+    return digest("held share", *owner, key, holder)
 
 
 def _given_info(request: RecoveryRequest, holder: NodeId) -> Digest:

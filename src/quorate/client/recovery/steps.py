@@ -109,14 +109,14 @@ class KeyRecovery:
         account = self._keyring.identity().node_id
         secret_shares.check_holders(account, holders, needed)
         if named := (await keys_at(self._api, account)).record.plan:
-            said = (
+            message = (
                 "your identity already has a recovery key, held by "
                 f"{', '.join(one.holder.hex()[:8] for one in named.shares)}"
             )
             fix = (
                 "ask them to change it (see quorate key recover --help); if you never chose them, a thief has your keys"
             )
-            raise errors.NameTaken(said, field="identity", fix=fix)
+            raise errors.NameTaken(message, field="identity", fix=fix)
         self._keyring.vault(self._draw)
         secret_shares.check_vaults(vaults := list(self._keyring.vaults()))
         plan = await self._new_plan(account, holders, needed, vaults)
@@ -133,7 +133,7 @@ class KeyRecovery:
                 "this identity has used all its recoveries", field="identity", limit=str(REPLACEMENTS_MAX), fix=fix
             )
         (self._keyring.folder / RECOVERED_MARK).unlink(missing_ok=True)
-        own = _kept(self._folder(account) / "seal.key", lambda: SealKey.generate(self._draw).to_bytes())
+        own = _read_or_create(self._folder(account) / "seal.key", lambda: SealKey.generate(self._draw).to_bytes())
         return RecoveryRequest(self._network, account, SealKey.from_bytes(own).public), plan
 
     async def recover(
@@ -141,12 +141,12 @@ class KeyRecovery:
     ) -> Recovered:
         """Replace the account's keys, and share a new recovery key. Its holders and threshold stay the same unless
         `holders` or `needed` are given. After an interruption, call this again."""
-        wish = digest("recovery wish", str(needed).encode(), b"".join(holders), *sorted(map(value_digest, given)))
-        if done := await self._installed(wish):
+        attempt = digest("recovery wish", str(needed).encode(), b"".join(holders), *sorted(map(value_digest, given)))
+        if done := await self._installed(attempt):
             return done
-        account = self._asked_for(given)
+        account = self._find_account(given)
         tries = [Keyring(path.parent) for path in sorted(self._folder(account).glob("*/identity.key"))]
-        found = await self._keys_after(account, tries)
+        found = await self._fetch_keys(account, tries)
         plan, proof = _plan_in(found), found.proof
         if (new := next((one for one in tries if one.identity().bundle == found.bundle), None)) is None:
             recovery_key, new = self._regain(account, plan, given)
@@ -160,12 +160,12 @@ class KeyRecovery:
         check_keys_of(account, new.identity().bundle, proof, self._genesis)
         if found.record.replaced + (found.bundle != new.identity().bundle) >= REPLACEMENTS_MAX:
             self.warnings.append("the ledger allows this identity no further recovery: move to a new one")
-        return Recovered(account, plan, self._install(new, wish))
+        return Recovered(account, plan, self._install(new, attempt))
 
-    async def _installed(self, wish: bytes) -> Recovered | None:
+    async def _installed(self, attempt: bytes) -> Recovered | None:
         """Finish a recovery whose keys are already installed, or return None. Its shares no longer fit the new plan."""
         identity, path = self._keyring.identity(), self._keyring.folder / RECOVERED_MARK
-        if not path.exists() or not (mark := path.read_bytes()).startswith(wish + value_digest(identity.bundle)):
+        if not path.exists() or not (mark := path.read_bytes()).startswith(attempt + value_digest(identity.bundle)):
             return None
         found = await keys_at(self._api, identity.node_id)
         if found.bundle != identity.bundle:
@@ -174,7 +174,7 @@ class KeyRecovery:
             shutil.rmtree(self._folder(identity.node_id))
         return Recovered(identity.node_id, _plan_in(found), mark[2 * DIGEST_BYTES :].decode(errors="replace"))
 
-    async def _keys_after(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
+    async def _fetch_keys(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
         """Fetch the account's keys. If an earlier try replaced the sign-in keys, sign in with each try's keys in
         turn."""
         for one in tries:
@@ -183,7 +183,7 @@ class KeyRecovery:
             self._api.sign_in_with(one.identity())
         return await keys_at(self._api, account)
 
-    def _asked_for(self, given: Sequence[GivenShare]) -> NodeId:
+    def _find_account(self, given: Sequence[GivenShare]) -> NodeId:
         if not given:
             raise errors.TooFewSignatures(
                 "no share files were passed, so your key cannot be recovered",
@@ -220,12 +220,12 @@ class KeyRecovery:
         known = {vault.to_bytes() for vault in old}
         later = [vault for vault in self._keyring.vaults() if vault.to_bytes() not in known]
         is_same = self._keyring.identity().node_id == new.identity().node_id
-        vaults, most = [fresh, *(later if is_same and is_chosen else ()), *old], secret_shares.PLAN_VAULTS_MAX
-        if len(vaults) > most:  # failing would leave the account to whoever has its former keys
-            self.warnings.append(f"the holders keep only the newest {most} of {len(vaults)} vaults: copy the others")
-        return vaults[:most]
+        vaults, limit = [fresh, *(later if is_same and is_chosen else ()), *old], secret_shares.PLAN_VAULTS_MAX
+        if len(vaults) > limit:  # failing would leave the account to whoever has its former keys
+            self.warnings.append(f"the holders keep only the newest {limit} of {len(vaults)} vaults: copy the others")
+        return vaults[:limit]
 
-    def _install(self, new: Keyring, wish: bytes) -> str:
+    def _install(self, new: Keyring, attempt: bytes) -> str:
         """Install the new keys. Another identity on this device may have money and jobs, so it becomes a pseudonym."""
         home = self._keyring.folder
         before = self._keyring.identity()
@@ -241,7 +241,7 @@ class KeyRecovery:
                 replace_file(kept.folder / ADDRESS_FILE, (home / ADDRESS_FILE).read_bytes())
         self._keyring.add_vaults(reversed(list(new.vaults())))
         replace_file(home / SHARED_MARK, _own_plan_key(new))
-        replace_file(home / RECOVERED_MARK, wish + value_digest(new.identity().bundle) + aside.encode())
+        replace_file(home / RECOVERED_MARK, attempt + value_digest(new.identity().bundle) + aside.encode())
         (new.folder / "identity.key").replace(home / "identity.key")
         sync_folder(home)
         shutil.rmtree(self._folder(account))
@@ -290,7 +290,7 @@ def _own_plan_key(keyring: Keyring) -> bytes:
     return path.read_bytes() if (path := keyring.folder / SHARED_MARK).exists() else b""
 
 
-def _kept(path: Path, make: Callable[[], bytes]) -> bytes:
+def _read_or_create(path: Path, make: Callable[[], bytes]) -> bytes:
     """Return the secret at `path`, and create it with `make` unless an earlier try has saved it."""
     if not path.exists():
         write_secret(path, make())

@@ -118,8 +118,8 @@ def by_path(files: Sequence[RunFile], source: LargeSource = NO_SOURCE) -> Mappin
     for paths that no honest provider returns."""
     try:
         require_paths([file.path for file in files])
-    except InvalidField as fault:
-        raise MalformedBytes(fault.message, field="result") from None
+    except InvalidField as error:
+        raise MalformedBytes(error.message, field="result") from None
     inline = {file.path: file.content for file in files if file.path not in (RECORD, LARGE_RESULTS_FILE)}
     large = {file.path: LargeContent(file, source) for file in list_large_files(files)}
     return ResultFiles(dict(sorted((inline | large).items()))) if large else inline
@@ -197,7 +197,7 @@ def _no_array(what: str) -> InvalidField:
 def lines_of(data: bytes) -> list[bytes]:
     """Split a file into inputs, one for each line, without line endings. Only trailing blank lines are dropped. Raises
     InvalidField for too many inputs and TooLarge for too many bytes, before they fill the memory."""
-    count, size = _measured(data)
+    count, size = _count_lines(data)
     if count > ELEMENTS_MAX:
         fix = "split the file over several jobs, or let each run work on several lines"
         raise InvalidField(
@@ -216,7 +216,7 @@ def lines_of(data: bytes) -> list[bytes]:
     return plain_bytes(data).split(b"\n", count)[:count]
 
 
-def _measured(data: bytes) -> tuple[int, int]:
+def _count_lines(data: bytes) -> tuple[int, int]:
     """Count the lines, and the bytes other than CR and LF. Trailing blank lines count only if all lines are blank."""
     ends = {b"\n": 0, b"\r": 0}
     ends_before_text: dict[bytes, int] = {}

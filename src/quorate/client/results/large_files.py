@@ -72,8 +72,8 @@ class FolderSource:
         try:
             opened = self.locate(file).open("rb", buffering=0)
         except FileNotFoundError:
-            said = f"{self.locate(file)} was moved or removed"
-            raise ResultGone(said, field="result", fix="run the job again") from None
+            message = f"{self.locate(file)} was moved or removed"
+            raise ResultGone(message, field="result", fix="run the job again") from None
         with opened:
             write_checked(file, iter(partial(opened.read, COPY_BYTES), b""), target)
 
@@ -92,8 +92,8 @@ class RunFolderSource(FolderSource):
             return False
         try:
             os.replace(self.locate(file), place)
-        except OSError as fault:
-            if fault.errno == errno.EXDEV:
+        except OSError as error:
+            if error.errno == errno.EXDEV:
                 return False
             raise
         self._moved[file.path] = place.absolute()
@@ -151,7 +151,7 @@ class NodeSource:
                     yield held
                 hashed.update(held := bytes(part))
         if hashed.digest() != file.sha256:
-            raise _differs(file)
+            raise _mismatch_error(file)
         yield held
 
     def _read_parts(self, file: LargeFile, offset: int) -> Generator[memoryview, None, None]:
@@ -172,8 +172,8 @@ class _NoSource:
     """The placeholder source for a result that was opened without access to its large files."""
 
     def write_into(self, file: LargeFile, target: BinaryIO) -> None:
-        said = f"{file.path} is a large file ({file.size_bytes:,} bytes), which cannot be read in this way"
-        raise InvalidField(said, field="result", fix="save it with: quorate result JOB --out DIR")
+        message = f"{file.path} is a large file ({file.size_bytes:,} bytes), which cannot be read in this way"
+        raise InvalidField(message, field="result", fix="save it with: quorate result JOB --out DIR")
 
 
 NO_SOURCE: LargeSource = _NoSource()
@@ -212,8 +212,8 @@ def list_large_files(files: Sequence[RunFile]) -> tuple[LargeFile, ...]:
     try:
         large = decode(listing, LargeFiles).files
         require_paths(sorted([*(file.path for file in files), *(file.path for file in large)]))
-    except InvalidField as fault:
-        raise MalformedBytes(fault.message, field="result") from None
+    except InvalidField as error:
+        raise MalformedBytes(error.message, field="result") from None
     return large
 
 
@@ -242,8 +242,8 @@ def write_checked(file: LargeFile, parts: Iterable[bytes | memoryview], target: 
         hashed.update(part)
         target.write(part)
     if size_bytes != file.size_bytes or hashed.digest() != file.sha256:
-        raise _differs(file)
+        raise _mismatch_error(file)
 
 
-def _differs(file: LargeFile) -> BadCommitment:
+def _mismatch_error(file: LargeFile) -> BadCommitment:
     return BadCommitment(f"{file.path} does not match the digest that the result specifies", field="result")

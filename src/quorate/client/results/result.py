@@ -96,8 +96,8 @@ class Result:
             for leg in reversed(earlier):
                 opened = joined_legs(leg._any_output(), opened)
             whole = Result(self.outcome, opened)
-        except errors.QuorateError as fault:
-            whole = Result(self.outcome, fault)
+        except errors.QuorateError as error:
+            whole = Result(self.outcome, error)
         whole.earlier, whole._own = earlier, self
         whole._large_source = self._large_source
         return whole
@@ -235,22 +235,22 @@ def make_result(outcome: Outcome, output: Output, keys: JobKeys | None, api: Api
 
 async def read_output(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Output:
     """Return the output from the first valid copy."""
-    return decode(await _first_good(outcome, "result", keys, fetch), Output)
+    return decode(await _read_valid_copy(outcome, "result", keys, fetch), Output)
 
 
 async def read_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob) -> Log:
-    return decode(await _first_good(outcome, "log", keys, fetch), Log)
+    return decode(await _read_valid_copy(outcome, "log", keys, fetch), Log)
 
 
 async def read_array(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> ArrayOutcome:
     """Return the outcomes of an array from the first valid copy."""
-    found = decode(await _first_good(outcome, "result", keys, fetch), ArrayOutcome)
+    found = decode(await _read_valid_copy(outcome, "result", keys, fetch), ArrayOutcome)
     _require_all(len(found.outcomes), elements)
     return found
 
 
 async def read_array_log(outcome: Outcome, keys: JobKeys | None, fetch: FetchBlob, elements: int) -> tuple[bytes, ...]:
-    found = decode(await _first_good(outcome, "log", keys, fetch), ArrayLog)
+    found = decode(await _read_valid_copy(outcome, "log", keys, fetch), ArrayLog)
     _require_all(len(found.logs), elements)
     return found.logs
 
@@ -265,10 +265,10 @@ def _require_all(found: int, elements: int) -> None:
         )
 
 
-async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, fetch: FetchBlob) -> bytes:
+async def _read_valid_copy(outcome: Outcome, part: OutputPart, keys: JobKeys | None, fetch: FetchBlob) -> bytes:
     open_copy = tier_of_keys(keys).owner.opener(outcome, keys)
     agreed = outcome.accepted.tag if part == "result" else outcome.accepted.log_tag
-    faults: list[errors.QuorateError] = []
+    failures: list[errors.QuorateError] = []
     for copy in outcome.delivered:
         try:
             if keys and tier_of_keys(keys).enclave:
@@ -280,17 +280,17 @@ async def _first_good(outcome: Outcome, part: OutputPart, keys: JobKeys | None, 
             plain, tag = open_copy(part, copy.member, blob)
             _refuse_other_tag(tag, agreed, copy)
             return plain
-        except (errors.PeerError, errors.UnknownBlob, errors.EvidenceRefused) as fault:
-            faults.append(fault)
-    if not faults:
+        except (errors.PeerError, errors.UnknownBlob, errors.EvidenceRefused) as error:
+            failures.append(error)
+    if not failures:
         raise errors.NotFinished(f"no {part} was delivered for this job", field="job")
-    if all(isinstance(fault, errors.BadSeal) for fault in faults):
+    if all(isinstance(error, errors.BadSeal) for error in failures):
         raise errors.WrongKey(
-            f"the key of this job decrypts none of the {len(faults)} copies that its providers delivered",
+            f"the key of this job decrypts none of the {len(failures)} copies that its providers delivered",
             field="key",
             fix="use the key it was submitted with; if it is that key, every copy was altered: see the receipt",
         )
-    raise faults[-1]
+    raise failures[-1]
 
 
 def _refuse_other_tag(tag: bytes, agreed: bytes, copy: Delivered) -> None:
