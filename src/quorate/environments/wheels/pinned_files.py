@@ -29,9 +29,9 @@ class Fit(IntEnum):
     """How well a version of Python suits the bounds of a package."""
 
     GOOD = 0
-    """It has a wheel, or no other version of Python has one."""
+    """The package has a wheel for this Python, or needs no compiler."""
     SLOWER = 1
-    """It can run without its compiled part."""
+    """The package can run without its compiled part."""
     BAD = 2
 
 
@@ -44,7 +44,7 @@ class PinnedFiles:
         self._minor = minor_of(declared.python)
 
     def list_ahead(self, names: Iterable[str]) -> None:
-        """Fetch the lists of several packages at once."""
+        """Prefetch the release lists of several packages concurrently."""
         questions = [(name, self._declared.limits(name), self._declared.index_of(name)) for name in names]
         if unknown := [question for question in questions if not self._catalog.is_known(*question)]:
             with ThreadPoolExecutor(PAGES_AT_ONCE) as threads:
@@ -62,8 +62,8 @@ class PinnedFiles:
         return found
 
     def newest(self, name: str, before: str, more_bounds: str = "") -> Release | None:
-        """Return the release that pip would have taken on this Python, with only the files that were there `before`
-        a time. Without a time, all count."""
+        """Return the newest release that pip could use on this Python, or None. Unless the package is pinned, yanked
+        files are ignored, and so are files uploaded later than the time `before`, if that is set."""
         is_pinned = bool(self._declared.pin(name))
         for release in self.releases(name, more_bounds):
             files = [
@@ -95,7 +95,8 @@ class PinnedFiles:
         return Fit.SLOWER if name in ONLY_FASTER else Fit.BAD
 
     def fit_strictly(self, name: str) -> Fit:
-        """Return the `fit`, but rate a pure wheel as slower if the release has compiled ones only for other Pythons."""
+        """Return the `fit`, but rate a pure wheel as slower if the release has compiled wheels only for other
+        Pythons."""
         fit = self.fit(name)
         if fit is not Fit.GOOD or not (release := self.newest(name, "")) or not is_compiled(release):
             return fit
@@ -103,12 +104,12 @@ class PinnedFiles:
         return Fit.GOOD if is_built else Fit.SLOWER
 
     def published(self, name: str) -> str:
-        """Return when the newest release within the bounds appeared, if the index says so."""
+        """Return the upload time of the newest release within the bounds, or "" if the index states none."""
         return min((file.uploaded for release in self.releases(name)[:1] for file in release.files), default="")
 
     def nearest(self, name: str) -> str:
-        """Return the version with a wheel that is nearest to the bounds, or nothing. Of the next newer and the next
-        older one, that which shares more leading numbers wins, and otherwise the newer."""
+        """Return the version with a wheel that is nearest to the bounds, or "". Between the next newer and the next
+        older version, the one that shares more leading numbers with the bounds wins, and the newer one in a tie."""
         limits = self._declared.limits(name)
         aim = max(
             (Version(text) for text in re.findall(r"\d+(?:\.\d+)*", re.sub(r"[a-z+].*", "", limits))), default=None
@@ -142,10 +143,9 @@ class PinnedFiles:
             raise hash_mismatch(file.name, file.sha256, hashes)
 
     def locked_wheel(self, name: str, file: IndexFile) -> FoundWheel:
-        """Return the wheel for a file of an index.
+        """Return the wheel for a file of an index. Raises InvalidField if its hash is not allowed.
 
-        It is downloaded if providers will not find it, or if its hash or size is unknown. Raises InvalidField if its
-        hash is not allowed.
+        The file is downloaded if providers will not find it, or if its hash or size is unknown.
         """
         if file.is_shared and file.sha256 and file.size_bytes and "+" not in file.name:
             wheel = Wheel(file.name, bytes.fromhex(file.sha256), file.size_bytes)

@@ -1,7 +1,8 @@
 """Chooses the version of Python for a native job.
 
-The project's files limit the choice. Within the limits, the pinned packages must have wheels. Of the versions that
-remain, the job takes the one nearest to the user's environment, to the notebook's kernel, to `--as-of`, or to the root.
+The project's files limit the choice, and the pinned packages must have wheels. Among the remaining versions, the job
+takes the nearest to the user's environment, the notebook's kernel, `--as-of`, or the default. The default is the Python
+of the *root*, the native runtime's root file system.
 """
 
 from __future__ import annotations
@@ -34,18 +35,19 @@ USABLE_SINCE = {
     "3.13": "2025-02-01",
     "3.14": "2026-02-01",
 }
-"""By these days, a few months after each release, the common compiled packages had wheels for it."""
+"""The date, a few months after each Python release, by which the common compiled packages had wheels for it."""
 AS_OF = "--as-of"
 DEPRECATION_RELEASES = 2
-"""Python keeps a feature for at least so many releases after it has begun to warn of it."""
+"""Python keeps a deprecated feature for at least this many releases."""
 
 
 class PythonChoice(NamedTuple):
     """The version of Python chosen for a job, and the reason.
 
-    `version` is a minor version, or a full one if the project pins that. `place` names what has decided, and is empty
-    for the default. A choice that `is_required` is the only one that the project allows. Otherwise it has `allowed`
-    several minor versions. If it `is_for_pins`, the packages in `place` have decided.
+    `version` is a minor version, or a full one if the project pins that. `place` names the file or option that
+    determined it, and is empty for the default. `is_required` means that the project allows only this version;
+    otherwise `allowed` lists the minor versions that it allows. `is_for_pins` means that the packages pinned in `place`
+    determined it.
     """
 
     version: str
@@ -65,7 +67,7 @@ class PythonChoice(NamedTuple):
 
     @property
     def assumed_version(self) -> str:
-        """The full version for markers, until conda has chosen a patch release."""
+        """The full version that is used to evaluate markers until conda has chosen a patch release."""
         if self.is_root:
             return root_python()
         return self.version if self.version != self.minor else f"{self.minor}.{PATCHES_MAX - 1}"
@@ -90,12 +92,11 @@ def choose_python(
     follows_pins: bool = False,
     limits: Sequence[PythonRequest] = (),
 ) -> PythonChoice:
-    """Choose the version of Python for a native job.
+    """Choose the version of Python for a native job. Raises UnmetPin, or a WorldError if an index fails.
 
-    `syntax` has what the sources need. `hints` are versions that the user has worked with, the most telling first.
-    Without a hint, a choice that `follows_pins` also avoids a Python for which the pinned packages were not made,
-    although they can be installed on it. `limits` are those of Quorate's own code, which the user cannot change.
-    Raises UnmetPin, or a WorldError if an index fails.
+    `syntax` has the versions that the source code needs, and `limits` those that Quorate's own code needs. `hints` are
+    versions that the user has worked with, the most reliable first. If there is no hint, `follows_pins` also avoids a
+    Python for which the pinned packages were not made, even though they can be installed on it.
     """
     warnings: list[str] = []
     supported = _allowed_by_all(limits)
@@ -109,7 +110,7 @@ def choose_python(
     if deciding and len(allowed) == 1:
         return PythonChoice(allowed[0], deciding.place, True, tuple(warnings))
     hint = next((one for one in hints if not requests or one.plain in allowed or one.place == AS_OF), None)
-    # A hint is a record and no pin, so it may give way. But Python 2 divides integers differently.
+    # A hint is not a pin, so the nearest version may replace it, except for Python 2, whose integer division differs.
     hint = hint and _require_supported(hint, declarations.nearest or hint.plain.startswith("3."), warnings)
     is_strict = follows_pins and hint is None
     dated = _find_python_of_list(declarations, catalog) if is_strict else None
@@ -126,9 +127,10 @@ def choose_python(
 
 
 def _find_python_of_list(declarations: Declarations, catalog: Catalog) -> PythonRequest | None:
-    """Return the last Python that an old list of pins can be expected to run on, if it is older than the root.
+    """Return the newest Python that an old list of pins should run on, if that is older than the default.
 
-    Pure wheels do not say so, but their dates do. An unpinned package would leave the age of the list open."""
+    Pure wheels state no upper limit, so it is estimated from their dates. That requires all packages to be pinned.
+    """
     declared = declarations.for_python(root_python(), is_checked=False)
     files = PinnedFiles(declared, catalog)
     names = limited_names(declared)
@@ -170,7 +172,7 @@ def _best_for_pins(
             break
     best = min(scores, key=scores.__getitem__)
     published = max((files.published(name) for name in names), default="")
-    if scores[best][0] and published and not has_hint:  # none fits, and the Python of the pins' time comes nearest
+    if scores[best][0] and published and not has_hint:  # none fits, so use the Python of the pins' time
         aim = PYTHON_VERSIONS.index(_python_of_day(published[:10]))
         best = min(scores, key=lambda minor: (scores[minor][0], abs(PYTHON_VERSIONS.index(minor) - aim)))
     return best, place if best != candidates[0] else ""

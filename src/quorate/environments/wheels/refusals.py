@@ -1,4 +1,4 @@
-"""Reads uv's explanation of why it finds no solution."""
+"""Parses the error message that uv prints when it finds no solution."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _DEPENDS = re.compile(rf"([\w-]+)\S* depends? on ([\w-]+)(?:\[\S*?\])?(?:\{{[^}}
 class Refusal:
     """uv's explanation of a failed resolution, parsed into lists of package names.
 
-    A conflict also names old versions without wheels that uv has tried.
+    After a version conflict, `without_wheel` may also name packages whose old versions uv tried as a fallback.
     """
 
     def __init__(self, text: str) -> None:
@@ -34,13 +34,13 @@ class Refusal:
         self.too_new = _names(_TOO_NEW, text)
         self.words = set(re.findall(r"[\w-]+", text))
         self.needs: list[tuple[str, str, str]] = _DEPENDS.findall(text)
-        """Each has a package, another one that it needs, and the bounds."""
+        """Tuples of (package, dependency, version bounds on the dependency)."""
 
     def bounds_on(self, name: str) -> str:
         return next((bounds for _, other, bounds in self.needs if other == name), "")
 
     def error(self, declared: DeclaredPackages) -> MissingPackage:
-        """Return the error for the user: an UnmetPin if the user's own bounds or the project's list are at fault."""
+        """Return the error for the user: an UnmetPin if the user's own bounds or the project's list are the cause."""
         clashes = [need for need in self.needs if declared.limits(need[1]) and need[1] not in self.without_wheel]
         blamed = [*(need[1] for need in clashes[-1:]), *self.without_wheel, *self.absent]
         name = blamed[0] if blamed else ""

@@ -1,7 +1,8 @@
 """Makes a wheel of a package that has only a source archive and needs no compiler.
 
-The metadata in most archives tells which files to install. For the others, and for those whose setup.py computes its
-needs, that script runs in a jail."""
+The metadata in most archives lists the files to install. For the other archives, and for those whose setup.py computes
+its dependencies, setup.py runs in a jail.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +34,7 @@ from quorate.files.user_notes import ProgressNote
 from quorate.model.runs.workspace import FILES_MAX, path_fault
 
 SETUPTOOLS = "70.3.0"
-"""It builds wheels without further packages, and still has the commands that old scripts extend."""
+"""This version builds wheels without other packages, and still has the commands that old setup scripts extend."""
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 ARCHIVE_FAULTS = (
     ValueError,
@@ -55,8 +56,7 @@ _NEEDS = ("install_requires", "extras_require")
 class SourceBuild(NamedTuple):
     """A release to build from source, and the minor version of the job's Python.
 
-    If it `is_fallback`, the package has compiled parts, and its own setup.py must do without them when it finds no
-    compiler.
+    `is_fallback` means that the package has compiled parts, which its setup.py must skip when it finds no compiler.
     """
 
     name: str
@@ -74,13 +74,13 @@ class SourceBuild(NamedTuple):
 
 
 def made_wheel_path(build: SourceBuild, sha256: str) -> Path:
-    """Return where the wheel for the archive with this hash is kept."""
+    """Return the cache path of the wheel for the archive with this hash."""
     folder = f"source-{sha256}-{build.python}{'-fallback' if build.is_fallback else ''}"
     return cache_folder() / "locks" / folder / f"{build.stem}-py3-none-any.whl"
 
 
 def has_unconfirmed_needs(wheel: Path) -> bool:
-    """Return whether a made wheel's dependencies come from its archive, although only a build could confirm them."""
+    """Return whether a wheel's dependencies were taken from archive metadata that a real build might contradict."""
     return wheel.with_name(_UNCONFIRMED).exists()
 
 
@@ -96,7 +96,7 @@ def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callab
         files, is_confirmed = _choose_files(members, build, partial(_built_files, members, build, catalog, note))
         if files is None or any(inner.endswith(".so") for inner in files):
             return None
-        # Without the tool that reads it from git, a build may not know its version.
+        # A build that reads its version from git may get it wrong here, so overwrite it.
         version = f"Version: {build.version}".encode()
         files[metadata] = re.sub(rb"(?m)^Version: [^\r\n]*", version, files[metadata], count=1)
     except ARCHIVE_FAULTS:
@@ -113,7 +113,7 @@ def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callab
 def _choose_files(
     members: dict[str, bytes], build: SourceBuild, run_build: Callable[[], dict[str, bytes] | None]
 ) -> tuple[dict[str, bytes] | None, bool]:
-    """Return what to install, and whether its needs are those that a build gives."""
+    """Return the files to install, and whether their dependencies are known to be those that a build would give."""
     info = build.info
     is_reliable = has_reliable_needs(members)
     if listed := _listed_files(members, info):
@@ -123,7 +123,7 @@ def _choose_files(
     if build.name in ONLY_FASTER:
         if built := run_build():
             return built, True
-        # Its build does nothing but try to compile.
+        # The setup script of such a package only tries to compile, so take the Python files without it.
         plain = {inner: members[inner] for inner in members if not _FOR_BUILD.fullmatch(inner)}
         return _listed_files(plain, info), is_reliable
     if build.is_fallback:
@@ -136,7 +136,7 @@ def _choose_files(
 
 
 def write_wheel(path: Path, files: Mapping[str, bytes], info: str) -> None:
-    """Write a pure wheel whose bytes depend only on the files. `info` is the name of its folder of metadata."""
+    """Write a pure wheel whose bytes depend only on the files. `info` is the name of its metadata directory."""
     files = {**files, f"{info}/WHEEL": _WHEEL, f"{info}/RECORD": b""}
     files[f"{info}/RECORD"] = "".join(f'"{inner}",,\n' for inner in sorted(files)).encode()
     path.parent.mkdir(parents=True, exist_ok=True)
@@ -145,7 +145,7 @@ def write_wheel(path: Path, files: Mapping[str, bytes], info: str) -> None:
 
 
 def needs_of(wheel: Path) -> tuple[str, ...]:
-    """Return what a wheel requires. Raises MissingPackage."""
+    """Return a wheel's requirements. Raises MissingPackage."""
     try:
         with zipfile.ZipFile(wheel) as archive:
             (name,) = (name for name in archive.namelist() if re.fullmatch(r"[^/]+\.dist-info/METADATA", name))
@@ -157,15 +157,15 @@ def needs_of(wheel: Path) -> tuple[str, ...]:
 
 
 def list_needs(metadata: bytes) -> tuple[str, ...]:
-    """Return the requirements in a file METADATA. Old ones have versions such as `2011k`, which no tool reads today.
-    Such a version loses its letters, and a bound that still cannot be read is dropped."""
+    """Return the requirements in a METADATA file. Old files have versions such as `2011k`, which are invalid today. The
+    letters of such a version are removed, and a bound that is still invalid is dropped."""
     headers = metadata.decode(errors="replace").replace("\r", "").partition("\n\n")[0]
     return tuple(filter(None, map(_repair, re.findall(r"(?mi)^Requires-Dist: *(.+)", headers))))
 
 
 def read_archive(source: Path | IO[bytes]) -> dict[str, bytes]:
-    """Return the regular files of a zip or tar archive. Raises ValueError if it is too large, and the errors of both
-    formats."""
+    """Return the regular files of a zip or tar archive. Raises one of `ARCHIVE_FAULTS` if it is too large or
+    damaged."""
     files: dict[str, bytes] = {}
     room_bytes = UNPACKED_BYTES_MAX
     for count, (name, size_bytes, read) in enumerate(_members_of(source)):
@@ -200,14 +200,14 @@ def _members_of(source: Path | IO[bytes]) -> Iterator[tuple[str, int, Callable[[
 
 
 def read_members(archive: Path) -> dict[str, bytes]:
-    """Return the files of a source archive without their top folder. Raises as `read_archive`."""
+    """Return the files of a source archive without their top directory. Raises the errors of `read_archive`."""
     return {path.partition("/")[2]: content for path, content in read_archive(archive).items() if "/" in path}
 
 
 def _listed_files(members: dict[str, bytes], info: str) -> dict[str, bytes] | None:
-    """Return the files to install according to the archive's metadata, or None if only a build can tell.
+    """Return the files to install according to the archive's metadata, or None if the archive needs a build.
 
-    The metadata does not tell where scripts and data files belong.
+    An archive with scripts or data files needs one, because the metadata does not state where they belong.
     """
     if re.search(rb"data_files|\bscripts\s*=", members.get("setup.py", b"") + members.get("setup.cfg", b"")):
         return None
@@ -262,12 +262,11 @@ def _repair(line: str) -> str:
 
 
 def has_reliable_needs(members: Mapping[str, bytes]) -> bool:
-    """Return whether any build would give the dependencies that the archive's metadata states.
+    """Return whether every build would give the dependencies that the archive's metadata states, without running it.
 
-    `members` are the files of the archive, without its top folder. None of them runs.
-
-    The metadata records what setup.py said on its author's machine. A script that computes its needs, for example
-    from the version of Python or from what is installed, may say something else in an empty environment.
+    `members` are the archive's files, without its top directory. The metadata records the result of setup.py on its
+    author's machine. A script that computes its dependencies, for example from the version of Python or from what is
+    installed, may give another result in an empty environment.
     """
     headers = members.get("PKG-INFO", b"").replace(b"\r", b"").partition(b"\n\n")[0]
     version = re.search(rb"(?mi)^Metadata-Version: *(\d{1,3})\.(\d{1,3})", headers)

@@ -1,4 +1,4 @@
-"""Says what was locked for Python, and from which files."""
+"""Formats the line that shows which Python and packages were locked, and from which files."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ NAMES_WITH_ORIGIN_MAX = 3
 def describe_python(
     python: str, versions: Mapping[str, str], named: Sequence[str], places: Sequence[str], as_of: datetime | None
 ) -> str:
-    """Return a line such as "3.8 with pandas 1.0.3 and 41 more, from Pipfile.lock". `places` have decided on the
-    versions. Without any, nobody has asked for a certain one, so they are shortened."""
+    """Return a line such as "3.8 with pandas 1.0.3 and 41 more, from Pipfile.lock". `places` are the files that
+    determined the versions. If there are none and no `as_of`, the versions are shortened to major.minor."""
     is_chosen = bool(places or as_of)
     shown = named[: NAMES_WITH_ORIGIN_MAX if is_chosen else NAMES_MAX]
     parts = [

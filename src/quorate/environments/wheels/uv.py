@@ -1,5 +1,5 @@
-"""Lets uv resolve for the platform of native jobs. Its answers are kept, so the same script gets the same wheels
-tomorrow, without uv and without a network."""
+"""Runs uv to resolve packages for the platform of native jobs. Its results are cached, so the same script gets the same
+wheels next time, without uv and without a network."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ _NEWER_FIELDS = ("python", "fixed", "offered", "repaired", "as_of", "own_dates")
 
 
 class Described(msgspec.Struct, frozen=True):
-    """What uv is told about one version of a package, in place of what an index says."""
+    """Metadata for one version of a package, which is given to uv in place of the index's metadata."""
 
     name: str
     version: str
@@ -61,12 +61,12 @@ class Described(msgspec.Struct, frozen=True):
 class UvQuestion(msgspec.Struct, frozen=True):
     """The input of one resolution by uv.
 
-    `preferred` versions give way if they have no wheel. Each of the `options` has the form --NAME=VALUE. `python` is a
-    full version; without it, the root's counts.
+    `preferred` versions are used if they have a wheel. Each of the `options` has the form --NAME=VALUE. `python` is a
+    full version, or empty for the native runtime's default Python.
 
-    A `fixed` package has no other version. An `offered` version competes with those of the index. For both, the answer
-    has a stand-in for a wheel. A `repaired` version keeps its wheels. Files that are younger than `as_of` do not count,
-    unless their package has one of the `own_dates`; an empty date lifts the limit.
+    A `fixed` package has only the given version. An `offered` version competes with the index's versions. For both, the
+    result has a placeholder instead of a wheel. A `repaired` version keeps its wheels, but gets other metadata. Files
+    newer than `as_of` are ignored. `own_dates` overrides that date by package, and an empty date lifts the limit.
     """
 
     requirements: list[str]
@@ -88,8 +88,8 @@ class UvQuestion(msgspec.Struct, frozen=True):
 class FoundWheel(msgspec.Struct, frozen=True):
     """A chosen wheel, and where to find it.
 
-    `path` is its file on this machine, if providers will not find it on their indexes. `address` is where an index has
-    it, and `uploaded` the time since when, in ISO 8601.
+    `path` is its file on this machine, if providers will not find it on their indexes. `address` is its URL on an
+    index, and `uploaded` its upload time in ISO 8601.
     """
 
     wheel: Wheel
@@ -104,16 +104,16 @@ class FoundWheel(msgspec.Struct, frozen=True):
 
 
 class UvAnswer(msgspec.Struct, frozen=True):
-    """The result of a resolution: the fitting wheels of each package, the best first, or else uv's `refusal`."""
+    """The result of a resolution: each package's usable wheels, the best first, or else uv's error in `refusal`."""
 
     packages: dict[str, list[FoundWheel]] = {}
     refusal: str = ""
 
 
 class Uv:
-    """Runs uv's resolver, and caches its answers.
+    """Runs uv's resolver, and caches its results.
 
-    `folder` is where uv looks for the user's settings. Without `remembers`, earlier answers do not count.
+    `folder` is where uv looks for the user's settings. If `remembers` is false, cached results are ignored.
     """
 
     def __init__(self, folder: Path | None, *, remembers: bool = True) -> None:
@@ -125,7 +125,7 @@ class Uv:
         self.has_remembered = False
 
     def answer(self, question: UvQuestion) -> UvAnswer:
-        """Return the cached answer to the question, or ask uv. Raises WorldError or MissingPackage."""
+        """Return the cached result for this input, or run uv. Raises WorldError or MissingPackage."""
         if not question.requirements:
             return UvAnswer()
         path = self._kept / f"{self._key(question)}.json"
@@ -151,15 +151,16 @@ class Uv:
         return self.new[path]
 
     def keep(self) -> None:
-        """Store the new answers in the cache.
+        """Store the new results in the cache.
 
-        Call this only after locking has succeeded, because a refusal is worth keeping only if it led to a lock.
+        Call this only after locking has succeeded, because a failed resolution is worth caching only as a step to a
+        lock.
         """
         for path, answer in self.new.items():
             store_json(path, answer)
 
     def compares_indexes(self, options: list[str]) -> bool:
-        """Return whether uv asks further indexes for a package that the first one has."""
+        """Return whether uv also searches the other indexes for a package that the first one has."""
         settings = read_project_settings(self._folder)
         stated = (settings | settings.get("pip", {})).get("index-strategy")
         return "unsafe" in (os.environ | uv_settings(options)[0]).get("UV_INDEX_STRATEGY", str(stated))
@@ -172,20 +173,21 @@ class Uv:
         return self.compares_indexes([] if any(one.startswith("--extra-index-url") for one in options) else options)
 
     def follows_pip(self, index: str, options: list[str]) -> bool:
-        """Return whether this is one of several indexes that are declared only in the way of pip."""
+        """Return whether this is one of several indexes, and is declared only with pip's options, not in uv's
+        settings."""
         variables = uv_settings([*self._pip_options, *options])[0]
         of_pip = f"{variables.get('UV_EXTRA_INDEX_URL', '')} {variables.get('UV_INDEX_URL', '')}".split()
         is_named = "UV_EXTRA_INDEX_URL" in variables and any(is_same_index(index, one) for one in of_pip)
         return is_named and not self.downloads(options).has_uv_table(index)
 
     def treats_as_absent(self, index: str, name: str, options: list[str]) -> bool:
-        """Return whether uv takes this index's refusal of a name for "not found", as it does for PyTorch's index."""
+        """Return whether uv treats this index's denial of access as "not found", as it does for PyTorch's index."""
         with suppress(WorldError):
             return bool(_ABSENT.search(self.require_access(index, [name], options).refusal))
         return False
 
     def require_access(self, index: str, names: list[str], options: list[str]) -> UvAnswer:
-        """Ask only this index for these packages. Raise WorldError if uv cannot do that."""
+        """Resolve these packages from this index alone. Raise WorldError if uv cannot access it."""
         options = [*options, "--index-strategy=first-index"]
         question = UvQuestion(names, [], [], {}, options, own_indexes=dict.fromkeys(names, index), follows_needs=False)
         return Uv(self._folder, remembers=False).answer(question)
@@ -195,8 +197,7 @@ class Uv:
         return Downloads(variables, [*indexes, *self._pip_options], self._folder)
 
     def list_sources(self, options: list[str]) -> list[tuple[str, str]]:
-        """Return the indexes and the pages of links that uv would ask with these options of a project, as pairs such as
-        ("--index-url", ADDRESS)."""
+        """Return the indexes and --find-links locations that uv would use, as pairs such as ("--index-url", URL)."""
         variables, lines = uv_settings([*self._pip_options, *options])
         command = [find_uv_bin(), *_COMPILE, "-", "--offline", "--emit-index-url", "--emit-find-links", "--no-header"]
         command.remove("--quiet")
@@ -214,7 +215,7 @@ class Uv:
         return [pair for pair in found if pair[0] == "--find-links" or "--no-index" not in lines]
 
     def settings_of(self, options: list[str]) -> tuple[list[str], list[int]]:
-        """Return what decides on the indexes beside the options of a project, for the key of a stored answer."""
+        """Return the index settings and the modification times of their files, for use in a cache key."""
         settings = [f"{name}={value}" for name, value in sorted(os.environ.items()) if _CHOOSES.match(name)]
         settings += [option for option in self._pip_options if re.match(r"[\w-]*(index|links)", option)]
         places = [option.partition("=")[2] for option in (*settings, *options)]
@@ -225,7 +226,8 @@ class Uv:
     def _key(self, question: UvQuestion) -> str:
         """Return the cache key of a question.
 
-        A question that release 0.3.0 could ask keeps the key it had there, so that an unfinished map finds its jobs.
+        Keys from release 0.3.0 stay the same, so that an unfinished `map` gets the same wheels and finds its jobs
+        again.
         """
         fields = {
             name: msgspec.Raw(msgspec.json.encode(value, order="deterministic"))
@@ -243,7 +245,7 @@ class Uv:
             _write_stand_ins(question.offered, scratch / "offered")
             lines.append(f"--find-links {(scratch / 'offered').as_uri()}")
         (scratch / "requirements").write_text(join_requirements([*lines, *question.requirements]))
-        # uv prefers the versions that its output file has already.
+        # uv prefers the versions that are already in its output file.
         pins = ", ".join(f'{{name = "{name}", version = "{version}"}}' for name, version in question.preferred.items())
         (scratch / "pylock.toml").write_text(f'lock-version = "1.0"\ncreated-by = "quorate"\npackages = [{pins}]')
         settings = _add_repairs(read_project_settings(self._folder), question.repaired)
@@ -262,7 +264,7 @@ class Uv:
             said = resolve()
 
         def is_unbound(said: str) -> bool:
-            """Return False if a package with only one index is missing, for which the status remains the cause."""
+            """Return whether no missing package is bound to one index. For such a package, the HTTP error is final."""
             return question.own_indexes.keys().isdisjoint(_ABSENT.findall(said))
 
         is_refused = re.search(r"\b[45]\d\d\s+[A-Z]", said) and is_unbound(said)
@@ -280,7 +282,7 @@ class Uv:
     def _pass_ignored_statuses(self, options: list[str], variables: dict[str, str], settings: dict[str, Any]) -> bool:
         """Move the extra indexes from `variables` to `settings`, the only place where uv accepts `ignore-error-codes`.
 
-        Return whether any has such codes. Those of pip get 403, and `check_skipped_by_uv` checks the result.
+        Return whether any has such codes. pip's indexes get code 403, and `check_skipped_by_uv` checks the result.
         """
         words = f"{variables.pop('UV_INDEX', '')} {variables.pop('UV_EXTRA_INDEX_URL', '')}"
         tables = []
@@ -309,7 +311,7 @@ class Uv:
         is_local = (
             "archive" in package or "+" in package["version"] or any(str(address.hostname) in one for one in indexes)
         )
-        if is_local or not _is_described(best):  # an index of plain HTML states no sizes
+        if is_local or not _is_described(best):  # a plain HTML index states no sizes
             downloads = self.downloads(question.options, [*question.own_indexes.values(), *question.requirements])
             path = downloads.fetch_file(best["url"], file_name_in(best), best.get("hashes", {}).get("sha256", ""))
             found = local_wheel(path)
@@ -319,7 +321,7 @@ class Uv:
 
 @cache
 def root_python() -> str:
-    """Return the full version of the root's Python."""
+    """Return the full version of the Python in the native runtime's root file system."""
     return next(package.version for package in root_packages() if package.package == "python")
 
 
@@ -328,9 +330,9 @@ def minor_of(python: str) -> str:
 
 
 def _choose_cache(scratch: Path) -> Path:
-    """Return a cache folder for uv: Quorate's own, or one in `scratch` if that is not writable.
+    """Return a cache directory for uv: Quorate's own, or one in `scratch` if that is not writable.
 
-    The user's own cache of uv cannot serve, because `run_uv` makes builds impossible in the one that it gets.
+    The user's own uv cache cannot be used, because `run_uv` blocks builds in the cache that it is given.
     """
     cache = cache_folder() / "uv"
     with suppress(OSError):
@@ -339,7 +341,7 @@ def _choose_cache(scratch: Path) -> Path:
 
 
 def _add_repairs(settings: dict[str, Any], repaired: list[Described]) -> dict[str, Any]:
-    """Return the settings with the repaired metadata added. uv accepts such metadata only in a file of settings."""
+    """Return the settings with the repaired metadata added. uv accepts such metadata only in a settings file."""
     repairs = [{"name": one.name, "version": one.version, "requires-dist": list(one.needs)} for one in repaired]
     stated = settings.get("dependency-metadata")
     return settings | {"dependency-metadata": [*(stated if isinstance(stated, list) else ()), *repairs]}
