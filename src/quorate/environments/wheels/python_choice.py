@@ -204,8 +204,8 @@ def _require_supported(
             what = f"the project asks for Python {request.versions}, in which a job can run only plain scripts"
             fix = fix if request.place == COMMAND else Fix(PYTHON_2_FIX, ", or ", fix)
         raise UnmetPin(what, field=request.place, limit=limit, fix=fix)
-    said = f"the job runs on Python {closest}, not on {request.versions} as {request.place} specifies"
-    warnings.append(VersionNote(said))
+    message = f"the job runs on Python {closest}, not on {request.versions} as {request.place} specifies"
+    warnings.append(VersionNote(message))
     return PythonRequest(closest, request.place)
 
 

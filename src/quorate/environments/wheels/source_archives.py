@@ -150,9 +150,9 @@ def needs_of(wheel: Path) -> tuple[str, ...]:
         with zipfile.ZipFile(wheel) as archive:
             (name,) = (name for name in archive.namelist() if re.fullmatch(r"[^/]+\.dist-info/METADATA", name))
             return list_needs(archive.open(name).read(2**20))
-    except ARCHIVE_FAULTS as fault:
+    except ARCHIVE_FAULTS as error:
         raise MissingPackage(
-            f"the package file {wheel.name} is damaged: {fault}", field="dependencies", fix=f"remove {wheel}"
+            f"the package file {wheel.name} is damaged: {error}", field="dependencies", fix=f"remove {wheel}"
         ) from None
 
 
@@ -250,10 +250,10 @@ def _zip(files: Mapping[str, bytes]) -> bytes:
 
 
 def _repair(line: str) -> str:
-    wish, mark, marker = line.partition(";")
-    without_letters = re.sub(r"([<>=~]=?\s*\d[\d.]*?)\.?[a-z*][\w.-]*", r"\1", wish)
-    bare = re.match(r"[\w.-]*(\s*\[[^\]]*\])?", wish.strip())
-    for form in (wish, without_letters, bare[0] if bare else ""):
+    requirement, mark, marker = line.partition(";")
+    without_letters = re.sub(r"([<>=~]=?\s*\d[\d.]*?)\.?[a-z*][\w.-]*", r"\1", requirement)
+    bare = re.match(r"[\w.-]*(\s*\[[^\]]*\])?", requirement.strip())
+    for form in (requirement, without_letters, bare[0] if bare else ""):
         try:
             return str(Requirement(form + mark + marker))
         except InvalidRequirement:

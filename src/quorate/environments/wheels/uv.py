@@ -142,9 +142,9 @@ class Uv:
             raise WorldError(
                 "the request to the package index timed out", field="dependencies", fix=INDEX_FIX
             ) from None
-        except OSError as fault:
+        except OSError as error:
             raise WorldError(
-                f"the job's packages could not be locked: {fault}",
+                f"the job's packages could not be locked: {error}",
                 field="dependencies",
                 fix="correct that, and try again",
             ) from None
@@ -257,25 +257,27 @@ class Uv:
             return (done.stderr.decode(errors="replace") or "uv has failed") if done.returncode else ""
 
         downloads = self.downloads(question.options, question.own_indexes.values())
-        said = resolve()
-        if busy := find_busy_address(said):
+        stderr = resolve()
+        if busy := find_busy_address(stderr):
             # uv ignores Retry-After, so it runs once more when the server is ready.
             downloads.wait_for(busy)
-            said = resolve()
+            stderr = resolve()
 
-        def is_unbound(said: str) -> bool:
+        def is_unbound(stderr: str) -> bool:
             """Return whether no missing package is bound to one index. For such a package, the HTTP error is final."""
-            return question.own_indexes.keys().isdisjoint(_ABSENT.findall(said))
+            return question.own_indexes.keys().isdisjoint(_ABSENT.findall(stderr))
 
-        is_refused = re.search(r"\b[45]\d\d\s+[A-Z]", said) and is_unbound(said)
+        is_refused = re.search(r"\b[45]\d\d\s+[A-Z]", stderr) and is_unbound(stderr)
         if is_refused and self._pass_ignored_statuses(question.options, variables, settings):
-            said = second if is_unbound(second := resolve()) else said
-        if (refuser := re.search(r"\((http\S+)\)\s+returned\s+a\s+403", said)) and is_unbound(said):
+            stderr = second if is_unbound(second := resolve()) else stderr
+        if (refuser := re.search(r"\((http\S+)\)\s+returned\s+a\s+403", stderr)) and is_unbound(stderr):
             extras = (address for kind, address in self.list_sources(question.options) if kind == "--extra-index-url")
             if any(is_same_index(refuser[1], address) for address in extras):
-                raise downloads.describe_forbidden(without_login(refuser[1]), _ABSENT.findall(said)[:1], is_of_uv=True)
-        if said:
-            return UvAnswer(refusal=_refusal(said, downloads))
+                raise downloads.describe_forbidden(
+                    without_login(refuser[1]), _ABSENT.findall(stderr)[:1], is_of_uv=True
+                )
+        if stderr:
+            return UvAnswer(refusal=_refusal(stderr, downloads))
         packages = tomllib.loads((scratch / "pylock.toml").read_text("utf-8")).get("packages", ())
         return UvAnswer({package["name"]: self._wheels_of(package, question, scratch) for package in packages})
 
@@ -401,28 +403,28 @@ def _project_of(question: UvQuestion) -> str:
     return "\n".join(lines)
 
 
-def _refusal(said: str, downloads: Downloads) -> str:
+def _refusal(stderr: str, downloads: Downloads) -> str:
     """Return uv's explanation of why there is no solution. Raise an error for any other failure of uv."""
-    said = hide_logins(" ".join(said[max(0, said.find("error: ")) :].split()))
-    causes = said.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
-    if BUILDS_FOLDER in said:
+    stderr = hide_logins(" ".join(stderr[max(0, stderr.find("error: ")) :].split()))
+    causes = stderr.removeprefix("error: ").partition(" hint: ")[0].split(" cause: ")
+    if BUILDS_FOLDER in stderr:
         what = "your settings of uv ask it to build a package, which would run that package's code on this machine"
         raise MissingPackage(what, field="dependencies", fix="remove `no-binary` from your own uv.toml")
-    if status := re.search(r"\b(40[13])(?= [UF])|(?<=error \()[45]\d\d(?= )", said):
-        address = re.search(r"https?://[^\s)`]+", said)
+    if status := re.search(r"\b(40[13])(?= [UF])|(?<=error \()[45]\d\d(?= )", stderr):
+        address = re.search(r"https?://[^\s)`]+", stderr)
         if address and status[0] == "404":
             what = f"the server responds with status 404 for {file_name_in({'url': address[0]})[:120]}"
             raise WorldError(what, field="dependencies", fix="correct its URL, or choose another version or index")
         raise downloads.describe_status(without_login(address[0]) if address else "", int(status[0]))
-    if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", said):
+    if re.search(r"Failed to fetch|Request failed|error sending request|network was disabled", stderr):
         what = f"the package index does not respond, or rejects this machine: {causes[-1][:120]}"
-        raise WorldError(what, field="dependencies", fix=CERTIFICATE_FIX if "peer certificate" in said else INDEX_FIX)
+        raise WorldError(what, field="dependencies", fix=CERTIFICATE_FIX if "peer certificate" in stderr else INDEX_FIX)
     if not causes[0].startswith("No solution found"):
         what = ": ".join(dict.fromkeys((causes[0][:200], causes[-1][:200])))
         raise MissingPackage(
             f"uv cannot lock the job's packages: {what}", field="dependencies", fix="correct that, and try again"
         )
-    return said.partition(" cause: ")[2] or said
+    return stderr.partition(" cause: ")[2] or stderr
 
 
 def file_name_in(file: dict[str, Any]) -> str:
