@@ -2,7 +2,7 @@
 
 A child gets one end of a socket pair as its standard input, and replies on it (see `parent_channel`). It inherits no
 other file descriptor or environment variable unless the caller passes them. The child jails itself, and from then on
-dies when the thread that started it ends (see `jail`).
+dies when the thread that started it ends (see `worker_jail`).
 """
 
 from __future__ import annotations

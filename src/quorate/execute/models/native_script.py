@@ -1,4 +1,4 @@
-"""The script of a native job that runs an ONNX model. The client sends this file, so it must not import Quorate.
+"""The script of a native job that runs an ONNX model. The client sends this file, so it imports nothing of Quorate.
 
     native_script.py MODEL
 
@@ -50,23 +50,23 @@ def _session(path: str) -> Any:
     return onnxruntime.InferenceSession(path, options, providers=["CPUExecutionProvider"], enable_fallback=False)
 
 
-def _reason(error: Exception) -> str:
-    """Return the error's message on one line, without onnxruntime's source locations."""
+def _reason(fault: Exception) -> str:
+    """One line, without the places in onnxruntime's source."""
     noise = r"\[ONNXRuntimeError\] : \d+ : \w+ : |.*Status Message: |/\S+\.(?:cc|h):\d+ (?:[^(]*\(.*?\)(?: const)? )?"
-    return " ".join(re.sub(noise, "", str(error)).split())[:300]
+    return " ".join(re.sub(noise, "", str(fault)).split())[:300]
 
 
 def main(path: str) -> None:
     try:
         session = _session(path)
-    except Exception as error:  # onnxruntime's errors share no base class
-        sys.exit(f"quorate: the program cannot be loaded: {_reason(error)}; fix: --proof spot")
+    except Exception as fault:  # its errors have no common class
+        sys.exit(f"quorate: the program cannot be loaded: {_reason(fault)}; fix: --proof spot")
     names = [output.name for output in session.get_outputs()]
     try:
         outputs = session.run(names, read_arrays(sys.stdin.buffer))
-    except Exception as error:
+    except Exception as fault:
         sys.exit(
-            f"quorate: the program cannot use its input: {_reason(error)}; fix: give the shapes and values it takes"
+            f"quorate: the program cannot use its input: {_reason(fault)}; fix: give the shapes and values it takes"
         )
     write_arrays(sys.stdout.buffer, dict(zip(names, outputs, strict=True)))
 
