@@ -1,7 +1,7 @@
 """The command `quorate-verify`, which checks a bundle or the receipt of a job as `quorate verify` does.
 
-`scripts/reader_wheel.py` makes a distribution of its own from this module and its imports. That distribution has no
-node and needs no Linux, so this command reads no QUORATE_HOME, and refuses every file that needs more than it has.
+`scripts/reader_wheel.py` builds a separate distribution from this module and its imports. That distribution has no node
+and needs no Linux, so this command reads no QUORATE_HOME, and refuses files that need the full Quorate.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _EPILOGUE = f"""exit codes:
 
 
 class Answer(NamedTuple):
-    """What the command prints: `fields` with --json, or else `lines` on stdout and `notes` on stderr."""
+    """The command's result. It prints `fields` with --json, and otherwise `lines` on stdout and `notes` on stderr."""
 
     exit_code: int
     fields: dict[str, Any]
@@ -85,7 +85,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _build_parser() -> argparse.ArgumentParser:
-    """Return the parser of the command line."""
     parser = argparse.ArgumentParser(
         prog=NAME,
         description="Check a Quorate bundle or the receipt of a job offline. Nothing in the file is run.",
@@ -138,10 +137,7 @@ def _run_command(options: argparse.Namespace) -> Answer:
 
 
 def _check_bundle(found: FoundBundle, options: argparse.Namespace, network: Digest | None) -> Answer:
-    """Verify the bundle (a published result), and return the output and the exit code of the command.
-
-    `network` is the id of the network that the user trusts, if any.
-    """
+    """Verify a bundle, and return the command's result. `network` is the id of the trusted network, if any."""
     reviewed: list[Receipt] = []
 
     def review(receipt: Receipt, report: ReceiptCheck) -> ReceiptCheck:
@@ -163,10 +159,7 @@ def _check_bundle(found: FoundBundle, options: argparse.Namespace, network: Dige
 
 
 def _check_receipt(path: Path, network: Digest | None) -> Answer:
-    """Verify the receipt file of a job, and return the output and the exit code of the command.
-
-    `network` is the id of the network that the user trusts, if any.
-    """
+    """Verify a job's receipt, and return the command's result. `network` is the id of the trusted network, if any."""
     data = _read_job_receipt(path)
     report = check_plain_receipt(path, data, network)
     pinned_by = "--network-id" if network else ""
@@ -177,9 +170,9 @@ def _check_receipt(path: Path, network: Digest | None) -> Answer:
 
 
 def _add_history(answer: Answer, receipts: Sequence[Receipt]) -> Answer:
-    """Return the command's output `answer`, with a warning added if a receipt comes from a ledger with validators.
+    """Return the result, with a warning added if a receipt comes from a ledger with validators.
 
-    Only a node of that network can tell whether former validators forged the receipt.
+    Only a node of that network can check whether former validators forged the receipt.
     """
     if not any(names_validators(list_receipt_history_claims(receipt)) for receipt in receipts):
         return answer
@@ -211,10 +204,7 @@ def _read_job_receipt(path: Path) -> bytes:
 
 
 def _build_unsupported_error(what: str) -> OtherVersion:
-    """Return the error for a kind of file that only `quorate verify` can check.
-
-    `what` describes the file, as a phrase for the message.
-    """
+    """Return the error for a kind of file, described by `what`, that only `quorate verify` can check."""
     return OtherVersion(f"nothing was judged, because {NAME} cannot check {what}", fix="use quorate verify")
 
 
@@ -235,14 +225,14 @@ def _count_columns() -> int:
 def _print_answer(answer: Answer, *, as_json: bool) -> None:
     """Print the result as text or as JSON."""
     if isinstance(sys.stdout, io.TextIOWrapper):
-        # On Windows, redirected output has a legacy encoding, which lacks most letters of file names.
+        # On Windows, redirected output has a legacy encoding, which cannot represent many file names.
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")
     lines = [json.dumps(answer.fields, indent=2, ensure_ascii=False)] if as_json else map(printable, answer.lines)
     try:
         sys.stdout.writelines(f"{line}\n" for line in lines)
         sys.stdout.flush()
     except BrokenPipeError:
-        # The reader has gone, as after `| head`. The exit code must still be the verdict.
+        # The pipe was closed, as by `| head`. The exit code must still report the result of the check.
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     for note in answer.notes if not as_json or "error" in answer.fields else ():
         print(printable(note), file=sys.stderr)

@@ -19,15 +19,16 @@ from quorate.texts.strict_parsers import read_json, typed
 
 FORMAT: Final = "quorate bundle 1"
 REPORT_FORMAT: Final = "quorate bundle 2"
-"""It adds the author's report and log, withheld outputs, packages from source, RO-Crate and SSH signatures."""
+"""Format 2 adds the author's report and log, withheld outputs, packages from source, RO-Crate and SSH signatures."""
 SOURCES_FORMAT: Final = "quorate bundle 3"
-"""It adds carried sources, bioconda and the origin `address`. Other bundles keep a format that release 0.5.0 reads."""
+"""Format 3 adds bundled source archives, bioconda and the origin `address`. A bundle that needs none of these keeps an
+older format, which release 0.5.0 can read."""
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
 STDIN = "stdin"
 STDOUT = "stdout"
 WITHHELD_STDOUT = ".quorate-stdout"
-"""The path of the withheld output that stands for a withheld standard output. The file STDOUT is then empty."""
+"""The output path under which a withheld standard output is listed. The file STDOUT is then empty."""
 LOG = "log"
 CRATE = "ro-crate-metadata.json"
 INPUTS = "in/"
@@ -38,7 +39,8 @@ SIGNATURES = "signatures/"
 RECEIPTS = "receipts/"
 RELEASE_RECORD = "release-record.json"
 REQUEST_MARKS = ("mock/recipe.json", RELEASE_RECORD)
-"""A request, its answer and an owner's record have one of these files, and no recipe at their top."""
+"""A request to run code on private data, its response and the data owner's record are marked by one of these files.
+They have no top-level recipe."""
 GIT_ATTRIBUTES = ".gitattributes"
 GIT_ATTRIBUTES_TEXT = b"* -text\n"
 DOCUMENT_BYTES_MAX = 16 * MIB
@@ -111,7 +113,7 @@ class OutputFile(Document, frozen=True, omit_defaults=True):
 
 
 class CondaFile(Document, frozen=True, omit_defaults=True):
-    """A package that the run used. It is of conda-forge, unless it `is_bioconda`."""
+    """A conda package that the run used. It comes from bioconda if `is_bioconda`, and otherwise from conda-forge."""
 
     subdir: Literal["linux-64", "noarch"]
     file_name: FilePath
@@ -130,7 +132,7 @@ class WheelFile(Document, frozen=True):
 
 
 class BuildWheel(Document, frozen=True):
-    """A wheel of the index that only a build sees, such as that of setuptools."""
+    """A wheel from the index that is installed only for a build, such as setuptools."""
 
     file_name: FilePath
     sha256: Sha256
@@ -138,7 +140,7 @@ class BuildWheel(Document, frozen=True):
 
 
 class BuiltPackage(Document, frozen=True):
-    """A package that each machine builds from its `source`, to the bytes of `result`. See `PackageBuild`.
+    """A package that each machine builds from `source`, and that must then match `result`. See `PackageBuild`.
 
     If it is `carried`, the bundle contains the source. Its `origin` is then only the author's statement.
     """
@@ -156,7 +158,7 @@ class BuiltPackage(Document, frozen=True):
 
     @property
     def carried_path(self) -> str:
-        """The path of the source in a bundle. It has the name of the result, which no other build has."""
+        """The path of the source in a bundle. It is named after the built package, so it is unique."""
         if self.origin != "pypi":
             return f"{SOURCES}r-{self.package.lower()}.tar.gz"
         suffix = next((one for one in (".tar.bz2", ".zip") if self.reference.endswith(one)), ".tar.gz")
@@ -200,7 +202,7 @@ class NativeSettings(Document, frozen=True):
 
 
 class NativeRuntime(Document, frozen=True, tag_field="kind", tag="native", omit_defaults=True):
-    """The edition, the packages and the settings of a native run. Only the `builds` see the `tools`."""
+    """The edition, the packages and the settings of a native run. The `tools` are installed only for the `builds`."""
 
     edition: Annotated[str, msgspec.Meta(pattern=r"\Aenvironment [0-9a-f]{16}\Z")]
     conda: tuple[CondaFile, ...]
@@ -295,7 +297,7 @@ Checksum: TypeAlias = Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{8}\Z")]
 
 
 class VersionChange(Document, frozen=True):
-    """How the run's packages differ from those that its project asks for. `details` has what `text` only counts."""
+    """A difference between the run's packages and those that its project requires. `text` summarises `details`."""
 
     text: Remark
     details: Annotated[tuple[Remark, ...], msgspec.Meta(max_length=DETAILS_MAX)]
@@ -310,9 +312,9 @@ class Instructions(Document, frozen=True):
 
 
 class StepFiles(Document, frozen=True):
-    """The `inputs` and the `results` of earlier steps that a step read, and the outputs that it `wrote` last.
+    """The `inputs` and earlier steps' `results` that a step read, and the outputs that it was the last to write.
 
-    `after` has the numbers of the steps whose files it read, also if those files were changed or removed later.
+    `after` has the numbers of the steps whose files it read, even if those files were changed or removed later.
     """
 
     inputs: FilePaths
@@ -329,7 +331,7 @@ class Author(Document, frozen=True):
 
 
 class Citation(Document, frozen=True):
-    """What the project's `CITATION.cff` says. Anybody can write any name there, so all of it is a claim."""
+    """The content of the project's `CITATION.cff`. Anybody can write any name there, so none of it is verified."""
 
     title: CitationText
     authors: Annotated[tuple[Author, ...], msgspec.Meta(max_length=AUTHORS_MAX)]
@@ -339,17 +341,16 @@ class Citation(Document, frozen=True):
 
 
 class RunReport(Document, frozen=True):
-    """What the author's machine observed about the run. It is the author's statement, and no rerun compares it.
+    """Observations from the author's machine about the run. They are the author's statement, and no rerun checks them.
 
     Attributes:
         failed: The processes that failed.
-        placeholders: The inputs that stand only for a name or a size, because the run tested or listed them and did
-            not read them. Their content is empty or zeros.
+        placeholders: Inputs whose content is empty or zeros, because the run only checked their name or size.
         earlier_results: The inputs that are results of an earlier run, which this bundle does not repeat.
         unprobed: The inputs for which it was not tested whether the script writes them when they are missing.
         changed_versions: The packages that were replaced, left out, or taken in a later version.
         warnings: Why programs that the run compiled may give other bytes on another machine.
-        instructions: How the author's processor computes.
+        instructions: Checksums of processor-dependent instructions on the author's machine.
         steps: What each step read and wrote. It is empty if that was not recorded.
         citation: The title, the authors, the licences and the DOI.
     """
@@ -369,7 +370,7 @@ NO_REPORT = RunReport((), (), (), ())
 
 
 class RunOutcome(Document, frozen=True):
-    """What a run has produced.
+    """The exit status and the outputs of a run.
 
     From format 2 on, it has a `report`, and may have a `log` with the standard error. Neither is a result: progress
     bars and warnings may differ between equal runs. It may also have a `crate`, the RO-Crate metadata for archives.
@@ -403,7 +404,7 @@ class DisclosedDataSet(Document, frozen=True):
 
 
 class ReceiptFile(Document, frozen=True, omit_defaults=True):
-    """A receipt in CBOR. `salt` opens its commitment to the input, and `out_key` its tag of the output."""
+    """A receipt in CBOR. `salt` lets a reader check its commitment to the input, and `out_key` its output tag."""
 
     receipt: bytes
     salt: bytes
@@ -413,7 +414,7 @@ class ReceiptFile(Document, frozen=True, omit_defaults=True):
 
 
 class Opening(Document, frozen=True):
-    """The salt of each withheld file, by its path. It is no part of the bundle."""
+    """The salt of each withheld file, by path, for checking its digest. This document is kept outside the bundle."""
 
     format: Literal["quorate opening 1"]
     salts: dict[FilePath, Sha256]
@@ -435,7 +436,7 @@ def content_of(data: bytes) -> Content:
 def name_by_content(folder: str, data: bytes) -> str:
     """Return the path in a bundle for a signature or a receipt: `folder`, followed by a hash of its content `data`.
 
-    No digest lists these files, so it is their names that reveal a change.
+    No document lists the digests of these files, so a change is detected from their names.
     """
     return f"{folder}{sha256_of(data)[:16]}.json"
 
@@ -504,7 +505,7 @@ def decode_outcome(data: bytes, recipe: Recipe) -> RunOutcome:
 
 
 def _require_report(outcome: RunOutcome, recipe: Recipe) -> None:
-    """Raise BadBundle unless the outcome has a report, and each path in that is an input of the recipe."""
+    """Raise BadBundle unless the outcome has a report whose paths and steps match the recipe."""
     if not (report := outcome.report):
         raise BadBundle("a bundle of format 2 or 3 must have a report", field=OUTCOME)
     named = {*report.placeholders, *report.earlier_results, *report.unprobed}
@@ -528,10 +529,7 @@ def _are_steps_of(steps: tuple[StepFiles, ...], outcome: RunOutcome, recipe: Rec
 
 
 def _require_large_sizes(files: Iterable[InputFile | OutputFile], field: str) -> None:
-    """Raise BadBundle if a file that is stored beside a bundle has no stated size, or exceeds the size limit.
-
-    `field` names the document that lists the files, for the error.
-    """
+    """Raise BadBundle if a large file has no size or exceeds the limit. `field` names the document for the error."""
     for file in files:
         if file.size_bytes is None or file.size_bytes > DATA_BYTES_MAX:
             message = f"the large file {file.path[:80]!a} is withheld or too large"

@@ -1,5 +1,7 @@
-"""Converts between a recipe and the values of a job. A receipt commits to the bytes of those values, so a job that
-becomes a recipe and then a job again must have exactly the same bytes."""
+"""Converts between a bundle's recipe and the values of a job.
+
+A receipt commits to the bytes of those values, so converting a job to a recipe and back must give identical bytes.
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""The folder beside a bundle that holds its large files. They are always read in blocks.
+"""The directory beside a bundle that holds its large files, which are always read in blocks.
 
-A file is named after its digest. So a new bundle never overwrites a file that an earlier one lists, and the folder is
-flat, as archives of research data require.
+Each file is named after its digest, so a new bundle never overwrites a file that an earlier one lists. The directory is
+also flat, as archives of research data require.
 """
 
 from __future__ import annotations
@@ -96,7 +96,6 @@ def name_large_file(file: InputFile | OutputFile) -> str:
 
 
 def _build_read_error(place: Path, why: str | None) -> UnreadableFile:
-    """Return the error for a large file that cannot be read, with `why` as the reason."""
     return UnreadableFile(
         printable(f"cannot read {place}: {why}"), field="file", fix="put a readable copy of the file there"
     )

@@ -1,4 +1,4 @@
-"""Lists the files of a bundle that is a zip or a folder, and undoes what repacking has done to their names."""
+"""Lists the files of a bundle in a zip or a directory, and reverts the changes that repacking makes to their names."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def is_added_by_tool(name: str) -> bool:
 def is_bundle(path: Path) -> bool:
     """Return whether the path is meant as a bundle, even a damaged one. A pipe is never read."""
     if path.is_dir():
-        # One name is not enough, because a folder of receipts may have it.
+        # One name is not enough, because a directory of receipts may contain it too.
         return sum(os.path.lexists(path / name) for name in (RECIPE, OUTCOME, STDOUT)) > 1
     if not path.is_file():
         return False
@@ -61,7 +61,7 @@ def is_bundle(path: Path) -> bool:
 
 
 def is_request_file(path: Path) -> bool:
-    """Return whether the path is a request, an answer or their record, as a zip or a directory."""
+    """Return whether the zip or directory is a request to run code on private data, its response or its record."""
     if path.is_dir():
         return not os.path.lexists(path / RECIPE) and any(os.path.lexists(path / name) for name in REQUEST_MARKS)
     with contextlib.suppress(BadBundle, UnreadableFile), list_files(path) as stored:
@@ -96,7 +96,7 @@ def list_files(path: Path, *, allows_links: bool = False) -> Iterator[dict[str, 
 def _build_entry_error(fault: str, name: str, limit: str) -> BadBundle:
     """Return the error for the file `name` in a bundle, or for the whole zip if `name` is empty.
 
-    `fault` ends the message, as in "is damaged". `limit` describes the limit that was exceeded, or is empty.
+    `problem` ends the message, as in "is damaged". `limit` describes the limit that was exceeded, or is empty.
     """
     fix = f"{NEW_COPY}, or unpack it and pass the directory if you trust its source" if limit else NEW_COPY
     subject = "the file" if name else "the zip"
