@@ -130,9 +130,9 @@ def _run_command(options: argparse.Namespace) -> Answer:
         raise _build_unsupported_error(
             "a STARK proof, which needs wasmtime" if ".stark." in name else f"a file that needs {name}"
         ) from None
-    except OSError as fault:
+    except OSError as error:
         raise UnreadableFile(
-            f"cannot read {fault.filename}: {fault.strerror}", fix="name a file that you can read"
+            f"cannot read {error.filename}: {error.strerror}", fix="name a file that you can read"
         ) from None
 
 

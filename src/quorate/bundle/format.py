@@ -544,8 +544,8 @@ def require_portable_paths(paths: Iterable[str], field: str) -> None:
     listed = list(paths)
     try:
         require_paths(listed, field)
-    except InvalidField as fault:
-        raise BadBundle(fault.message, field=field) from None
+    except InvalidField as error:
+        raise BadBundle(error.message, field=field) from None
     for path in listed:
         if re.search(r"[\\\x00-\x1f\x7f]", path):
             raise BadBundle(f"the name {path[:80]!a} contains a backslash or a control character", field=field)

@@ -160,5 +160,5 @@ def require_valid_job(recipe: Recipe) -> None:
         )
     except (OtherVersion, BadBundle):
         raise
-    except QuorateError as fault:
-        raise BadBundle(f"the recipe describes no valid job: {fault.field}: {fault.message}", field=RECIPE) from None
+    except QuorateError as error:
+        raise BadBundle(f"the recipe describes no valid job: {error.field}: {error.message}", field=RECIPE) from None

@@ -46,8 +46,8 @@ class StampedFile(NamedTuple):
                 while left and (block := file.read(min(left, BLOCK_BYTES))):
                     left -= len(block)
                     yield block
-        except OSError as fault:
-            raise _build_read_error(self.place, fault.strerror) from None
+        except OSError as error:
+            raise _build_read_error(self.place, error.strerror) from None
         self.require_unchanged()
 
     def compute_sha256(self) -> str:
@@ -65,17 +65,17 @@ class StampedFile(NamedTuple):
 def stamp_file(place: Path) -> StampedFile:
     """Record the attributes of a regular file, following links. Raises UnreadableFile for anything else."""
     try:
-        facts = place.stat()
-    except OSError as fault:
-        raise _build_read_error(place, fault.strerror) from None
-    if not stat.S_ISREG(facts.st_mode):
+        status = place.stat()
+    except OSError as error:
+        raise _build_read_error(place, error.strerror) from None
+    if not stat.S_ISREG(status.st_mode):
         raise _build_read_error(place, "not an ordinary file")
     return StampedFile(
         place=place,
-        size_bytes=facts.st_size,
-        modified_ns=facts.st_mtime_ns,
-        changed_ns=facts.st_ctime_ns,
-        inode=facts.st_ino,
+        size_bytes=status.st_size,
+        modified_ns=status.st_mtime_ns,
+        changed_ns=status.st_ctime_ns,
+        inode=status.st_ino,
     )
 
 

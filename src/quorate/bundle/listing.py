@@ -22,7 +22,7 @@ UNPACKED_BYTES_FREE = 256 * MIB
 UNPACKED_RATIO_MAX = 200
 """A zip may unpack to `UNPACKED_BYTES_FREE` plus this multiple of its size. Deflate reaches about 1,000."""
 NEW_COPY = "get a new copy of the bundle"
-_OF_TOOLS = re.compile(r"__MACOSX/.*|\.git(/.*)?|(.*/)?(\.DS_Store|Thumbs\.db|desktop\.ini|\._[^/]*)", re.DOTALL)
+_ADDED_BY_TOOLS = re.compile(r"__MACOSX/.*|\.git(/.*)?|(.*/)?(\.DS_Store|Thumbs\.db|desktop\.ini|\._[^/]*)", re.DOTALL)
 
 
 class StoredFile(NamedTuple):
@@ -35,7 +35,7 @@ class StoredFile(NamedTuple):
 
 def is_added_by_tool(name: str) -> bool:
     """Return whether Finder, Explorer or git may have added a file of this name."""
-    return bool(_OF_TOOLS.fullmatch(name))
+    return bool(_ADDED_BY_TOOLS.fullmatch(name))
 
 
 def is_bundle(path: Path) -> bool:
@@ -88,24 +88,24 @@ def list_files(path: Path, *, allows_links: bool = False) -> Iterator[dict[str, 
                     file, ENTRIES_MAX, unpacked_bytes_max, _build_entry_error, allows_links=allows_links
                 )
                 files = _list_zip(archive)
-        except OSError as fault:
-            raise _build_read_error(fault, path) from None
+        except OSError as error:
+            raise _build_read_error(error, path) from None
         yield files
 
 
-def _build_entry_error(fault: str, name: str, limit: str) -> BadBundle:
+def _build_entry_error(problem: str, name: str, limit: str) -> BadBundle:
     """Return the error for the file `name` in a bundle, or for the whole zip if `name` is empty.
 
     `problem` ends the message, as in "is damaged". `limit` describes the limit that was exceeded, or is empty.
     """
     fix = f"{NEW_COPY}, or unpack it and pass the directory if you trust its source" if limit else NEW_COPY
     subject = "the file" if name else "the zip"
-    return BadBundle(f"{subject} {fault}", field=printable(name[-200:]) or "the zip", limit=limit, fix=fix)
+    return BadBundle(f"{subject} {problem}", field=printable(name[-200:]) or "the zip", limit=limit, fix=fix)
 
 
-def _build_read_error(fault: OSError, path: Path) -> UnreadableFile:
+def _build_read_error(error: OSError, path: Path) -> UnreadableFile:
     """Return the error that tells the user why the bundle at `path`, or a file in it, cannot be read."""
-    message = printable(f"cannot read {fault.filename or path}: {fault.strerror}")
+    message = printable(f"cannot read {error.filename or path}: {error.strerror}")
     return UnreadableFile(message, field="bundle", fix="pass the zip or the directory of a bundle that you can read")
 
 
@@ -153,17 +153,17 @@ def _walk_folder(top: Path) -> Iterator[tuple[str, StoredFile]]:
         with os.scandir(top / folder) as entries:
             for entry in entries:
                 name = folder + entry.name
-                facts = entry.stat(follow_symlinks=False)
+                status = entry.stat(follow_symlinks=False)
                 if (count := count + 1) > ENTRIES_MAX:
                     raise BadBundle(
                         "the directory has too many files", field="the folder", limit=f"{ENTRIES_MAX:,} files"
                     )
                 if name == ".git":
                     continue
-                if stat.S_ISDIR(facts.st_mode):
+                if stat.S_ISDIR(status.st_mode):
                     pending.append(f"{name}/")
-                elif stat.S_ISREG(facts.st_mode):
-                    yield name, StoredFile(facts.st_size, partial(_read_file, Path(entry.path), facts.st_size))
+                elif stat.S_ISREG(status.st_mode):
+                    yield name, StoredFile(status.st_size, partial(_read_file, Path(entry.path), status.st_size))
                 else:
                     raise _build_entry_error("is a link or a device", name, limit="")
 
@@ -176,5 +176,5 @@ def _read_file(path: Path, size_bytes: int) -> Iterator[bytes]:
             while left and (block := file.read(min(left, BLOCK_BYTES))):
                 left -= len(block)
                 yield block
-    except OSError as fault:
-        raise _build_read_error(fault, path) from None
+    except OSError as error:
+        raise _build_read_error(error, path) from None

@@ -16,7 +16,7 @@ def write_page(path: Path) -> str:
         # An existing file is kept, because `--page study.zip` would otherwise destroy the bundle.
         with path.open("xb") as file:
             file.write(page)
-    except OSError as fault:
+    except OSError as error:
         fix = "name a new file, such as verify.html"
-        raise InvalidField(f"cannot write {path}: {fault.strerror}", field="page", fix=fix) from None
+        raise InvalidField(f"cannot write {path}: {error.strerror}", field="page", fix=fix) from None
     return f"wrote {path}; open it in a browser, and drop a bundle on it"
