@@ -868,7 +868,8 @@ class Builder:
             timeouts=timeouts,
             **{**_defaults(timeouts), **rest},
         )
-        # Members of a job on secret shares wait for each other in their slots and have no substitutes: add no wait.
+        # Jobs on secret shares get no extra time to wait for a slot: their members hold slots while they wait for each
+        # other, and have no substitutes.
         if "transfer_ms" not in self._timeouts and not draft.tier.is_joint:
             draft = draft.with_slot_wait(extends_expiry="expires_in_ms" not in rest)
         return first_packed(draft)

@@ -86,7 +86,8 @@ class LaneChoice:
             native = await self._count(self._lanes.native.probes)
             if offered < min(native, enough_operators(self._place.places, native)):
                 return first_edition
-        # Pick the newest edition that loses no operator: the only provider with enough memory may upgrade last.
+        # Pick the newest edition that as many operators offer as the oldest. The counts ignore memory and cores, and
+        # the only provider that is large enough may be the last to upgrade.
         for packing in packings:
             if await self._count(packing.choices) >= offered:
                 break

@@ -118,7 +118,8 @@ class NativeJob:
             if edition.number < _FIRST_WITH_OTHER_SOURCES and locked.lock.has_newer_sources:
                 break
             rebuild = None
-            # Rebuild for older editions: a provider may lack later ones, and a bundle has one for job and builds.
+            # Source packages are rebuilt for older editions, because a provider may lack later ones, and a bundle names
+            # one edition for both the job and its builds.
             if packings and isinstance(locked.lock, SourceLock):
                 rebuild = partial(_rebuild_choices, locked.lock, locked.dependencies, makers, edition, note)
             choices = _choices(locked.lock, locked.dependencies, makers, edition)

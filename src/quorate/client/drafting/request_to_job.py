@@ -332,7 +332,8 @@ def _arguments_in_folders(request: RunRequest) -> list[str]:
 
 
 def _note_unsent(request: RunRequest, workspace: Workspace) -> None:
-    """Warn if an argument is a local file that is not sent. With `--file *.csv`, all but the first are arguments."""
+    """Warn if an argument is a local file that is not sent. For example, `--file *.csv` sends only the first file and
+    turns the other names into arguments."""
     if request.container or request.data or request.is_uploaded:  # the path may be inside an image or a data set
         return
     sent = {file.path for file in workspace.files} | {file.path for file in request.local_files}

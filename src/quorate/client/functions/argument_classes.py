@@ -72,8 +72,8 @@ class OwnClasses:
                 values += self._list_members(value)
 
     def _list_members(self, module: ModuleType) -> Iterator[object]:
-        """Yield a module's usable classes and submodules. From a library only enums, as other classes may act on
-        data."""
+        """Yield a module's usable classes and submodules. A library supplies only its enums, because its other classes
+        may run code on the untrusted data that is put into them."""
         path = Path(vars(module).get("__file__") or next(iter(vars(module).get("__path__", ())), "/")).absolute()
         is_own = path.resolve().is_relative_to(self._folder) and not path.is_relative_to(sys.base_prefix + "/lib")
         is_own = is_own and "site-packages" not in path.parts

@@ -122,7 +122,8 @@ def _without_own_code(workspace: Workspace) -> Workspace:
 
 @cache
 def _compressed_forms(packed: str) -> tuple[str, ...]:
-    """Return `packed` as stored and as the local zlib compresses it, because release 0.3.0 used the local zlib."""
+    """Return `packed` as stored, and as the local zlib compresses it. Release 0.3.0 used the zlib of the user's
+    machine, and variants such as zlib-ng write different bytes."""
     local = base64.b64encode(zlib.compress(zlib.decompress(base64.b64decode(packed)))).decode()
     return tuple(dict.fromkeys((packed, local)))
 

@@ -97,7 +97,8 @@ class MapParts(PartWindow[StartedCalls, CallRuns]):
         return self._drafts.options
 
     def begin(self) -> None:
-        """Submit the first parts. A lone job that is not awaited is not journaled, as it may be left on purpose."""
+        """Submit the first parts. A single job that is not awaited is left out of the journal, because the program may
+        exit without its result on purpose."""
         if self.options.here:
             return
         with connect(self.options.home) as compute:

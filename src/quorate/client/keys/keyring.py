@@ -324,7 +324,8 @@ class Keyring:
         return self._kept("models", job, KeptModel)
 
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
-        """Save a job's drawn members. Raises PolicyRefused for a second draw, which could give one two shares."""
+        """Save the members that were drawn for a job. Raises PolicyRefused for a different second draw, because a
+        member could then get a second share."""
         try:
             write_secret(self._folder / "places" / job.hex(), msgspec.msgpack.encode(kept))
         except PolicyRefused:

@@ -248,7 +248,8 @@ class _ProofChecker:
             raise BadProof(error.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
-        # Only an older translation can reach these traps. Released versions made such proofs, so they stay valid.
+        # Only code from `translate_plain` can reach these traps. Released versions made such proofs, so they stay
+        # valid.
         if program.translation is not None and self.statement.trap in _LIMITS_OF_THE_MACHINE:
             self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
         if program.translation is not None and (self.statement.trap, self.statement.code) == (Trap.ABORTED, 1):

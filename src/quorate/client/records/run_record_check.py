@@ -120,7 +120,8 @@ class RunRecord:
         installed = [Unsent("", name, tool="package") for name in self._list_lacked_packages()]
         installed += [Unsent("", name + OPTIONAL_MARK, tool="r_package") for name in self._list_probed_r_packages()]
         if {"python_packages", "r_packages"} & self._texts.keys():
-            # A missing package explains the failure. Add a probed program only if installed: it may change the path.
+            # A missing package explains the failure. A program that the script only tested for is added only if it is
+            # installed here, because adding it would change which branch the script takes.
             sought = [*self._of("programs"), *filter(shutil.which, self._of("program_probes"))]
         else:
             sought = self._list_programs()

@@ -232,7 +232,7 @@ class KeyRecovery:
         account = new.identity().node_id
         aside = ""
         if before.node_id != account:
-            aside = f"before-{node_id(before.bundle).hex()[:8]}"  # by key, as its older keys may be set aside too
+            aside = f"before-{node_id(before.bundle).hex()[:8]}"  # unique even if the account is set aside twice
             kept = Keyring(owner_folder(home) / PSEUDONYMS / aside)
             if not (path := kept.folder / "identity.key").exists():  # on a retry, do not copy the new vaults
                 kept.add_vaults(reversed(list(self._keyring.vaults())))
