@@ -1,4 +1,4 @@
-"""The part of a program that travels with a function. `source_excerpt` makes it."""
+"""The part of a program's source that is sent with a function. `source_excerpt` builds it."""
 
 from __future__ import annotations
 
@@ -6,11 +6,12 @@ from typing import NamedTuple
 
 
 class Excerpt(NamedTuple):
-    """Source that defines a function, and the plain values that it expects among its globals. `settings` are the lines
-    that change a library that it uses. They stay at home.
+    """The source that defines a function, and the plain values that the function expects among its globals.
 
-    `objects` has its other globals as the caller has them, and `imported` names those that an import binds. The text
-    does not make the instances in `described`. `added` has the name of each further function, by its id."""
+    `settings` lists the lines that configure a library, which are not sent. `objects` has the other globals with the
+    caller's values, of which `imported` names those bound by an import, and `described` the instances that `text` does
+    not create. `added` maps the id of each further function to its name.
+    """
 
     text: str
     values: dict[str, object]

@@ -1,7 +1,6 @@
-"""Keeps a few jobs of a long list of runs under way, and gives a job without a result a second try.
+"""Runs a long list of runs as jobs, a few at a time, and retries a job once if it gives no result.
 
-A part is the runs that one job has. `map` and `--each` differ in how they draft a part, and in what they do with its
-result.
+A *part* is the set of runs in one job. `map` and `--each` differ in how they draft a part and use its result.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from quorate.model.responses.monitoring_views import ProviderView
 CHUNKS_MIN = 2
 PARTS_PER_COHORT, RUNNING_MAX = 2, 32
 LOST_MAX = 3
-"""After so many parts without a result, no further one is paid for."""
+"""After this many parts have ended without a result, no further part is started."""
 LOOK_S = 0.5
 LASTING_REFUSALS = (errors.ResultGone, errors.MissingKey, errors.WrongKey, errors.UnknownBlob, errors.TooLarge)
 
@@ -38,7 +37,7 @@ class Part(NamedTuple):
 
 @dataclass(frozen=True, eq=False)
 class StartedPart:
-    """`job` is empty on this machine. `resumed` is its entry, if an interrupted run has sent it."""
+    """A running part. `job` is empty for a local run. `resumed` is the journal entry of an interrupted command."""
 
     part: Part
     draft: Draft
@@ -69,7 +68,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
 
     @abstractmethod
     def _start(self, compute: Quorate) -> _Started | None:
-        """Submit the first waiting part, or return None if it should wait for the credits that others hold."""
+        """Submit the first waiting part, or return None if it must wait for credits that running jobs hold."""
 
     @abstractmethod
     def _read(self, compute: Quorate, started: _Started, result: Result) -> _Runs:
@@ -94,7 +93,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         self._running_max = min(RUNNING_MAX, PARTS_PER_COHORT * cohorts)
 
     def _sum_bound_micro(self) -> int:
-        """Return what is paid, and what the running parts may still cost."""
+        """Return the amount paid so far plus the most that the running parts can still cost."""
         return sum(filter(None, self._paid_micro)) + sum(one.draft.budget_micro for one in self.running)
 
     def _add_price(self, started: _Started, price_micro: int) -> None:
@@ -109,14 +108,14 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
                 self.jobs.append(started.job)
                 self._waiting.popleft()
         except (errors.UserError, errors.JobError) as fault:
-            if self.running:  # their ends free credits and quotas
+            if self.running:  # retry when a running job ends and frees credits and quota
                 return
             if not self.ended_calls:
                 raise
             self._drop_waiting(fault)
 
     def _look(self, compute: Quorate) -> bool:
-        """Whether a part has ended."""
+        """Poll the running jobs, and return whether a part has ended."""
         if self._progress.is_due:
             with contextlib.suppress(errors.QuorateError):
                 shares = (len(one.part.places) * (compute.live(one.job).progress or 0) for one in self.running)
@@ -143,7 +142,7 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
         return False
 
     def _failed(self, started: _Started, fault: errors.QuorateError) -> list[Part]:
-        """A part gets a second cohort, unless that would end the same way."""
+        """Return the failed part for a retry with another cohort, or record it as lost if a retry is pointless."""
         part = started.part
         if not isinstance(fault, errors.JobCancelled | errors.RunTimeout):
             if started.resumed:
@@ -170,7 +169,7 @@ def can_give_result(compute: Quorate, job: str) -> bool:
 
 
 def _raise_if_passing(compute: Quorate, job: str, fault: errors.QuorateError) -> None:
-    """A refused request loses no part: its result can be asked for again. But a job can end with a UserError too."""
+    """Raise a UserError that only rejected the request and did not end the job, whose result can still be fetched."""
     if (
         isinstance(fault, errors.UserError)
         and not isinstance(fault, LASTING_REFUSALS)
@@ -180,7 +179,7 @@ def _raise_if_passing(compute: Quorate, job: str, fault: errors.QuorateError) ->
 
 
 def _price(compute: Quorate, started: StartedPart) -> int:
-    """Also waits for the refund, which the next part may need. A job that is not settled counts in full."""
+    """Return the price after settlement, whose refund the next part may need. An unsettled job counts in full."""
     with contextlib.suppress(errors.WorldError, errors.UserError):
         return compute.wait_settled(started.job, PRICE_WAIT_S).paid_micro
     return started.draft.budget_micro

@@ -1,4 +1,4 @@
-"""Records the objects that the user's own modules hold, so that a later look shows what the program has changed."""
+"""Records the objects in the user's own modules, so that a later comparison shows what the program has changed."""
 
 from __future__ import annotations
 
@@ -95,12 +95,12 @@ def has_only_initialized(old: Node, new: Node) -> bool:
 
 
 def is_special(name: object) -> bool:
-    """Return whether Python, `abc` or `enum` keeps its own records under this name."""
+    """Return whether Python, `abc` or `enum` uses this name internally."""
     return isinstance(name, str) and (name == "_abc_impl" or (len(name) > 2 and name[0] == name[-1] == "_"))
 
 
 class ObjectGraph:
-    """Looks at each object once, when it is first asked for. `home` has the globals of the function's own module."""
+    """Inspects each object once, on first access. `home` holds the globals of the function's own module."""
 
     def __init__(self, home: dict[str, Any]) -> None:
         self.modules = {name: module for name, module in list_own_modules().items() if vars(module) is not home}
@@ -109,7 +109,7 @@ class ObjectGraph:
         self._own = {*self.modules, home.get("__name__")}
 
     def record_all(self, function: object) -> None:
-        """Look at everything now. The data of a main script is left out, because it travels by value."""
+        """Record all reachable objects now. The data of a main script is left out, because it is sent by value."""
         scripts = [self._home, *(vars(module) for name, module in self.modules.items() if name == "__main__")]
         due: list[Any] = [function, *(module for name, module in self.modules.items() if name != "__main__")]
         due += [value for names in scripts for value in names.values() if type(value) is FunctionType]
@@ -165,14 +165,14 @@ class ObjectGraph:
             return Node(value, "leaf", {})
         parts = _as_parts(vars(value).items())
         parts |= _as_parts((name, getattr(value, name)) for name in ("__defaults__", "__kwdefaults__"))
-        # In the job, the variables around a function of the home module are globals.
+        # In the job, the closure variables of a function from the `home` module are globals.
         for place, cell in enumerate(() if value.__globals__ is self._home else value.__closure__ or ()):
             with suppress(ValueError):  # not assigned yet
                 parts["cell", place] = cell.cell_contents
         return Node(value, "function", parts)
 
     def _belongs_to_library(self, value: object) -> bool:
-        """Return whether it is an object such as `os.environ` or `sys.path`, of which the job has its own."""
+        """Return whether the value is process state such as `os.environ`, of which the job has its own copy."""
         name = type(value).__module__
         if name == "builtins":
             return value is sys.path or value is sys.argv or value is sys.modules
@@ -182,7 +182,7 @@ class ObjectGraph:
 
 
 def _is_small(container: Any) -> bool:
-    """Return whether to look at each part. A large container inside it counts as one part."""
+    """Return whether the container is small enough to compare part by part. A large inner container counts as one."""
     if len(container) > PARTS_MAX:
         return False
     due = [container]

@@ -1,4 +1,4 @@
-"""Describes what the program has changed in its own modules, in the form that `guest/caller_state.py` repeats."""
+"""Describes what the program has changed in its own modules, so that `guest/caller_state.py` can replay it."""
 
 from __future__ import annotations
 
@@ -68,11 +68,11 @@ class ModuleSnapshot:
         self.graph = ObjectGraph(self.function.__globals__)
         self.graph.record_all(self.function)
         self.earlier = list_running_code(self.function)
-        if "_ih" in self.function.__globals__:  # the cells of a notebook have left the stack
+        if "_ih" in self.function.__globals__:  # earlier notebook cells are no longer on the stack
             self.earlier.append(top_level_usage(source))
 
     def list_running_modules(self) -> set[str]:
-        """Return the names of the modules whose code was on the stack then, or is now."""
+        """Return the names of the modules whose code was on the stack at the snapshot, or is on it now."""
         usages = [*self.earlier, *list_running_code(self.function)]
         files = {code.co_filename for usage in usages for code in usage.running}
         modules = list_own_modules().items()
@@ -90,7 +90,7 @@ class ModuleSnapshot:
 
 
 class SentModules(NamedTuple):
-    """The user's modules that travel: the names of those that this program has imported, and the others' sources."""
+    """The user's modules that are sent: the names of those that this program has imported, and the others' sources."""
 
     imported: set[str]
     sources: list[bytes]
@@ -108,10 +108,10 @@ def list_sent_modules(script: Script) -> SentModules:
 
 
 class StateChanges:
-    """Compares the modules that are `sent`, and what the `excerpt` defines, with the snapshot.
+    """Compares the modules that are `sent`, and the objects that the `excerpt` defines, with the snapshot.
 
-    `missing` has the functions and classes that a change refers to and the job lacks. Those whose ids are in `refused`
-    cannot be added. `notes` tell the user where the job uses its own object, because the caller's cannot travel.
+    `missing` lists the functions and classes that a change refers to and the job lacks. Those whose ids are in
+    `refused` cannot be added. `notes` warn where the job uses its own object, because the caller's cannot be sent.
     """
 
     def __init__(
@@ -156,7 +156,7 @@ class StateChanges:
             self._wanted = Reach(usages, [*roots, *instances], self._now.node_of)
 
     def pack(self) -> bytes:
-        """Return the changes as the job takes them, or nothing if there are none."""
+        """Return the serialized changes for the job, or empty bytes if there are none."""
         edits = [edit for node in self._seen.values() if (edit := self._edit(node))]
         for key, old in self._seen.items():
             is_used = old.kind == "leaf" and key in self._wanted.objects
@@ -182,7 +182,7 @@ class StateChanges:
         return Node(module, "module", {("attribute", name): value for name, value in names.items()})
 
     def _old(self, value: Any) -> Node | None:
-        """Return the object as the snapshot saw it. `importlib.reload` makes that obsolete."""
+        """Return the object's node in the snapshot, or None if it has none or the module was reloaded since."""
         node = self._snapshot.graph.nodes.get(id(value))
         return None if node and node.kind == "module" and node.keys[0] is not value.__spec__ else node
 
@@ -190,7 +190,7 @@ class StateChanges:
         return self._old(value) or self._now.node_of(value)
 
     def _find_paths(self) -> None:
-        """Find the objects that the job's own imports make, and the parts of them that are in doubt."""
+        """Find the objects that the job's own imports create, and their parts that may have changed unobserved."""
         others = {*self._excerpt.imported, *self._excerpt.described}
         made = {name: value for name, value in self._excerpt.objects.items() if name not in others}
         starts: list[tuple[ObjectPath, object, int]]
@@ -229,10 +229,10 @@ class StateChanges:
             self._doubted[id(node.value), ("content", None)] = "modified"
 
     def _find_doubts(self, is_late: bool) -> PossibleChanges:
-        """The whole program may have run before an object that `is_late`, which the snapshot did not see."""
+        """Find the changes that the snapshot missed. If `is_late`, assume that the whole program may have run."""
         # The job does not import these, so it lacks whatever their import has done to its modules.
         others = self._importers - self._modules.keys()
-        if not is_late:  # the snapshot shows what a later import has done
+        if not is_late:  # the snapshot reveals the effects of later imports
             others &= self._snapshot.graph.modules.keys() - {"__main__"}
         earlier = [top_level_usage(read_source(self._program[name])) for name in others] + self._snapshot.earlier
         if is_late:
@@ -267,7 +267,7 @@ class StateChanges:
     def _find_random_generators(self) -> dict[int, bool]:
         """Return by id whether a module's random generator is known to be seeded. Otherwise the job uses its own."""
         generators: dict[int, set[str]] = defaultdict(set)
-        for node in self._seen.values():  # a generator that is in doubt has no path of its own
+        for node in self._seen.values():  # a generator that may have been replaced has no path of its own
             for step, part in node.parts.items():
                 if _is_random_generator(part):
                     generators[id(part)].add(step[1])
@@ -318,7 +318,7 @@ class StateChanges:
         return entries is None and bool(stored)
 
     def _choose_entries(self, cache: Node, roots: list[Node]) -> list[Entry]:
-        """Return the entries that travel. One that may hold the caller's input, such as a token, must be modified."""
+        """Return the cache entries to send. If they may hold input such as a token, send only modified ones."""
         entries = list_entries(cache.value)
         chosen = entries or []
         reason = "its entries are too many or cannot be read"
@@ -335,7 +335,7 @@ class StateChanges:
     def _is_stale_cache(self, old: Node, roots: list[Node]) -> bool:
         """Return whether the entries of a `functools.cache` may be older than a value from which they are computed."""
         reach = Reach([], [*roots, old], self._now.node_of)
-        # What the cached function changes itself, such as a counter of its calls, does not outdate the entries.
+        # Changes by the cached function itself, such as a call counter, do not make the entries stale.
         own = {*reach.usage.stored, *follow_writes(reach.usage.writes, reach.usage.flows)}
         for owner, step in reach.slots:
             if owner not in self._seen or self._seen[owner].kind in ("dict", "list") or step[1] in own:
@@ -377,7 +377,7 @@ class StateChanges:
         return old.digest != new.digest and not is_unseeded and not has_only_initialized(old, new)
 
     def _is_kept(self, value: Any) -> bool:
-        """Return whether the job's own object, after its edits, can stand for this one."""
+        """Return whether the job's own object, after the edits, can be used in place of this one."""
         if id(value) not in self._seen or id(value) in self._changed_caches:
             return False
         old, new = self._seen[id(value)], self._now.node_of(value)
@@ -385,7 +385,7 @@ class StateChanges:
             return not self._has_leaf_changed(old, new)
         if old.kind == "fixed":
             return not self._changed_steps(old, new)
-        # Even the keys of a container stay at home if the function does not use it.
+        # If the function does not use a container, not even its keys are sent.
         if old.kind in ("dict", "list") and id(value) not in self._wanted.objects:
             return not self._is_refilled(old, new, is_deep=False)
         return True
@@ -419,7 +419,7 @@ class StateChanges:
         changed = set(self._changed_steps(old, new))
         is_refilled = self._is_refilled(old, new)
         if is_refilled and id(old.value) not in self._wanted.objects:
-            return None  # only a container inside it has changed, and that has an edit or a trap of its own
+            return None  # only an inner container has changed, and it gets its own edit or placeholder
         changes: list[Change] = []
         for place, (step, value) in enumerate(new.parts.items()):
             if step in changed:
@@ -445,7 +445,7 @@ class StateChanges:
         return (self._describe(old.value, path), is_refilled, changes) if changes or is_refilled else None
 
     def _name_cache(self, owner: Node, step: Step, path: ObjectPath) -> str | None:
-        """Return the name of this part if only code that the function calls fills it, so that the job can too."""
+        """Return the part's name if only code that the function calls fills it, so the job can fill it too."""
         is_attribute = owner.kind in ("module", "class", "instance")
         name = step[1] if is_attribute else path[-1][1]
         if not (is_attribute or len(path) == 2) or name not in self._wanted.usage.cached:
@@ -465,7 +465,7 @@ class StateChanges:
         self.notes.append(f"{_name(path)} may have changed in your program but cannot travel, so the job uses its own")
 
     def _rebound_imports(self) -> list[Change]:
-        """After `from rates import price`, the two modules may have different objects under that name."""
+        """Return changes for names from `from m import x` whose object may differ from what the job would import."""
         changes: list[Change] = []
         functions = (value for value in self._globals.values() if type(value) is FunctionType)
         stored = {name for function in functions for name in usage_of(function.__code__).stored}
@@ -503,14 +503,14 @@ class StateChanges:
             is_doubted = is_doubted and step in old.parts and is_same(old.parts[step], value)
         is_used = (id(owner.value), step) in self._wanted.slots
         if id(owner.value) not in self._wanted.objects and id(owner.value) not in self._seen:
-            is_used = True  # the owner is a key or the argument of a constructor, and travels whole
-        # A trap cannot notice `is None` or `is True`, and cannot be the defaults of a function.
+            is_used = True  # the owner is a key or a constructor argument, and is sent whole
+        # The placeholder for an unsent value cannot detect `is None` or `is True`, or serve as a function's defaults.
         if is_used or is_special(step[1]) or value is None or type(value) is bool or self._is_kept(value):
             return self._describe(value, path, is_doubted=is_doubted)
         return self._add("unsent", None, _explain(path, "it was not sent", "refer to it by name in the function"))
 
     def _describe(self, value: Any, path: ObjectPath, *, is_doubted: bool = False) -> int:
-        """Return the number of the value in the table. If it `is_doubted`, the job may have an equal one at `path`."""
+        """Return the value's index in the table. With `is_doubted`, the job may have an equal value at `path`."""
         if type(value) in ATOMS:
             number = self._describe_plain(value, path)
             return self._describe_own(value, path, number) if is_doubted and number in self._unsendable else number
@@ -568,14 +568,14 @@ class StateChanges:
         return self._add("generator", self._describe_plain((kind.__name__, state, seeds), path))
 
     def _describe_own(self, value: Any, path: ObjectPath, unsent: int) -> int:
-        """Let the job use its own object for one that cannot travel, because a mere doubt must not stop a program."""
+        """Let the job use its own object for an unsendable one, because a merely suspected change must not stop it."""
         self._note_doubt(path)
         number = self._add("fallback", (self._refer(path), type(value).__name__), self._table[unsent][2])
         self._unsendable.add(number)
         return number
 
     def _describe_plain(self, value: Any, path: ObjectPath) -> int:
-        """Raises NoPlainValue. A path inside the program's directory leads to the same file of the job."""
+        """Describe a plain value, or raise NoPlainValue. A path in the program's directory maps to the job's file."""
         if type(value) in (str, PosixPath) and f"{value}/".startswith(f"{self._folder}/"):
             text = self._add("file", str(value).removeprefix(self._folder))
             return text if type(value) is str else self._add("call", [self._add("named", ("pathlib", ["Path"])), text])
@@ -660,13 +660,13 @@ def _list_made_generators(source: str) -> list[tuple[str, ast.Call]]:
 
 
 def _is_log(value: Any) -> bool:
-    """Return whether the value only takes output, so that the job's own one gives the same results."""
+    """Return whether the value only receives output, so that the job's own copy gives the same results."""
     is_file = isinstance(value, io.TextIOWrapper) and not value.closed
     return isinstance(value, logging.Handler) or (is_file and not value.readable())
 
 
 def _is_comparable(value: Any) -> bool:
-    """Return whether each import makes it alike, so that the job observes a change by comparing digests."""
+    """Return whether every import creates an equal value, so that the job can detect a change by its digest."""
     if type(value) is GeneratorType:
         return inspect.getgeneratorstate(value) != inspect.GEN_CREATED
     return type(value) is FunctionType or issubclass(type(value), type)
@@ -684,7 +684,7 @@ def _find_constructor(node: Node) -> tuple[Any, ...]:
         return tuple.__new__, kind, list(value)
     if kind in (dict, list, OrderedDict, Counter) and node.kind != "leaf":
         return (kind,)
-    if kind is itertools.count and (found := _COUNT.match(repr(value))):  # only its text shows where it is
+    if kind is itertools.count and (found := _COUNT.match(repr(value))):  # only its repr shows the current count
         return kind, *map(int, found[1].split(","))
     is_plain_method = kind is MethodType and getattr(value.__self__, value.__name__, None) == value
     recipes: dict[type, Callable[[], tuple[Any, ...]]] = {

@@ -1,8 +1,8 @@
 """Finds the values that may have changed before Quorate first saw their module.
 
-Python keeps no record of a module as its import left it, and importing it again would repeat its side effects. So the
-snapshot, when the function is decorated, stands for that state, except for the parts that this file doubts. Those are
-treated as changed. Doubting everything would replace the job's own paths, variables and generators by the caller's.
+Python keeps no record of a module's state right after its import, and importing it again would repeat its side effects.
+So the snapshot taken at decoration is used as that state, except for the parts found here, which are treated as
+changed. Treating every part so would replace the job's own paths, variables and generators by the caller's.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def _fold_numbers(expression: ast.expr) -> ast.expr:
 
 
 class PossibleChanges:
-    """Tells which parts `earlier` code may have changed. `sources` has the text of the job's modules, by their ids."""
+    """Finds the parts that `earlier` code may have changed. `sources` has the text of the job's modules, by id."""
 
     def __init__(
         self, earlier: Iterable[Usage], roots: list[Node], node_of: Callable[[Any], Node], sources: dict[int, str]
@@ -113,7 +113,7 @@ class PossibleChanges:
         """Return the keys that may be set in each container, by its id. A write may go to a container inside it."""
         found: dict[int, set[str | None]] = defaultdict(set)
         due: list[tuple[Any, set[str | None]]] = []
-        # These lead to a container without its name.
+        # A write through `getattr` or a namespace dict can reach any container without naming it.
         computed = {key for name in ("getattr", *_NAMESPACES) for key in written.get(name, ())}
         for node in self._reach.objects.values():
             unnamed = computed
@@ -131,7 +131,7 @@ class PossibleChanges:
         return found
 
     def _is_written(self, container: Any) -> bool:
-        """Return whether it may have changed. Merely reading a `defaultdict` adds keys to it."""
+        """Return whether the container may have changed. Merely reading a `defaultdict` adds keys to it."""
         keys = self._written[id(container)]
         has_set_key = bool(keys) and not isinstance(container, set | bytearray)
         return None in keys or has_set_key or self._is_patching or isinstance(container, defaultdict)
@@ -177,7 +177,7 @@ class PossibleChanges:
             return ""
         kind = "atom" if type(value) in ATOMS else self._node_of(value).kind
         if not is_stored and kind == "leaf" and self._node_of(value).digest == NO_STATE:
-            return ""  # the job's own lock or connection is as good
+            return ""  # the job's own lock or connection is equivalent
         is_item_set = is_item and (is_derived or not self._written[id(owner.value)].isdisjoint([None, name]))
         if is_stored or is_item_set:
             return "replaced"
@@ -202,7 +202,7 @@ def _name_of(owner: Node, step: Step) -> Any:
 
 
 def _is_definition(owner: Node, value: Any, name: object) -> bool:
-    """Return whether a `def` or `class` statement of the owner has made the value, or it is a package's own module."""
+    """Return whether the value comes from a `def` or `class` statement of the owner, or is its submodule."""
     if owner.kind not in ("module", "class"):
         return False
     module = owner.value.__name__ if owner.kind == "module" else owner.value.__module__
