@@ -107,12 +107,12 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
                 self.running.append(started)
                 self.jobs.append(started.job)
                 self._waiting.popleft()
-        except (errors.UserError, errors.JobError) as fault:
+        except (errors.UserError, errors.JobError) as error:
             if self.running:  # retry when a running job ends and frees credits and quota
                 return
             if not self.ended_calls:
                 raise
-            self._drop_waiting(fault)
+            self._drop_waiting(error)
 
     def _look(self, compute: Quorate) -> bool:
         """Poll the running jobs, and return whether a part has ended."""
@@ -124,13 +124,13 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
             try:
                 result = compute.wait(started.job, LOOK_S / len(self.running), final=self._waits_for_payment)
                 runs = self._read(compute, started, result)
-            except errors.WorldError as fault:
-                if fault.field == "timeout":
+            except errors.WorldError as error:
+                if error.field == "timeout":
                     continue
                 raise
-            except errors.QuorateError as fault:
-                _raise_if_passing(compute, started.job, fault)
-                again = self._failed(started, fault)
+            except errors.QuorateError as error:
+                _raise_if_transient(compute, started.job, error)
+                again = self._failed(started, error)
             else:
                 self._progress.clear()
                 again = self._accept(compute, started, runs)
@@ -141,23 +141,23 @@ class PartWindow(ABC, Generic[_Started, _Runs]):
             return True
         return False
 
-    def _failed(self, started: _Started, fault: errors.QuorateError) -> list[Part]:
+    def _failed(self, started: _Started, error: errors.QuorateError) -> list[Part]:
         """Return the failed part for a retry with another cohort, or record it as lost if a retry is pointless."""
         part = started.part
-        if not isinstance(fault, errors.JobCancelled | errors.RunTimeout):
+        if not isinstance(error, errors.JobCancelled | errors.RunTimeout):
             if started.resumed:
                 return [part]
             if self.has_parts and not part.is_second_try:
                 return [part._replace(is_second_try=True)]
-        self.lost.update(dict.fromkeys(part.places, fault))
-        if isinstance(fault, errors.JobCancelled) or len(set(self.lost.values())) >= LOST_MAX:
-            self._drop_waiting(fault)
+        self.lost.update(dict.fromkeys(part.places, error))
+        if isinstance(error, errors.JobCancelled) or len(set(self.lost.values())) >= LOST_MAX:
+            self._drop_waiting(error)
         return []
 
-    def _drop_waiting(self, fault: errors.QuorateError) -> None:
-        self.lost.update((place, fault) for part in self._waiting for place in part.places)
+    def _drop_waiting(self, error: errors.QuorateError) -> None:
+        self.lost.update((place, error) for part in self._waiting for place in part.places)
         self._waiting.clear()
-        self._stopped_by = fault
+        self._stopped_by = error
 
 
 def can_give_result(compute: Quorate, job: str) -> bool:
@@ -168,14 +168,14 @@ def can_give_result(compute: Quorate, job: str) -> bool:
     return view.has_result or not view.ended
 
 
-def _raise_if_passing(compute: Quorate, job: str, fault: errors.QuorateError) -> None:
+def _raise_if_transient(compute: Quorate, job: str, error: errors.QuorateError) -> None:
     """Raise a UserError that only rejected the request and did not end the job, whose result can still be fetched."""
     if (
-        isinstance(fault, errors.UserError)
-        and not isinstance(fault, LASTING_REFUSALS)
+        isinstance(error, errors.UserError)
+        and not isinstance(error, LASTING_REFUSALS)
         and can_give_result(compute, job)
     ):
-        raise fault
+        raise error
 
 
 def _price(compute: Quorate, started: StartedPart) -> int:

@@ -111,13 +111,13 @@ class ObjectGraph:
     def record_all(self, function: object) -> None:
         """Record all reachable objects now. The data of a main script is left out, because it is sent by value."""
         scripts = [self._home, *(vars(module) for name, module in self.modules.items() if name == "__main__")]
-        due: list[Any] = [function, *(module for name, module in self.modules.items() if name != "__main__")]
-        due += [value for names in scripts for value in names.values() if type(value) is FunctionType]
-        due += [value for names in scripts for value in names.values() if issubclass(type(value), type)]
-        while due:
-            value = due.pop()
+        pending: list[Any] = [function, *(module for name, module in self.modules.items() if name != "__main__")]
+        pending += [value for names in scripts for value in names.values() if type(value) is FunctionType]
+        pending += [value for names in scripts for value in names.values() if issubclass(type(value), type)]
+        while pending:
+            value = pending.pop()
             if type(value) not in ATOMS and id(value) not in self.nodes:
-                due += self.node_of(value).parts.values()
+                pending += self.node_of(value).parts.values()
 
     def node_of(self, value: Any) -> Node:
         if id(value) not in self.nodes:
@@ -185,18 +185,18 @@ def _is_small(container: Any) -> bool:
     """Return whether the container is small enough to compare part by part. A large inner container counts as one."""
     if len(container) > PARTS_MAX:
         return False
-    due = [container]
+    pending = [container]
     seen = set()
-    for value in due:
+    for value in pending:
         if type(value) in ATOMS or id(value) in seen or callable(value) or type(value) is ModuleType:
             continue
         seen.add(id(value))
         if not issubclass(type(value), dict | list | deque | tuple):
             file = getattr(sys.modules.get(type(value).__module__), "__file__", None)
-            due += _attributes(value).values() if is_own_file(file) else ()
+            pending += _attributes(value).values() if is_own_file(file) else ()
         elif len(value) <= PARTS_MAX:
-            due += value.values() if isinstance(value, dict) else value
-        if len(due) > NESTED_PARTS_MAX:
+            pending += value.values() if isinstance(value, dict) else value
+        if len(pending) > NESTED_PARTS_MAX:
             return False
     return True
 

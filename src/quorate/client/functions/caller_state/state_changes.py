@@ -140,7 +140,7 @@ class StateChanges:
             self._importers | snapshot.list_running_modules(), self._globals, snapshot.source
         )
         self._program = {name: module for name, module in self._now.modules.items() if name in program}
-        self._home = self._stand_in(excerpt.objects)
+        self._home = self._build_home_node(excerpt.objects)
         roots = [self._home, *map(self._now.node_of, self._program.values())]
         usages = [Usage(names=set(excerpt.objects)), usage_of(snapshot.function.__code__)]
         usages += [whole_usage_of(compile_source(source)) for source in sent.sources]
@@ -164,8 +164,8 @@ class StateChanges:
                 self._note_doubt(self._paths[key][0])
         for name, module in self._modules.items() if sys.argv[1:] else ():
             if top_level_usage(read_source(module)).names & {"argv", "parse_args", "parse_known_args"}:
-                said = f"importing {name} reads your command line, which does not reach the job"
-                self.notes.append(f"{said}; fix: pass those values to the function")
+                message = f"importing {name} reads your command line, which does not reach the job"
+                self.notes.append(f"{message}; fix: pass those values to the function")
         changes = self._rebound_imports()
         caches = [name for name, value in self._excerpt.objects.items() if id(value) in self._changed_caches]
         for name in [*self._excerpt.described, *caches]:
@@ -177,7 +177,7 @@ class StateChanges:
 
     # What the job makes itself ----------------------------------------------------------------------------------------
 
-    def _stand_in(self, names: Mapping[str, object]) -> Node:
+    def _build_home_node(self, names: Mapping[str, object]) -> Node:
         module = ModuleType(self._globals.get("__name__", ""))
         return Node(module, "module", {("attribute", name): value for name, value in names.items()})
 
@@ -198,10 +198,10 @@ class StateChanges:
         starts += [((_HOME, ("attribute", name)), value, id(self._home.value)) for name, value in made.items()]
         doubts = functools.cache(self._find_doubts)
         for start, root, module in starts:
-            due: deque[tuple[ObjectPath, Any]] = deque([(start, root)])
+            pending: deque[tuple[ObjectPath, Any]] = deque([(start, root)])
             visited = set()
-            while due:
-                path, value = due.popleft()
+            while pending:
+                path, value = pending.popleft()
                 is_other_module = issubclass(type(value), ModuleType) and len(path) > 1
                 if type(value) in ATOMS or id(value) in visited or is_other_module:
                     continue
@@ -216,7 +216,7 @@ class StateChanges:
                 is_derived = module in doubt.derived and not is_foreign
                 self._classify_parts(node, doubt, is_derived)
                 trusted = (step for step in node.parts if self._doubted.get((id(value), step)) not in _REPLACED)
-                due.extend(((*path, step), node.parts[step]) for step in trusted)
+                pending.extend(((*path, step), node.parts[step]) for step in trusted)
 
     def _classify_parts(self, node: Node, doubts: PossibleChanges, is_derived: bool) -> None:
         for step in node.parts:
@@ -239,7 +239,7 @@ class StateChanges:
             earlier += [top_level_usage(self._snapshot.source), *list_running_code(self._snapshot.function)]
         known = self._snapshot.graph.nodes
         names = {name: value for name, value in self._globals.items() if callable(value) or id(value) in known}
-        roots = [self._stand_in(names), *map(self._before, self._program.values())]
+        roots = [self._build_home_node(names), *map(self._before, self._program.values())]
         sources = {id(module): read_source(module) for module in self._modules.values()}
         return PossibleChanges(earlier, roots, self._before, {**sources, id(self._home.value): self._excerpt.text})
 
@@ -298,23 +298,23 @@ class StateChanges:
     def _has_modified_entry(self, cache: Node) -> bool:
         """Return whether the program may have changed a result that the cache holds, as `settings().rate = 4` does."""
         entries = list_entries(cache.value)
-        due = [entry[2] for entry in entries or () if type(entry[2]) not in ATOMS]
+        pending = [entry[2] for entry in entries or () if type(entry[2]) not in ATOMS]
         names = {getattr(cache.value, "__name__", ""), *(path[-1][1] for path in self._paths[id(cache.value)])}
         usage = Usage()
         usage.add(self._outside)
         usage.add(self._wanted.usage)
-        if (due or entries is None) and not names.isdisjoint(follow_writes(usage.writes, usage.flows)):
+        if (pending or entries is None) and not names.isdisjoint(follow_writes(usage.writes, usage.flows)):
             return True
         written = follow_writes(usage.attribute_writes, usage.flows)
         stored = {attribute for name in names for attribute in written.get(name, ())}
         seen = set()
-        for value in due:
+        for value in pending:
             if type(value) not in ATOMS and id(value) not in seen and id(value) not in self._seen:
                 seen.add(id(value))
                 node = self._now.node_of(value)
                 if node.kind == "instance" and any(name in stored for _, name in node.parts):
                     return True
-                due += node.parts.values()
+                pending += node.parts.values()
         return entries is None and bool(stored)
 
     def _choose_entries(self, cache: Node, roots: list[Node]) -> list[Entry]:
@@ -357,8 +357,8 @@ class StateChanges:
 
     def _has_other_content(self, value: Any, reach: Reach) -> bool:
         """Return whether the parts of a container that are in reach have changed since the snapshot."""
-        due = [value]
-        for each in due:
+        pending = [value]
+        for each in pending:
             old, new = self._old(each), reach.objects.get(id(each))
             if old and new and old.kind == "leaf" and self._has_leaf_changed(old, new):
                 return True
@@ -367,7 +367,7 @@ class StateChanges:
                 is_resized = reach.is_whole(new) and len(old.parts) != len(new.parts)
                 if is_resized or not all(is_same(old.parts.get(step, _ABSENT), new.parts[step]) for step in steps):
                     return True
-                due += [new.parts[step] for step in steps if not any(new.parts[step] is seen for seen in due)]
+                pending += [new.parts[step] for step in steps if not any(new.parts[step] is seen for seen in pending)]
         return False
 
     def _has_leaf_changed(self, old: Node, new: Node) -> bool:
@@ -427,8 +427,8 @@ class StateChanges:
                 number = self._describe_part(new, step, path)
                 was_empty = old.parts.get(step) is None or self._doubted.get((id(old.value), step)) in _REPLACED
                 if number in self._unsendable and was_empty and (cache := self._name_cache(old, step, path)):
-                    said = f"what your program has cached in {cache} cannot travel, so the job makes its own"
-                    self.notes[notes_before:] = [said]
+                    message = f"what your program has cached in {cache} cannot travel, so the job makes its own"
+                    self.notes[notes_before:] = [message]
                     continue
             elif is_refilled and step[0] != "attribute":
                 number = self._refer((*path, step)) if type(value) in ATOMS else self._describe(value, (*path, step))
@@ -603,7 +603,7 @@ class StateChanges:
             return named
         if type(value) is FunctionType:
             if id(value) not in self._excerpt.added:
-                self._ask_for(value)
+                self._request_definition(value)
                 return None
             maker = self._add("named", (_HOME, [self._excerpt.added[id(value)]]))
         elif call := _find_constructor(node):
@@ -633,11 +633,11 @@ class StateChanges:
             return None
         is_lacking = not set(names[:1]) & self._excerpt.objects.keys() if is_home else module in self._now.modules
         if is_lacking and module not in self._modules:
-            self._ask_for(value)
+            self._request_definition(value)
             return None
         return self._add("named", (_HOME if is_home else module, names))
 
-    def _ask_for(self, value: Any) -> None:
+    def _request_definition(self, value: Any) -> None:
         if id(value) not in self._refused:
             self.missing.append(value)
 

@@ -112,7 +112,7 @@ class PossibleChanges:
     def _find_written(self, written: dict[str, set[str | None]]) -> dict[int, set[str | None]]:
         """Return the keys that may be set in each container, by its id. A write may go to a container inside it."""
         found: dict[int, set[str | None]] = defaultdict(set)
-        due: list[tuple[Any, set[str | None]]] = []
+        pending: list[tuple[Any, set[str | None]]] = []
         # A write through `getattr` or a namespace dict can reach any container without naming it.
         computed = {key for name in ("getattr", *_NAMESPACES) for key in written.get(name, ())}
         for node in self._reach.objects.values():
@@ -122,12 +122,12 @@ class PossibleChanges:
             for step, part in node.parts.items():
                 if step[0] in ("attribute", "cell"):
                     keys = written.get(_name_of(node, step), set())
-                    due.append((part, keys | unnamed))
-        while due:
-            value, keys = due.pop()
+                    pending.append((part, keys | unnamed))
+        while pending:
+            value, keys = pending.pop()
             if issubclass(type(value), (*_CONTAINERS, tuple)) and not keys <= found[id(value)]:
                 found[id(value)] |= keys
-                due += [(part, keys) for part in self._node_of(value).parts.values()]
+                pending += [(part, keys) for part in self._node_of(value).parts.values()]
         return found
 
     def _is_written(self, container: Any) -> bool:
