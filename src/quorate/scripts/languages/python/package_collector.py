@@ -160,7 +160,7 @@ class PackageGathering:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
             except (UserError, WorldError) as refusal:
-                # For unsupported modules and those of other runtimes, the standard error has better advice.
+                # For unsupported modules and those of other runtimes, the default message has better advice.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
                     missing = MissingPackage(refusal.message, field=one.place, limit=refusal.limit, fix=refusal.advice)
                     refused[one.name] = ScriptFault(one.reach, missing)
