@@ -159,10 +159,10 @@ class PackageGathering:
             try:
                 if one.name not in self.modules and not self._add_from_machine(one) and one.reach:
                     self._add_from_project(one, before)
-            except (UserError, WorldError) as refusal:
+            except (UserError, WorldError) as error:
                 # For unsupported modules and those of other runtimes, the default message has better advice.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
-                    missing = MissingPackage(refusal.message, field=one.place, limit=refusal.limit, fix=refusal.advice)
+                    missing = MissingPackage(error.message, field=one.place, limit=error.limit, fix=error.advice)
                     refused[one.name] = ScriptFault(one.reach, missing)
             if not one.reach:  # an optional import must not rule out a runtime
                 self.runtimes = runtimes
