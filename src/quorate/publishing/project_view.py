@@ -1,8 +1,8 @@
-"""Chooses the files that a run of the user's own project sees. A stranger's bundle or request never gets this view.
+"""Chooses the files that are visible to a run of the user's own project. Others' bundles and requests never use this.
 
-The sandbox gets copies of small files and read-only mounts of larger ones, so the user's files cannot be damaged. Of a
-very large project it gets the top levels, what the scripts name, and what earlier runs have read. A step that looks for
-any other file runs again with it.
+The sandbox gets copies of small files and read-only mounts of larger ones, so the user's files cannot be damaged. From
+a very large project it gets only the top levels, the files that the scripts name, and those that earlier runs read. If
+a step looks for any other file, that file is added and the step runs again.
 """
 
 from __future__ import annotations
@@ -39,24 +39,24 @@ from quorate.scripts.request import RunRequest
 from quorate.scripts.tracked_files import list_tracked
 
 ENTRIES_MAX = 500
-"""Each file of the view costs every step about 0.1 ms."""
+"""The limit on directory entries to add, because each visible file costs every step about 0.1 ms."""
 COPY_BYTES_MAX = MIB
 COPIES_BYTES_MAX = 16 * MIB
 INLINE_ROOM_BYTES = INLINE_TOTAL_BYTES_MAX - 4 * MIB
-"""A job's input also has its settings and the names of its files."""
+"""Leaves room in a job's input for its settings and the names of its files."""
 READ_BY_PRODUCTS = "read by-products"
-"""The record's entry for the by-products of TeX that are inputs, because no step typesets their document."""
+"""The key in the project record for TeX by-products that count as inputs, because no step typesets their document."""
 _SHOWN_FIGURE = re.compile(r"figure-\d+\.\w+")
-"""The starter gives these names to the figures that a script shows, and passes over those that are taken."""
+"""Quorate's launcher saves shown figures under these names. It skips names that exist, so old figures are hidden."""
 
 
 class ProjectView(NamedTuple):
-    """The files of a run.
+    """The files that a run can see.
 
-    `sources` has the place on this machine of each file of the user, by its path in the job. `named` are those that the
-    user has passed one by one, and `drafted` those that the draft had. `hidden` has the files and folders that exist
-    and are not shown, such as the steps' results of an earlier run. Among them are the `by_products` of TeX, which a
-    run replaces as TeX itself would.
+    `sources` maps the job path of each of the user's files to its local path. `named` are the paths that the user
+    passed explicitly, and `drafted` those that the job draft had. `hidden` has the files and directories that exist but
+    are not shown, such as results of an earlier run. These include the `by_products` of TeX, which a run overwrites as
+    TeX itself would.
     """
 
     tree: JobTree
@@ -82,7 +82,7 @@ def show_project(
 ) -> ProjectView:
     """Add the project's files to those of a draft, and hide what its `scripts` have written earlier.
 
-    `request` is what the user has asked for. The `excluded` files and folders, such as the bundle, are hidden too.
+    `request` is what the user has asked for. The `excluded` files and directories, such as the bundle, are hidden too.
     """
     job = origin.job
     named = frozenset({placed(name)[0] for name in (*request.files, *request.folders)} | {*scripts})
@@ -98,7 +98,7 @@ def show_project(
     )
     caches = chain(caches, () if any(".git" in Path(one).parts for one in given) else _list_history())
     excluded = (*excluded, Path(LOCK_FILE), *filter(os.path.exists, caches))
-    if (package := find_own_package(Path.cwd())) and package.is_compiled:  # the job compiles for itself
+    if (package := find_own_package(Path.cwd())) and package.is_compiled:  # The job builds the package itself.
         built = (path for path in package.walk() if re.search(BUILD_PRODUCT, str(path)))
         excluded = (*excluded, *(path for path in built if job.path_of(os.path.relpath(path)) not in named))
     tops = tuple(f"{job.path_of(os.path.relpath(path))}/" for path in excluded)
@@ -120,7 +120,7 @@ def show_project(
             sources[path] = Path(name)
             room_bytes -= len(found[0]) if isinstance(found[0], bytes) else 0
     hidden |= {path for path in (*files, *folders) if f"{path}/".startswith(tops)} | {top[:-1] for top in tops}
-    # The .aux file that marks the others may be hidden already, as an old result.
+    # Include hidden files: the .aux file that identifies the other by-products may be hidden as an old result.
     by_products = _choose_by_products({*files, *hidden}, origin, record).intersection(files) - named
     hidden |= by_products
     files = {path: content for path, content in files.items() if path not in hidden}
@@ -128,10 +128,10 @@ def show_project(
         if path.lower().endswith(".ipynb") and isinstance(content := files.get(path), bytes):
             files[path] = strip_outputs(content)
     hidden |= _simplify_profiles(files)
-    folders |= list_parents(hidden.intersection(map(job.path_of, state.files)))  # steps write there
+    folders |= list_parents(hidden.intersection(map(job.path_of, state.files)))  # Steps write to these.
     parents = list_parents(files)
     hidden |= {*map(job.path_of, own_folders)} - parents
-    # A file that the user has passed under another name may have the name of a folder of the project.
+    # A file that the user passed under another name may collide with a directory of the project.
     taken = {path for path in files if path in parents and path not in drafted.files}
     taken |= {path for path in (*files, *folders) if not drafted.files.keys().isdisjoint(list_parents([path]))}
     tree = JobTree(files, times_ns, frozenset(folders - hidden - taken - files.keys())).without(taken)
@@ -146,19 +146,21 @@ def _choose_by_products(paths: Collection[str], origin: Origin, record: ProjectR
 
 
 def list_parents(paths: Collection[str]) -> set[str]:
-    """Return all folders above these relative paths. OUTSIDE is none: created in the job, it would hide results."""
+    """Return all directories above these relative paths, except OUTSIDE: creating that in the job would hide
+    results."""
     return {path[: slash.start()] for path in paths for slash in re.finditer("/", path)} - {OUTSIDE[:-1]}
 
 
 def _list_caches(drafted: JobTree, request: RunRequest) -> list[str]:
-    """Return the folders in which the tools of a language would keep what is merely up to date."""
+    """Return the cache directories with which a language's tools would skip work that looks up to date."""
     files = {name_of(path): content for path, content in drafted.files.items() if isinstance(content, bytes)}
-    files[""] = os.fsencode("\n".join((*request.arguments, *request.then)))  # the code of a one-liner is in no file
+    files[""] = os.fsencode("\n".join((*request.arguments, *request.then)))  # A one-liner's code is in no file.
     return [name for language in LANGUAGES for name in language.list_caches(files)]
 
 
 def _simplify_profiles(files: dict[str, bytes | LocalFile]) -> set[str]:
-    """Simplify the files that an interpreter runs unasked, and return the paths of those that are removed."""
+    """Simplify the profile files that an interpreter runs at startup, and return the paths of those that are
+    removed."""
     removed = set()
     for path, language in LANGUAGE_OF_PROFILE.items():
         if isinstance(content := files.get(path), bytes):
@@ -170,7 +172,7 @@ def _simplify_profiles(files: dict[str, bytes | LocalFile]) -> set[str]:
 
 
 def _list_history() -> Iterator[Path]:
-    """Yield the parts of git's folder that hold deleted files, addresses and logins. Scripts may read its HEAD."""
+    """Yield the entries of `.git` that hold deleted files, URLs and logins. HEAD stays visible for scripts."""
     *_, top = folders_above(Path.cwd())
     return (Path(os.path.relpath(path)) for path in (top / ".git").glob("*") if is_of_history(path))
 
@@ -182,7 +184,7 @@ def _choose_copy_limit(name: str, room_bytes: int) -> int:
 
 
 def _find_sources(files: Collection[str], origin: Origin, request: RunRequest) -> dict[str, Path]:
-    """Return the place on this machine of the drafted files. A module that lies elsewhere may have none."""
+    """Return the local path of each drafted file by its job path. A module from another directory may be missing."""
     paths = list(filter(is_users_file, files))
     sources = {path: Path(name_of(path)) for path in paths if path not in origin.renamed}
     if len(sources) < len(paths):
@@ -196,10 +198,10 @@ def _find_sources(files: Collection[str], origin: Origin, request: RunRequest) -
 
 
 def _walk_project() -> Iterator[str]:
-    """Yield the names of the project's files, level by level, and of its folders with a final slash.
+    """Yield the names of the project's files, and of its directories with a final slash, in breadth-first order.
 
-    Keys, hidden folders and those of tools are left to a step that asks for them. So is a folder that has more entries
-    than there is room for.
+    Skip secret files, hidden and tool directories, and the content of a directory that would exceed `ENTRIES_MAX`. They
+    are added only if a step looks for them.
     """
     room = ENTRIES_MAX
     waiting = deque([""])
@@ -216,7 +218,7 @@ def _walk_project() -> Iterator[str]:
             if not entry.is_dir(follow_symlinks=False):
                 yield from () if has_secret_name(name) or _SHOWN_FIGURE.fullmatch(name) else [name]
                 continue
-            if entry.name == ".git":  # it marks the root of a project
+            if entry.name == ".git":  # Scripts use it to find the project's root.
                 yield from (f"{name}/", f"{name}/HEAD")
             if not (entry.name.startswith(".") or entry.name in NEVER_MISSED or is_of_tool(Path(name))):
                 yield f"{name}/"
@@ -224,7 +226,7 @@ def _walk_project() -> Iterator[str]:
 
 
 def _list_tracked_outside() -> Iterator[str]:
-    """Yield what git tracks beside the current directory, such as `../data/`, in the form of `_walk_project`."""
+    """Yield the git-tracked paths outside the current directory, such as `../data/`, like `_walk_project` does."""
     here = Path.cwd()
     outside = [] if os.path.lexists(".git") else [one for one in list_tracked() if not one.startswith(f"{here}/")]
     names = sorted(map(os.path.relpath, outside), key=lambda name: (name.count("/"), name))
@@ -235,7 +237,7 @@ def _list_tracked_outside() -> Iterator[str]:
 
 
 def _take_file(path: str, name: str, copy_bytes_max: int) -> tuple[bytes | LocalFile, int] | None:
-    """Return the content of a file and its modification time, or None if it cannot be shown cheaply."""
+    """Return a file's content (or a LocalFile to mount) and its modification time, or None if neither is possible."""
     with contextlib.suppress(OSError):
         if not os.path.isfile(name):
             return None
@@ -245,7 +247,7 @@ def _take_file(path: str, name: str, copy_bytes_max: int) -> tuple[bytes | Local
                 content = file.read(status.st_size + 1)
                 is_whole = len(content) == status.st_size and os.fstat(file.fileno()).st_mtime_ns == status.st_mtime_ns
                 return (content, max(0, status.st_mtime_ns)) if is_whole else None
-        if os.geteuid() or status.st_mode & 0o004:  # root's sandbox runs as nobody, and would need a copy
+        if os.geteuid() or status.st_mode & 0o004:  # Under root, the sandbox runs as the user `nobody`.
             return LocalFile(path, os.path.realpath(name), status.st_size, status.st_mtime_ns), max(
                 0, status.st_mtime_ns
             )

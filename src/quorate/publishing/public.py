@@ -67,16 +67,16 @@ def make_bundle(
         dirs: Input directories.
         withhold: Inputs or outputs, files or directories, that the bundle must not contain. "stdout" is the printed
             output. They are saved in quorate.toml, and stay out of the later bundles of this directory.
-        disclose: Files that may be public although git ignores them, they lie outside the current directory, they
+        disclose: Files that may be public although git ignores them, they are outside the current directory, they
             look secret, they were withheld, or they repeat withheld data.
         env: Environment variables for the script. The bundle shows their values.
         stdin: The standard input of the script.
         seed: The seed of the script's random numbers.
         as_of: Use the package versions of this date, such as "2021-06-30", or of the last "commit".
         nearest_versions: Replace a pinned version that is not available with the nearest one that is.
-        packages_from: The only file that decides on the packages, such as an environment.yml.
+        packages_from: The only file from which to read the package list, such as an environment.yml.
         packages: Python packages that the project does not list, such as "dipy==1.9.0".
-        skip_missing: Accept a run that has looked in vain for files or packages.
+        skip_missing: Accept a run that looked for files or packages and did not find them.
         cores: The number of cores that the script uses.
         force: Also run and confirm the steps that are unchanged since their last run.
         new_clock: Start the scripts' clock at the present time, and not at that of the project's first run.
@@ -141,7 +141,7 @@ def make_bundle(
 def _make_recipe(
     words: Sequence[str], options: SavedCommand, stdin: bytes, notes: _Notes, *, has_new_clock: bool
 ) -> tuple[RunRequest, ProjectChoices]:
-    """Return the request for these arguments and the options of `quorate.toml`, and the choice of its clock."""
+    """Return the run request for these arguments and the options of `quorate.toml`, and the choice of its clock."""
     from quorate.client.wall_clock import now_ms
     from quorate.publishing import recipes
     from quorate.publishing.projects.project_runs import ProjectChoices
@@ -274,7 +274,7 @@ def rerun_bundle(
 
 
 class _Notes:
-    """Keeps the notes for the result, so that a caller without `progress` loses no warning."""
+    """A progress callback that also collects notes for the result, so that a caller without one loses no warning."""
 
     def __init__(self, progress: Callable[[str, str], None] | None) -> None:
         self._progress = progress
@@ -292,7 +292,7 @@ def _as_path(name: PathName | None) -> Path | None:
 
 
 def _list_names(field: str, names: Iterable[PathName]) -> tuple[str, ...]:
-    """Return the names as strings. A single string is refused, because each of its letters would count as a name."""
+    """Return the names as strings. A single string is rejected, because each of its letters would count as a name."""
     # An iterator can be read only once. If a check used it up, a withheld file would be published.
     given = None if isinstance(names, str) or not isinstance(names, Iterable) else tuple(names)
     if given is None or not all(isinstance(name, str | os.PathLike) for name in given):

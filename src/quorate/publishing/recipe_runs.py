@@ -1,4 +1,4 @@
-"""Turns a job into a recipe with its files, and such a run into the draft of a job again."""
+"""Converts a job into a recipe with its files (a `RecipeRun`), and a `RecipeRun` back into a job draft."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ _OWN_RECEIPT = "use the job's receipt to show the vote: quorate receipt JOB"
 
 @dataclass(frozen=True)
 class RecipeRun:
-    """A recipe with all that it needs beside packages.
+    """A recipe with all the files that it needs to run, except packages that can be downloaded.
 
-    `files` includes those that the recipe withholds, and `large` has the large inputs by their paths. `sources` has
-    the source archives that the bundle carries, by their SHA-256.
+    `files` includes the withheld inputs, and `large` has the large inputs by path. `sources` has the source archives
+    that the bundle contains, by their SHA-256.
     """
 
     recipe: Recipe
@@ -90,7 +90,7 @@ class RecipeRun:
 
 
 class JobParts(NamedTuple):
-    """A job with its plain `input`, and the bytes of its program."""
+    """A job with its unencrypted `input`, and the bytes of its program."""
 
     core: JobCore
     module: bytes
@@ -165,26 +165,27 @@ def _describe_limits(core: JobCore) -> RecipeLimits:
 
 
 def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
-    """Raise OtherVersion if this release lacks the recipe's edition. Its fix names the release that made the run."""
+    """Raise OtherVersion if this release lacks the recipe's edition. The error suggests the release that signed it."""
     if not isinstance(recipe.runtime, NativeRuntime) or find_edition(recipe.runtime.edition):
         return
     said = f"nothing was run, because this release does not have the runtime edition {recipe.runtime.edition!r}"
-    # Anybody can add a signature, so only a version number may become a part of our advice.
+    # Anybody can add a signature, so quote its release in the error only if it is a plain version number.
     releases = (one.release for one in signers if one.agrees and re.fullmatch(r"[0-9]+(\.[0-9]+){2}", one.release))
     release = next(releases, "")
     fix = f"install Quorate {release}, which signed the bundle; this is {__version__}"
     if not release:
         fix = "ask the author which release of Quorate made the bundle, and install that"
-    elif Version(release) <= Version(__version__):  # a development build has signed it, or is running here
+    elif Version(release) <= Version(__version__):  # The signer or this machine runs a development build.
         fix = f"install the released Quorate {release}; if that lacks it too, ask the author to use a released version"
     raise OtherVersion(said, field=RECIPE, fix=fix)
 
 
 def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | None = None) -> Draft:
-    """Return a sealed job that repeats the run. Raises a UserError.
+    """Return the draft of a sealed job that repeats the run. Raises a UserError.
 
-    It has at least the usual time, fuel and room for output. A script cannot see those, and another machine may be
-    slower."""
+    Its time, fuel and output limits are at least the defaults. A script cannot see them, and this machine may be
+    slower.
+    """
     recipe = run.recipe
     limits = run.recipe.limits
     given = build_input(recipe, run.files, run.stdin, started_ms=0)
@@ -221,9 +222,9 @@ def _find_program(recipe: Recipe) -> tuple[Program, bytes]:
 def _attach_wheels(draft: Draft, run: RecipeRun) -> Draft:
     """Return the draft with as many of the run's wheels as fit into a job, smallest first.
 
-    A node on this machine lends the others.
+    Providers fetch the other wheels from a node on this machine.
     """
-    from quorate.execute.wasm.compile_limits import DEFAULT as GUARD  # a rerun on this machine needs no WebAssembly
+    from quorate.execute.wasm.compile_limits import DEFAULT as GUARD  # A local rerun need not load WebAssembly.
 
     sent: list[bytes] = []
     for wheel in sorted(run.wheels.values(), key=len)[:DEPENDENCIES_MAX]:

@@ -1,7 +1,7 @@
-"""Reads and writes `quorate.toml`, which keeps the command of the current directory, and what it withholds.
+"""Reads and writes `quorate.toml`, which stores the current directory's command and the files to withhold.
 
-The file is shared through git, so it may come from a stranger. It has no key for any option of a network, and
-`saved_permissions.py` guards the keys that reach beyond the project.
+The file is shared through git, so it is untrusted. It has no keys for network options, and `saved_permissions.py`
+guards the keys that access anything outside the project.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from quorate.texts.strict_parsers import TEXT_BYTES_MAX, ms_of, read_toml, time_
 _HEADING = "# The command that `quorate run` and `quorate publish` repeat. The keys are options of `quorate run`.\n"
 _LINE_CHARACTERS_MAX = 100
 _CLOCK_YEARS = range(1971, 2262)
-"""In any time zone, these fit a positive count of nanoseconds in 64 bits."""
+"""In any time zone, a time in these years fits into a positive 64-bit count of nanoseconds."""
 _REPAIR = "correct quorate.toml, or remove it and save the command again with quorate run --save PROGRAM"
 
 
 class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="kebab"):
-    """The content of the file. Most fields are options, with their defaults.
+    """The content of `quorate.toml`. Most fields are options of `quorate run`, with their defaults.
 
-    A file that only keeps decisions about private data has no `program`.
+    A file that only stores decisions about private data has no `program`.
     """
 
     program: Annotated[str, msgspec.Meta(min_length=1)] = ""
@@ -69,7 +69,7 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     disclose: tuple[str, ...] = ()
     private_outputs: tuple[str, ...] = ()
     public_outputs: tuple[str, ...] | None = None
-    """It is present, though perhaps empty, once the author has answered the question about derived outputs."""
+    """None until the author has answered whether outputs derived from withheld data may be public."""
     seeds: str = ""
     each: str = ""
     seed: int | None = None
@@ -77,7 +77,7 @@ class SavedCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 def read_command() -> SavedCommand | None:
-    """Return the saved command, or None if there is no file. Raise a UserError for a file with any other content."""
+    """Return the saved command, or None if there is no file. Raises a UserError if the file is invalid."""
     return _parse(_read_file()) if os.path.lexists(SAVED_COMMAND_FILE) else None
 
 
@@ -98,7 +98,7 @@ def format_command(command: SavedCommand) -> str:
 
 def edit_command(command: SavedCommand) -> str:
     """Return the text of the file with the values of `command`. The user's comments and layout are kept."""
-    import tomlkit  # a run that changes nothing should not wait for this
+    import tomlkit  # Imported late, so that a run that changes nothing starts faster.
 
     plain_text = format_command(command)
     if (saved := read_command()) is None:
@@ -119,7 +119,7 @@ def edit_command(command: SavedCommand) -> str:
 
 
 def mentions_private_files() -> bool:
-    """Return whether a file that `read_command` refuses may withhold something, as after a conflicting merge."""
+    """Return whether an unparsable `quorate.toml`, such as one with a merge conflict, may list files to withhold."""
     return os.path.isfile(SAVED_COMMAND_FILE) and bool(re.search("withh|-outputs", _read_file()))
 
 
@@ -129,7 +129,7 @@ def write_command(text: str) -> None:
 
 
 def _read_file() -> str:
-    if not os.path.isfile(SAVED_COMMAND_FILE):  # opening a pipe would block
+    if not os.path.isfile(SAVED_COMMAND_FILE):  # Opening a pipe would block.
         raise UnreadableFile("quorate.toml is not a regular file", fix="remove or rename it")
     return read_text(SAVED_COMMAND_FILE, "", TEXT_BYTES_MAX, _REPAIR)
 

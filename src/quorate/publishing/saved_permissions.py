@@ -1,7 +1,7 @@
-"""Keeps a stranger's `quorate.toml` from reaching beyond the project, and a user's secrets out of that file.
+"""Keeps an untrusted `quorate.toml` from accessing anything outside the project, and keeps secrets out of that file.
 
-A saved option that reaches beyond the project needs this user's permission: it was typed, or confirmed at a terminal.
-Permissions are kept in the user's cache, because a repository could bring along any file of the project.
+A saved option with such access needs the user's permission, given by typing the option or by confirming a prompt.
+Permissions are stored in the user's cache, because a cloned repository could supply any file in the project.
 """
 
 from __future__ import annotations
@@ -31,10 +31,9 @@ _SECRET_VARIABLE = re.compile(
 
 
 class Permission(NamedTuple):
-    """An option that reaches beyond the project.
+    """An option that accesses something outside the project.
 
-    `target` is what the option reaches, however it is spelled. Of a path it is the real one, so that a changed link
-    needs a new permission.
+    `target` identifies what it accesses. A path is resolved, so that a changed symbolic link needs a new permission.
     """
 
     words: tuple[str, ...]
@@ -42,7 +41,7 @@ class Permission(NamedTuple):
     target: str = ""
 
     def locate(self) -> Path:
-        """Return the file whose existence says that the user has given this permission to the current directory."""
+        """Return the path of the marker file that exists if the user has given this permission in this directory."""
         name = hashlib.sha256(os.fsencode("\0".join((os.getcwd(), self.words[0], self.target)))).hexdigest()
         return cache_folder() / "permissions" / name
 
@@ -56,7 +55,7 @@ def list_permissions(command: SavedCommand) -> Iterator[Permission]:
         yield Permission(("--fetch",), "uses the network")
     if command.fetch_private:
         yield Permission(("--fetch-private",), "uses the network, including private addresses")
-    for name in command.data:  # the name of one of the user's data sets takes precedence over a path
+    for name in command.data:  # The name may mean one of the user's data sets, which takes precedence over a path.
         yield Permission(("--data", name), "reads your data", f"{name}\0{_resolve(placed(name)[1])}")
     for name in command.disclose:
         yield Permission(("--disclose", name), "publishes a private file", _resolve(name))
@@ -83,7 +82,7 @@ def list_missing(command: SavedCommand, typed: Sequence[Permission]) -> list[Per
 
 
 def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask: Callable[[str], bool] | None) -> None:
-    """Ask once for the permissions that the user has neither typed nor given before. Raise NotAllowed without a yes."""
+    """Ask once for the permissions that the user has neither typed nor given before. Raise NotAllowed if refused."""
     missing = list_missing(command, typed)
     if not missing:
         return
@@ -96,13 +95,14 @@ def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask:
 
 
 def remember_links(folders: Sequence[str | os.PathLike[str]]) -> None:
-    """Remember that the user has passed these directories, so that results may be saved behind the links among them."""
+    """Record permission to save results through the symbolic links among these directories, which the user passed."""
     links = (os.path.normpath(placed(name)[1]) for name in folders)
     remember_permissions([*list_permissions(SavedCommand(dir=tuple(filter(os.path.islink, links))))])
 
 
 def require_link_permission(link: Path, ask: Callable[[str], bool] | None) -> None:
-    """Raise InvalidField unless results may be saved behind the link. A repository may have brought it along."""
+    """Raise InvalidField unless the user allows saving results through the link, which a repository may have
+    planted."""
     for permission in list_permissions(SavedCommand(dir=(str(link),))):
         if not os.path.exists(permission.locate()):
             said = printable(f"{link} is a link to {permission.target}, which you have not yet allowed for results")
@@ -115,14 +115,14 @@ def require_link_permission(link: Path, ask: Callable[[str], bool] | None) -> No
 
 def remember_permissions(permissions: Sequence[Permission]) -> None:
     for permission in permissions:
-        with contextlib.suppress(OSError):  # then the user is asked again
+        with contextlib.suppress(OSError):  # If this fails, the user is asked again.
             path = permission.locate()
             path.parent.mkdir(0o700, parents=True, exist_ok=True)
             path.touch()
 
 
 def require_steps_inside(command: SavedCommand) -> None:
-    """Raise InvalidField for a step outside the project. Its source would be read and published without a question."""
+    """Raise InvalidField for a step outside the project, whose source would be read and published without consent."""
     for program, arguments in ((command.program, command.arguments), *map(split_command, command.then)):
         source = (program == MAKE and makefile_of(arguments)) or program
         if _is_outside(source):
@@ -152,6 +152,6 @@ def _is_outside(path: str | Path) -> bool:
 
 
 def _belongs_to_tool(path: str | Path) -> bool:
-    """Return whether a path inside the project is hidden or lies in an environment, such as `.git/hooks` or `venv`."""
+    """Return whether a path inside the project is hidden or in a tool's directory, such as `.git/hooks` or `venv`."""
     inner = Path(_resolve(path)).relative_to(Path.cwd())
     return any(part.name.startswith(".") or is_of_tool(part) for part in (inner, *inner.parents) if part.name)

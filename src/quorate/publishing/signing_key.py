@@ -1,7 +1,4 @@
-"""Creates and loads the key with which a user signs bundles.
-
-It belongs to no network, so anybody can have one at once.
-"""
+"""Creates and loads the key with which a user signs bundles. The key needs no network or registration."""
 
 from __future__ import annotations
 
@@ -26,10 +23,8 @@ KEY_FILE = "signing-key.pem"
 
 
 def find_key_file() -> Path:
-    """Return the path of the signing key.
-
-    A pseudonym has a key of its own, because a shared one would link it to its owner.
-    """
+    """Return the path of the signing key. A pseudonym has its own key, because a shared one would identify its
+    owner."""
     from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
     from quorate.home.config import home_folder
 
@@ -44,7 +39,7 @@ def load_signing_key() -> Ed25519PrivateKey:
         text = Ed25519PrivateKey.generate().private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         )
-        with contextlib.suppress(PolicyRefused):  # another process was faster
+        with contextlib.suppress(PolicyRefused):  # Another process has just created the key.
             write_secret(path, text)
     with contextlib.suppress(ValueError, TypeError, UnsupportedAlgorithm):
         if isinstance(key := serialization.load_pem_private_key(read_secret(path), None), Ed25519PrivateKey):
@@ -56,7 +51,7 @@ def load_signing_key() -> Ed25519PrivateKey:
 def prepare_signing(key: Ed25519PrivateKey, action: Action, *, is_on_cluster: bool = False) -> Signing:
     """Return the key and the facts that a signature states: action, time, processor and release.
 
-    The statement for an export names no processor, because the exporter has run nothing. Nor has a login node.
+    No processor is named for an export or on a cluster's login node, because this machine has not run the script.
     """
     makers: dict[str, Literal["amd", "intel"]] = {"amd": "amd", "intel": "intel"}
     processor: Literal["amd", "intel", ""] = (

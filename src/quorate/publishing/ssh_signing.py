@@ -1,4 +1,4 @@
-"""Repeats the user's statements about a bundle under their SSH key. `ssh-keygen` signs, so it also asks the agent."""
+"""Signs the user's statements about a bundle again with their SSH key, through `ssh-keygen` and so also ssh-agent."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def sign_with_ssh_key(path: Path, key_file: Path) -> tuple[str, str]:
 
 
 def _sign(message: bytes, key_file: Path) -> TextSignature:
-    # With a message on its standard input, ssh-keygen would not ask for a passphrase on the terminal.
+    # Pass the message as a file. If it came on standard input, ssh-keygen would not prompt for a passphrase.
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
         Path(folder, "statement").write_bytes(message)
         command = ["ssh-keygen", "-q", "-Y", "sign", "-n", NAMESPACE, "-f", str(key_file), f"{folder}/statement"]

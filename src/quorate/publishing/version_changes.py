@@ -12,7 +12,7 @@ from quorate.files.user_notes import VersionNote
 
 
 def list_version_changes(notes: Iterable[str]) -> tuple[VersionChange, ...]:
-    """Return what readers are told of each `VersionNote` among the notes."""
+    """Return a publishable entry for each `VersionNote` among the notes."""
     return tuple(
         VersionChange(_make_public(note.public), tuple(map(_make_public, note.details[:DETAILS_MAX])))
         for note in notes
@@ -21,8 +21,8 @@ def list_version_changes(notes: Iterable[str]) -> tuple[VersionChange, ...]:
 
 
 def _make_public(text: str) -> str:
-    """Remove addresses, which may hold a login or a token, and the directories of paths."""
+    """Remove URLs, which may contain a login or a token, and the directories of paths."""
     text = re.sub(r"\S*://\S*", "(an address)", text)
-    for folder in (os.getcwd(), os.path.expanduser("~")):  # their names may contain spaces
+    for folder in (os.getcwd(), os.path.expanduser("~")):  # These paths may contain spaces.
         text = text.replace(folder, "/")
     return printable(re.sub(r"\S*[/\\]", "", text))[:REMARK_CHARACTERS_MAX]

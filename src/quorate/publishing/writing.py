@@ -65,7 +65,7 @@ _CRATE_DESCRIPTION = "The code, data and results of one run of an analysis, as a
 
 
 class VotedRun(NamedTuple):
-    """What a job has run and produced, and the file that ties its receipt to both."""
+    """A job's run and result, and the receipt file that links its receipt to both."""
 
     run: RecipeRun
     result: Element
@@ -73,9 +73,9 @@ class VotedRun(NamedTuple):
 
 
 class FormatAdditions(NamedTuple):
-    """What a bundle of format 2 adds. It needs a `report`, and withholds the outputs that have a salt.
+    """The parts that bundle format 2 adds: a `report`, a `log`, and the salts of the outputs to withhold.
 
-    The log is left out if any file is withheld, because warnings quote data.
+    The log is left out if any file is withheld, because warnings may quote data.
     """
 
     report: RunReport | None = None
@@ -87,14 +87,14 @@ NO_ADDITIONS = FormatAdditions()
 
 
 def require_publishable_run(run: RecipeRun) -> None:
-    """Raise a UserError if a reader would refuse the run, or if it would publish a secret."""
+    """Raise a UserError if readers would reject the run, or if it would publish a secret."""
     require_no_secret_inputs(run)
     require_no_copies(run)
     require_acceptable_recipe(run)
 
 
 def require_acceptable_recipe(run: RecipeRun) -> None:
-    """Raise PolicyRefused if a reader would refuse the recipe."""
+    """Raise PolicyRefused if readers would reject the recipe."""
     try:
         require_portable_paths((file.path for file in run.recipe.inputs), "file")
         require_publishable(run.recipe)
@@ -106,9 +106,9 @@ def require_acceptable_recipe(run: RecipeRun) -> None:
 
 
 def require_free_place(path: Path, key: Ed25519PrivateKey, job: str = "") -> None:
-    """Raise InvalidField unless a new bundle can be written to `path` without a loss.
+    """Raise InvalidField unless a new bundle can be written to `path` without losing anything.
 
-    It may replace an earlier one, unless that has the signature of somebody else, or the receipt of another job than
+    It may replace an earlier bundle, unless that has somebody else's signature or the receipt of a job other than
     `job`.
     """
     if path.suffix.lower() != ".zip" or path.is_dir():
@@ -131,7 +131,7 @@ def require_free_place(path: Path, key: Ed25519PrivateKey, job: str = "") -> Non
 
 def _has_other_evidence(bundle: Bundle, did: str, job: str) -> bool:
     signers = [check_signature(bundle, name) for name in bundle.signatures]
-    # `quorate sign` repeats the user's own statement under an SSH key.
+    # `quorate sign` signs the user's own statement again with an SSH key. Such a signature counts as the user's.
     repeated = (one for one in signers if one.did.startswith(FINGERPRINT_PREFIX))
     own = {did, *(one.did for one in repeated if msgspec.structs.replace(one, did=did) in signers)}
     if any(one.did not in own for one in signers):
@@ -158,10 +158,7 @@ def publish(
     receipt_file: bytes = b"",
     additions: FormatAdditions = NO_ADDITIONS,
 ) -> BundleCheck:
-    """Write the bundle of `draft` and its large files, and return what a reader will be told about it.
-
-    Raises a UserError or a WorldError.
-    """
+    """Write the bundle of `draft` and its large files, and return its report. Raises a UserError or a WorldError."""
     report, log, output_salts = additions
     recipe = msgspec.structs.replace(run.recipe, format=_choose_format(run.recipe, report))
     if recipe.format != layout.FORMAT:
@@ -214,7 +211,7 @@ def _choose_format(recipe: layout.Recipe, report: RunReport | None) -> str:
 
 
 def keep_signatures(path: Path, files: dict[str, bytes]) -> dict[str, bytes]:
-    """Return the files of a new bundle. If an equal one at `path` was signed several times, its signatures stay."""
+    """Return the files of a new bundle, but with the signatures of an equal bundle at `path` if that has several."""
     with contextlib.suppress(QuorateError), open_bundle(path) as earlier:
         is_equal = all(earlier.read(name) == files[name] for name in (layout.RECIPE, layout.OUTCOME))
         actions = [check_signature(earlier, name).action for name in earlier.signatures]
@@ -263,7 +260,7 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
             said, field="job", fix="create a bundle on this machine with quorate run SCRIPT --bundle FILE"
         )
     parts = JobParts(original.core, original.modules[0], original.input)
-    read_run(parts)  # it may refuse the job before anything large is fetched
+    read_run(parts)  # Reject an unsuitable job before anything large is fetched.
     sets = decode(original.input, RunInput).workspace.data
     require_space_beside(draft.bundle, sum(data.size_bytes for data in sets))
     sent_from = Path(os.fsdecode(origin.folder)) if origin else Path.cwd()
@@ -276,10 +273,10 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
 
 
 def encode_receipt_file(receipt: bytes, job: OriginalJob, result: Element) -> bytes:
-    """Encode the receipt with the salt and the keys that tie it to the job's input and output.
+    """Encode the receipt with the salt and the keys that link it to the job's input and output.
 
-    The salt and the key of the tag let anybody check input and output, but they decrypt nothing. The key of a data set
-    opens only the large inputs, which are published beside the bundle.
+    The salt and `out_key` let anybody check the input and the output, but they decrypt nothing. The key of a data set
+    decrypts only the large inputs, which are published beside the bundle anyway.
     """
     keys = job.keys
     salt, out_key = (keys.secret.salt, keys.out_key) if keys else (b"", b"")
