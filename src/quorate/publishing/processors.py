@@ -82,7 +82,7 @@ def describe_doubt(
     if not kinds:
         return ""
     author = f"the author's {_VENDORS[vendor]} processor" if vendor else "the author's processor"
-    said = f"this {'emulator' if is_emulated else 'processor'} differs from {author} in"
+    text = f"this {'emulator' if is_emulated else 'processor'} differs from {author} in"
     return (
-        f"{said} {'; '.join(KINDS[name] for name in kinds)}. Only a rerun on a processor like the author's can decide"
+        f"{text} {'; '.join(KINDS[name] for name in kinds)}. Only a rerun on a processor like the author's can decide"
     )

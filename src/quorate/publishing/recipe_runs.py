@@ -136,9 +136,9 @@ def read_run(job: JobParts, large_inputs: Sequence[InputFile] = ()) -> RecipeRun
         runtime = describe_native_runtime(edition, lock_of(job.module), settings, frozenset())
         clock_ms = settings.clock_ms or clock_ms
     else:
-        said = "this job includes its own startup code, which a bundle may not contain"
+        message = "this job includes its own startup code, which a bundle may not contain"
         fix = "run it as a script with quorate run, on providers of release 0.4.0 or later"
-        raise InvalidField(said, field="bundle", fix=fix)
+        raise InvalidField(message, field="bundle", fix=fix)
     inputs = [InputFile(path, sha256_of(content), len(content)) for path, content in files.items()]
     recipe = Recipe(
         format=FORMAT,
@@ -168,7 +168,7 @@ def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
     """Raise OtherVersion if this release lacks the recipe's edition. The error suggests the release that signed it."""
     if not isinstance(recipe.runtime, NativeRuntime) or find_edition(recipe.runtime.edition):
         return
-    said = f"nothing was run, because this release does not have the runtime edition {recipe.runtime.edition!r}"
+    message = f"nothing was run, because this release does not have the runtime edition {recipe.runtime.edition!r}"
     # Anybody can add a signature, so quote its release in the error only if it is a plain version number.
     releases = (one.release for one in signers if one.agrees and re.fullmatch(r"[0-9]+(\.[0-9]+){2}", one.release))
     release = next(releases, "")
@@ -177,7 +177,7 @@ def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
         fix = "ask the author which release of Quorate made the bundle, and install that"
     elif Version(release) <= Version(__version__):  # The signer or this machine runs a development build.
         fix = f"install the released Quorate {release}; if that lacks it too, ask the author to use a released version"
-    raise OtherVersion(said, field=RECIPE, fix=fix)
+    raise OtherVersion(message, field=RECIPE, fix=fix)
 
 
 def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | None = None) -> Draft:

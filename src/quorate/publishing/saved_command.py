@@ -90,9 +90,9 @@ def format_command(command: SavedCommand) -> str:
     text = "".join(lines)
     try:
         _parse(text)
-    except BadText as fault:
-        said = f"the command cannot be saved, because {fault.message}"
-        raise InvalidField(said, field="save", limit=fault.limit, fix="change that value, or omit --save") from None
+    except BadText as error:
+        message = f"the command cannot be saved, because {error.message}"
+        raise InvalidField(message, field="save", limit=error.limit, fix="change that value, or omit --save") from None
     return text
 
 
@@ -139,15 +139,15 @@ def _parse(text: str) -> SavedCommand:
         command = typed(
             read_toml(text.encode(errors="surrogatepass"), SAVED_COMMAND_FILE), SavedCommand, SAVED_COMMAND_FILE
         )
-    except BadText as fault:
-        fault.fix = fault.fix or _REPAIR
+    except BadText as error:
+        error.fix = error.fix or _REPAIR
         raise
     if command.clock and command.clock.year not in _CLOCK_YEARS:
         limit = f"the years {_CLOCK_YEARS[0]} to {_CLOCK_YEARS[-1]}"
         raise BadText("the clock is out of range", field=f"{SAVED_COMMAND_FILE}: clock", limit=limit, fix=_REPAIR)
     if command.input and Path(command.input) == Path("-"):
-        said = "a saved command cannot read the standard input of quorate"
-        raise BadText(said, field=f"{SAVED_COMMAND_FILE}: input", fix="name a file instead")
+        message = "a saved command cannot read the standard input of quorate"
+        raise BadText(message, field=f"{SAVED_COMMAND_FILE}: input", fix="name a file instead")
     return command
 
 

@@ -87,10 +87,12 @@ def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask:
     if not missing:
         return
     listed = ", ".join(f"{quote_words(one.words)} ({one.effect})" for one in missing)
-    said = f"quorate.toml has options that you have not yet allowed in this directory: {listed}"
-    if not (ask and ask(f"{said}. Allow them from now on?")):
+    message = f"quorate.toml has options that you have not yet allowed in this directory: {listed}"
+    if not (ask and ask(f"{message}. Allow them from now on?")):
         options = quote_words([word for one in missing for word in one.words])
-        raise NotAllowed(said, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}")
+        raise NotAllowed(
+            message, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}"
+        )
     remember_permissions(missing)
 
 
@@ -105,11 +107,11 @@ def require_link_permission(link: Path, ask: Callable[[str], bool] | None) -> No
     planted."""
     for permission in list_permissions(SavedCommand(dir=(str(link),))):
         if not os.path.exists(permission.locate()):
-            said = printable(f"{link} is a link to {permission.target}, which you have not yet allowed for results")
-            if not (ask and ask(f"{said}. Allow it from now on?")):
+            message = printable(f"{link} is a link to {permission.target}, which you have not yet allowed for results")
+            if not (ask and ask(f"{message}. Allow it from now on?")):
                 option = printable(quote_words(permission.words))
                 fix = f"allow it by adding {option} to one run, or save the results with --out DIR"
-                raise InvalidField(said, field="dir", fix=fix)
+                raise InvalidField(message, field="dir", fix=fix)
             remember_permissions([permission])
 
 
@@ -126,9 +128,9 @@ def require_steps_inside(command: SavedCommand) -> None:
     for program, arguments in ((command.program, command.arguments), *map(split_command, command.then)):
         source = (program == MAKE and makefile_of(arguments)) or program
         if _is_outside(source):
-            said = f"a saved command cannot run {source}, which is outside the current directory"
+            message = f"a saved command cannot run {source}, which is outside the current directory"
             raise InvalidField(
-                said, field=SAVED_COMMAND_FILE, fix="save the command in a directory that contains all its steps"
+                message, field=SAVED_COMMAND_FILE, fix="save the command in a directory that contains all its steps"
             )
 
 
@@ -139,8 +141,8 @@ def refuse_secret_values(variables: Sequence[str]) -> None:
         if value and (
             _SECRET_VARIABLE.search(name) or has_password_in_address(content) or re.search(PRIVATE_KEY, content)
         ):
-            said = f"the value of {name[:40]} looks secret, so it cannot be saved in quorate.toml"
-            raise InvalidField(said, field="env", fix=f"set the variable in your shell, and pass --env {name[:40]}")
+            message = f"the value of {name[:40]} looks secret, so it cannot be saved in quorate.toml"
+            raise InvalidField(message, field="env", fix=f"set the variable in your shell, and pass --env {name[:40]}")
 
 
 def _resolve(path: str | Path) -> str:

@@ -30,11 +30,15 @@ def sign_with_ssh_key(path: Path, key_file: Path) -> tuple[str, str]:
             for name in bundle.signatures
         }
     if bundle.recipe.format == FORMAT:
-        said = "the bundle has format 1, whose readers would reject an SSH signature"
-        raise PolicyRefused(said, field="bundle", fix="make it again with quorate run --bundle on the native runtime")
+        message = "the bundle has format 1, whose readers would reject an SSH signature"
+        raise PolicyRefused(
+            message, field="bundle", fix="make it again with quorate run --bundle on the native runtime"
+        )
     if not (statements := sorted(statement for signer, statement in signed if signer == did)):
-        said = "you have neither made nor rerun this bundle with the key of this machine, so there is nothing to sign"
-        raise PolicyRefused(said, field="bundle", fix="first run quorate rerun BUNDLE --sign")
+        message = (
+            "you have neither made nor rerun this bundle with the key of this machine, so there is nothing to sign"
+        )
+        raise PolicyRefused(message, field="bundle", fix="first run quorate rerun BUNDLE --sign")
     for statement in statements:
         text = SignedText(STATEMENT_TYPE, statement)
         signature = _sign(text.signed_bytes(), key_file)
@@ -50,9 +54,9 @@ def _sign(message: bytes, key_file: Path) -> TextSignature:
         command = ["ssh-keygen", "-q", "-Y", "sign", "-n", NAMESPACE, "-f", str(key_file), f"{folder}/statement"]
         try:
             done = subprocess.run(command, capture_output=True, text=True, errors="replace")
-        except OSError as fault:
+        except OSError as error:
             fix = "install the client of OpenSSH 8.1 or later"
-            raise UnsupportedMachine(f"cannot start ssh-keygen: {fault.strerror}", fix=fix) from None
+            raise UnsupportedMachine(f"cannot start ssh-keygen: {error.strerror}", fix=fix) from None
         if done.returncode:
             said = printable(f"ssh-keygen could not sign: {' '.join(done.stderr.splitlines()[-1:])[:200]}")
             fix = "pass a private key and type its passphrase in a terminal, or the .pub file of a key in ssh-agent"

@@ -98,10 +98,10 @@ def require_acceptable_recipe(run: RecipeRun) -> None:
     try:
         require_portable_paths((file.path for file in run.recipe.inputs), "file")
         require_publishable(run.recipe)
-    except BadBundle as fault:
-        said = f"readers would reject the bundle: {fault.field}: {fault.message}"
+    except BadBundle as error:
+        message = f"readers would reject the bundle: {error.field}: {error.message}"
         raise PolicyRefused(
-            said, field="bundle", limit=fault.limit, fix=fault.fix or "correct that, and run the command again"
+            message, field="bundle", limit=error.limit, fix=error.fix or "correct that, and run the command again"
         ) from None
 
 
@@ -224,9 +224,9 @@ def keep_signatures(path: Path, files: dict[str, bytes]) -> dict[str, bytes]:
 def _check_as_reader(files: Mapping[str, bytes], large_folder: Path) -> BundleCheck:
     try:
         return check_bundle(Bundle.in_memory(files, large_folder))
-    except BadBundle as fault:
-        said = f"nothing was written, because readers would reject the bundle: {fault.field}: {fault.message}"
-        raise PolicyRefused(said, field="bundle", limit=fault.limit) from None
+    except BadBundle as error:
+        message = f"nothing was written, because readers would reject the bundle: {error.field}: {error.message}"
+        raise PolicyRefused(message, field="bundle", limit=error.limit) from None
 
 
 async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> VotedRun:
@@ -255,9 +255,9 @@ async def read_voted_run(client: Client, job: str, draft: LargeFolderDraft) -> V
     RunRecord(origin, [result]).require_complete(None)
     receipt = await client.receipt(view.job)
     if receipt.verdict.rule == method_of(OWN).rule:
-        said = "the job ran on your own node, so no provider has voted on it"
+        message = "the job ran on your own node, so no provider has voted on it"
         raise InvalidField(
-            said, field="job", fix="create a bundle on this machine with quorate run SCRIPT --bundle FILE"
+            message, field="job", fix="create a bundle on this machine with quorate run SCRIPT --bundle FILE"
         )
     parts = JobParts(original.core, original.modules[0], original.input)
     read_run(parts)  # Reject an unsuitable job before anything large is fetched.
