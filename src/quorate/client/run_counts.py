@@ -26,7 +26,7 @@ LISTING_S = 2.0
 OPENED_AT_ONCE = 4
 UNREADABLE_MAX = 1_000
 UNREADABLE_S = 60
-"""A list does not try again for so long to open a result, because a dashboard repeats its lists every few seconds."""
+"""A list waits this long before it retries an unreadable result, because a dashboard lists every few seconds."""
 
 
 class RunCounter:

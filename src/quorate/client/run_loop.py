@@ -1,4 +1,4 @@
-"""Runs a draft until a run lacks nothing. Jobs, local runs, projects, bundles and requests all use this loop."""
+"""Reruns a draft until no file or package is missing. Jobs, local runs, projects, bundles and requests use it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Says where a recipe runs. A place may refuse a recipe, but it never changes what decides the results."""
+"""Defines where a recipe runs. A place may refuse a recipe, but never changes anything that affects the results."""
 
 from __future__ import annotations
 
@@ -10,14 +10,13 @@ if TYPE_CHECKING:
     from quorate.execute.slurm.cluster import Cluster
 
 Watch: TypeAlias = Callable[["Glimpse"], Awaitable[None]]
-"""Is told what a guest has written so far."""
+"""A callback that receives the output that a guest has written so far."""
 
 
 class Place(NamedTuple):
-    """By default, the sandboxes start on this machine. The host of `--on` is the place of the process that runs there.
+    """Where sandboxes start, by default on this machine. With `--on`, the process on the remote host has its own.
 
-    With a `cluster`, each native sandbox is a Slurm job. `workers` runs a task on a worker that has started already, or
-    returns None.
+    With a `cluster`, each native sandbox is a Slurm job. `workers` runs a task on a running worker, or returns None.
     """
 
     cluster: Cluster | None = None

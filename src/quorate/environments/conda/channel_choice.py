@@ -1,4 +1,4 @@
-"""Decides which of the channels that an environment file names a job needs."""
+"""Selects the conda channels that a job needs, among those that an environment file names."""
 
 from __future__ import annotations
 

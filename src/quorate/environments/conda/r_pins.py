@@ -1,4 +1,4 @@
-"""Defines how the pins of R packages reach the solver, and how one from the user's library fails."""
+"""Filters the locked R versions that go to the solver, and defines the error for installed ones that it rejects."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.errors import MissingPackage, UserError
 
 
 class UnmetInstalled(MissingPackage):
-    """Raised if packages cannot be had as the user has installed them. `causes` are by conda's names."""
+    """Raised if packages are unavailable in the user's installed versions. `causes` is keyed by conda name."""
 
     def __init__(self, causes: Mapping[str, UserError]) -> None:
         first = next(iter(causes.values()))
@@ -20,10 +20,10 @@ class UnmetInstalled(MissingPackage):
 
 
 def without_unused_pins(question: Question) -> Question:
-    """Return the question without the constraints on R packages.
+    """Return the solver's input without the constraints on R packages.
 
-    Given a version that conda-forge lacks, the solver would reject all packages that depend on it. But only that one
-    has to be built, and only if the job needs it.
+    Given a version that conda-forge lacks, the solver would reject all packages that depend on it. But only that
+    package has to be built, and only if the job needs it.
     """
     unused = {one.name for one in question.requirements if one.need == "constraint"}.intersection(question.buildable)
     return replace(

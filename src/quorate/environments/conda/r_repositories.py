@@ -1,4 +1,4 @@
-"""Observes whether a repository of R packages has CRAN's package, or its own under the same name and version.
+"""Checks whether an R repository serves CRAN's package, or a different one under the same name and version.
 
 An address proves nothing, because the same servers host mirrors of CRAN and private repositories.
 """
@@ -48,7 +48,7 @@ DOWNLOADS_AT_ONCE = 6
 _CODE_OR_DATA = re.compile(r"NAMESPACE$|(R|src|data|exec)/|inst/(?!doc/)")
 """Some mirrors rewrite DESCRIPTION, and each build of a source renders its documents anew."""
 _CRAN = ""
-"""It stands for the address from which jobs get CRAN's sources."""
+"""A placeholder for the address from which jobs get CRAN's sources."""
 
 
 class _Source(NamedTuple):
@@ -80,7 +80,7 @@ def compare_with_cran(address: str, versions: Mapping[str, str], *, is_doubtful:
 
 
 async def _compare(address: str, versions: Mapping[str, str]) -> dict[str, Verdict]:
-    """Return the verdicts, or none if the repository does not respond."""
+    """Return the verdicts, or an empty dict if the repository does not respond."""
     listing: _Listing = {}
     with suppress(TimeoutError):
         listing = await asyncio.wait_for(_read_listing(address), LISTING_TIMEOUT_S)

@@ -82,7 +82,7 @@ class Distribution(NamedTuple):
 
     @property
     def was_compiled_here(self) -> bool:
-        """No index accepts a wheel with this plain tag."""
+        """Whether the wheel was built locally, which shows in a platform tag that no index accepts."""
         return bool(re.search(r"(?m)^Tag: \S+-linux_x86_64\s*$", text_of(self.record / "WHEEL")))
 
     def list_files(self) -> list[list[str]]:
@@ -120,7 +120,7 @@ class ActivatedEnvironment:
 
     @property
     def full_python(self) -> str:
-        """The full version of its Python, or the minor one if its records say no more."""
+        """The full version of its Python, or only the minor version if no more is recorded."""
         found = re.search(r"(?m)^version(?:_info)? *= *(\d+\.\d+\.\d+)", text_of(self.prefix / "pyvenv.cfg"))
         return found[1] if found else self.conda_versions.get("python", self.imports.python)
 
@@ -140,7 +140,7 @@ class ActivatedEnvironment:
 
     @cached_property
     def conda_versions(self) -> dict[str, str]:
-        """The version of each conda package. The names of the records are enough for that."""
+        """The version of each conda package, read from the file names of the records."""
         parts = (path.stem.rsplit("-", 2) for path in self._conda_paths)
         return {one[0]: one[1] for one in parts if len(one) == 3 and one[0] != OWN_NAME}
 
@@ -152,7 +152,7 @@ class ActivatedEnvironment:
 
     @cached_property
     def distributions(self) -> dict[str, Distribution]:
-        """The Python packages without Quorate itself. pip leaves folders that begin with `~` if it is interrupted."""
+        """The Python packages, without Quorate and the `~` directories that an interrupted pip leaves behind."""
         records = self.imports.records.items()
         names = (one for one in records if one[0] != OWN_NAME and re.fullmatch(r"[a-z0-9][\w-]*", one[0]))
         return {name: Distribution(name, _read_version(record), record) for name, record in names}
@@ -170,7 +170,7 @@ class ActivatedEnvironment:
         return place.is_relative_to(self.prefix.resolve()) and any(map(ending.search, paths))
 
     def list_loose_start_files(self) -> list[str]:
-        """Return the files of no package that run code at each start of Python. virtualenv's own does not count."""
+        """Return the files that run code at Python's start and belong to no package, except virtualenv's own."""
         sites = [folder for folder in self.imports.folders if folder.name.endswith("-packages")]
         paths = [path for site in sites for path in site.glob("*.pth") if re.search(r"(?m)^import\s", text_of(path))]
         names = {path.name for path in (*paths, *(path for site in sites for path in site.glob("sitecustomize.py")))}
@@ -226,7 +226,7 @@ class ActivatedEnvironment:
 
 
 def find_activated_environment() -> ActivatedEnvironment | None:
-    """Return the activated environment. That of Quorate's own checkout says nothing about the user's work."""
+    """Return the activated environment, or None. The environment of Quorate's own checkout is ignored."""
     prefixes = list_activated_prefixes()
     if not prefixes or is_own_checkout(prefixes[0].parent):
         return None
@@ -235,17 +235,16 @@ def find_activated_environment() -> ActivatedEnvironment | None:
 
 
 def _read_version(record: Path) -> str:
-    """Return the version in the name of a metadata folder. That of an editable .egg-info is only in its file."""
+    """Return the version from a metadata directory's name or, for an editable .egg-info, from its PKG-INFO."""
     version = record.stem.partition("-")[2].partition("-")[0]
     found = None if version else re.search(r"(?m)^Version: *(\S+)", text_of(record / "PKG-INFO"))
     return found[1] if found else version
 
 
 def _is_unchanged(file: Path, record: Path, stated: str, size: str = "") -> bool:
-    """Return whether a file has the `stated` SHA-256, in either notation.
+    """Return whether a file has the `stated` SHA-256, in hex or base64.
 
-    Installers write their record last, so a file is read only if it is younger, or has another `size` than they
-    have recorded. That keeps a large environment quick.
+    For speed, a file is read only if it is newer than the record, which installers write last, or its `size` differs.
     """
     try:
         status = os.stat(file)

@@ -7,7 +7,7 @@ import os
 from quorate.environments.projects.uv_settings import is_same_index
 
 VARIABLE = "QUORATE_PUBLIC_PACKAGES"
-"""It lists the packages that are no secret, and the addresses of indexes that have only such packages."""
+"""This variable lists the packages that are not secret, and the addresses of indexes that have only such packages."""
 
 
 def read_public_words() -> list[str]:

@@ -29,7 +29,7 @@ from quorate.files.file_formatting import some
 from quorate.files.user_notes import ImportantNote
 
 RETRY_AFTER_S = 3600
-"""An index behind a firewall must not delay every run."""
+"""An index that did not respond is retried only after this time, so that a firewall does not delay every run."""
 
 
 class Choice(NamedTuple):
@@ -40,9 +40,9 @@ class Choice(NamedTuple):
 
 
 class Origin(msgspec.Struct, frozen=True):
-    """The `source` of a chosen package, and the releases of each source that shares no file with it under that name.
+    """The `source` of a chosen package. `namesakes` has the releases of unrelated packages of that name, by source.
 
-    The `unlisted` sources have failed to respond. No address has a login, because this is stored.
+    The `unlisted` sources have failed to respond. Addresses contain no login, because this record is stored.
     """
 
     source: str = ""
@@ -77,7 +77,7 @@ def find_origins(choices: Mapping[str, Choice], catalog: Catalog) -> dict[str, O
         unlisted = []
         is_served = False
         for source in sources:
-            if is_served and is_public_index(source):  # it need not learn the names of private packages
+            if is_served and is_public_index(source):  # do not leak the names of private packages
                 continue
             releases = list_releases(source, name)
             if releases is None:
@@ -116,7 +116,7 @@ def _has_choice(releases: list[Release], choice: Choice, catalog: Catalog) -> bo
 
 
 def _may_include(files: tuple[IndexFile, ...], sha256: str, catalog: Catalog) -> bool:
-    """Return whether one of the files may have this hash. Of compiled wheels, there are too many to download."""
+    """Return whether a file may have this hash. Only pure wheels are downloaded to check; the others are too many."""
     hashes = (_find_hash(file, catalog) if file.name.endswith("-any.whl") else file.sha256 for file in files)
     return any(one in ("", sha256) for one in hashes)
 
@@ -140,7 +140,7 @@ def _find_hash(file: IndexFile, catalog: Catalog) -> str:
 
 
 class NamesakeCheck:
-    """Judges the packages whose name means different things on two sources. `options` are those of the project."""
+    """Checks packages whose name means different things on two sources. `options` are the project's index options."""
 
     def __init__(self, uv: Uv, catalog: Catalog, options: list[str]) -> None:
         self._uv = uv
@@ -210,7 +210,7 @@ class NamesakeCheck:
         return downloads.has_password(source) and not downloads.has_password(other) and not is_declared_public(source)
 
     def _are_of_pip(self, *indexes: str) -> bool:
-        """Return whether only pip's settings name these indexes. In those of uv, the order is the user's decision."""
+        """Return whether only pip's settings name these indexes. In uv's settings, the user has chosen the order."""
         return all(self._uv.follows_pip(index, self._options) for index in indexes)
 
     def _list_preferred_by_pip(
@@ -233,7 +233,7 @@ class NamesakeCheck:
         first, second = (f"{version} at {hide_logins(index)}" for index, version in places)
         what = f"two indexes have unrelated packages named {name}: the job would take {first}, but pip {second}"
         fix = _suggest_binding(name)
-        if not any(option.startswith("--index=") for option in self._options):  # that would override the variable
+        if not any(option.startswith("--index=") for option in self._options):  # --index would override UV_INDEX
             settings = " or ".join(f"UV_INDEX={hide_logins(index)}" for index, _ in reversed(places))
             fix = f"put your private index first with {settings}; or {fix}"
         return InvalidField(what, field="dependencies", fix=fix)

@@ -1,8 +1,7 @@
-"""Makes a contract of a module that a compiler of Rust or C has written.
+"""Builds a contract from a WebAssembly module that was compiled from Rust or C.
 
-The rules for contracts know only signed 64-bit integers and bytes. So each function is exported through an adapter,
-which aborts the call if a number does not fit its type, and never wraps it. Adapters follow all other functions, so the
-compiler's code stays as it is.
+Contracts support only signed 64-bit integers and bytes. So each function is exported through an adapter, which aborts
+the call if a number does not fit its type. Adapters are appended, so the compiler's code stays unchanged.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ LIMITS: Final = {
 """The default and the maximum of each limit."""
 _WASM_TYPES: Final = dict.fromkeys(RANGES, ("i32",)) | {"i64": ("i64",), "u64": ("i64",), "bytes": ("i32", "i32")}
 _INITIALIZERS: Final = ("_initialize", "__wasm_call_ctors")
-"""The linker leaves it to the host to run static constructors if it exports one of these. The first calls the other."""
+"""If a module exports one of these, the host must call it to run static constructors. The first calls the second."""
 _SIGNATURE: Final = re.compile(r"(\w+)\(((?:\w+:\w+,)*(?:\w+:\w+)?)\)(?:->(\w+))?")
 _CHOOSE: Final = "build the contract with --function 'NAME(PARAMETER: TYPE, ...) -> TYPE' for each of its functions"
 
@@ -118,7 +117,7 @@ def _validate(module: bytes) -> Outline:
 
 
 def _list_exports(outline: Outline) -> list[Signature]:
-    """Return the signatures of all exported functions, by the rule for modules whose functions nobody has declared."""
+    """Return the signatures of all exported functions, inferred from their WebAssembly types."""
     if abi.ARGUMENTS in outline.exports:
         raise BadContract("the module takes bytes, but does not say in which parameters", field="function", fix=_CHOOSE)
     signatures = []

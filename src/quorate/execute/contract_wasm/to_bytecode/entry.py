@@ -30,7 +30,7 @@ class ExportedFunction(NamedTuple):
 
     @property
     def initialisers(self) -> list[int]:
-        """What runs before the call, as in a job: the start function, then a reactor's `_initialize`."""
+        """The functions that run before the call, as in a job: the start function, then a reactor's `_initialize`."""
         module = self.module
         first = [] if module.start is None else [module.start]
         if module.outline.function_named("_initialize") == FunctionType((), ()):
@@ -80,8 +80,7 @@ def _parameter_names(export: ExportedFunction) -> list[str]:
 def entry_lines(export: ExportedFunction, stores: Iterable[str], push_room: tuple[str, ...]) -> Iterator[str]:
     """Yield the contract's export. It runs `stores` before the module's code, and `push_room` before each call.
 
-    An argument that is no i32 is not wrapped: the statement would show one number, and the module would have seen
-    another.
+    An i32 argument out of range aborts. Wrapped, it would differ from the number that the proof's statement shows.
     """
     parameters, results = export.signature
     narrow = [place for place, kind in enumerate(parameters) if kind == "i32"]

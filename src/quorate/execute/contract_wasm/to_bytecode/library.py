@@ -1,4 +1,4 @@
-"""Translates the functions of any module, each when it is first needed. What has no translation becomes a stop."""
+"""Translates a module's functions on demand. Untranslatable code becomes a *stop*: an endless loop with no proof."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ _WORK_MAX: Final = 4 * LINES_MAX
 
 
 class FunctionLibrary:
-    """The assembly of functions by label: the entry, routines, `f` with an index, and `t` with a table and a type.
+    """The assembly of functions by label: the entry, routines, `f<index>`, and `t<table>_<type>` for indirect calls.
 
     Attributes:
-        missing: What a call amounts to, for each label without a translation.
+        missing: For each label without a translation, a description of the call for error messages.
         needs_growth: Whether a translated function has a `memory.grow` that this layout does not allow.
     """
 
@@ -55,7 +55,7 @@ class FunctionLibrary:
             raise too_large("bytes of code", _WORK_MAX)
 
     def _body(self, label: str) -> DecodedBody | str:
-        """Return the body of a function, or else words for a call of it."""
+        """Return the body of a function or, if it has none, a description of the call for error messages."""
         module = self.module
         if label[0] == "t":
             table, kind = map(int, label[1:].split("_"))

@@ -37,7 +37,7 @@ def is_label(line: str) -> bool:
 
 
 def without_dead_code(lines: Iterable[str]) -> Iterator[str]:
-    """Yield the lines of a function that its start leads to. The loader refuses any others."""
+    """Yield the lines of a function that are reachable from its start. The loader rejects unreachable code."""
     targets = set()
     is_alive = True
     for line in lines:
@@ -51,7 +51,7 @@ def without_dead_code(lines: Iterable[str]) -> Iterator[str]:
 
 
 def link(lines: Iterable[str], name: str, memory_bytes: int) -> bytes:
-    """Assemble a contract whose first function is exported as `name`. Raises NotProvable at the first line too many."""
+    """Assemble a contract whose first function is exported as `name`. Raises NotProvable if it exceeds a limit."""
     kept: list[str] = []
     size_bytes = functions = 0
     for line in lines:
@@ -61,8 +61,8 @@ def link(lines: Iterable[str], name: str, memory_bytes: int) -> bytes:
             raise too_large("bytes of code and data", CODE_BYTES_MAX, _LESS_CODE)
         if functions > binary.FUNCTIONS_MAX:
             raise too_large("functions", binary.FUNCTIONS_MAX)
-        # A trap could be proved, and would pass for one of the program. A run that never ends has no proof, so no
-        # verifier needs to know about stops.
+        # A stop marks untranslatable code, and becomes an endless loop, which has no proof. A trap could be proved, and
+        # would be mistaken for a trap of the program. This way, verifiers need no rule for stops.
         if line.startswith(STOP):
             label = f"stop{len(kept)}"
             kept += [f"{label}:", f"JMP {label}"]

@@ -1,4 +1,4 @@
-"""Recognises bytecode that may contain stops, without loading the translation."""
+"""Recognises bytecode that may loop endlessly in place of untranslatable code, without importing the translator."""
 
 from __future__ import annotations
 
@@ -9,12 +9,9 @@ from quorate.language.decoding import encode
 from quorate.language.opcodes import Op, Trap
 
 TRANSLATION_MARK: Final = 0x5D3A_91C7_E46B_28F1
-"""An arbitrary number. Every translation that is not plain begins by pushing it."""
+"""An arbitrary number. Every translation except that of `plain.py` begins by pushing it."""
 
 
 def is_cut_short(binary: Binary, trap: int) -> bool:
-    """Return whether a run of a translated module has used up its cycles, which says nothing about the module.
-
-    Such bytecode loops endlessly where the module has something that is not provable.
-    """
+    """Return whether a translated module ran out of cycles, which may only mean that it reached unprovable code."""
     return trap == Trap.OUT_OF_CYCLES and binary.code.startswith(encode(Op.PUSH, TRANSLATION_MARK))

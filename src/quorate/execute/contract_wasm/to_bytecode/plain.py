@@ -1,6 +1,6 @@
-"""Translates a call that can reach only i32 arithmetic, and fits a contract as a whole.
+"""Translates a call that can reach only i32 arithmetic, and whose whole code fits into a contract.
 
-Released proofs name this translation. So it must be chosen for the same modules, and give the same bytes, for ever.
+Released proofs refer to this translation, so it must always be chosen for the same modules and give the same bytes.
 """
 
 from __future__ import annotations
