@@ -22,9 +22,9 @@ def rebuild_lock(lock: SourceLock, edition: Edition, note: Callable[[str], None]
     """
     try:
         builds = run_blocking(_build_in_order(lock, edition, note))
-    except BuildFailed as fault:
-        said = f"the job needs the runtime of release {edition.release}, in which {fault.message}"
-        raise BuildFailed(said, field=fault.field, fix=fault.advice) from None
+    except BuildFailed as error:
+        message = f"the job needs the runtime of release {edition.release}, in which {error.message}"
+        raise BuildFailed(message, field=error.field, fix=error.advice) from None
     return replace(lock, edition=edition.entry(), builds=builds)
 
 

@@ -191,7 +191,7 @@ class NamesakeCheck:
         origin = find_origins({name: Choice(version)}, self._catalog)[name]
         for other, releases in origin.namesakes.items():
             rival = next((release for release in releases if allows(release.version)), None)
-            if rival and self._are_of_pip(origin.source, other) and not self._is_meant(origin.source, other):
+            if rival and self._are_pip_indexes(origin.source, other) and not self._is_meant(origin.source, other):
                 raise self._describe_conflict(name, (origin.source, version), (other, rival.version))
 
     def _is_meant(self, source: str, other: str) -> bool:
@@ -209,7 +209,7 @@ class NamesakeCheck:
         downloads = self._catalog.downloads()
         return downloads.has_password(source) and not downloads.has_password(other) and not is_declared_public(source)
 
-    def _are_of_pip(self, *indexes: str) -> bool:
+    def _are_pip_indexes(self, *indexes: str) -> bool:
         """Return whether only pip's settings name these indexes. In uv's settings, the user has chosen the order."""
         return all(self._uv.follows_pip(index, self._options) for index in indexes)
 
@@ -217,7 +217,7 @@ class NamesakeCheck:
         self, version: Version, source: str, other: str, releases: list[Release]
     ) -> list[Release]:
         """Return the releases on `other` that pip ranks above the chosen version."""
-        if not self._are_of_pip(source, other):
+        if not self._are_pip_indexes(source, other):
             return []
         # Among equal versions, pip takes that of the last extra index.
         options = [option.partition("=") for option in (*pip_options(), *self._options)]

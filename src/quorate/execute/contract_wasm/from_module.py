@@ -78,8 +78,8 @@ def build_contract(
     try:
         # This drops the custom sections, whose debug information is most of what rustc writes.
         parts = {number: module[start:end] for number, (start, end) in sections.sections_of(module).items()}
-    except MalformedModule as fault:
-        fault.fix = "compile it again, or copy it again if it was cut short"
+    except MalformedModule as error:
+        error.fix = "compile it again, or copy it again if it was cut short"
         raise
     outline = _validate(_join(parts))
     for item in outline.imports:
@@ -108,11 +108,11 @@ def build_contract(
 def _validate(module: bytes) -> Outline:
     try:
         return WasmtimeEngine(CONTRACTS).validate(module)
-    except TooLarge as fault:
-        fault.fix = "compile it for size (rustc -C opt-level=s -C lto, or clang -Os), or with less code and data"
+    except TooLarge as error:
+        error.fix = "compile it for size (rustc -C opt-level=s -C lto, or clang -Os), or with less code and data"
         raise
-    except MalformedModule as fault:
-        fault.fix = "compile it again for wasm32, without options that enable threads, exceptions or other features"
+    except MalformedModule as error:
+        error.fix = "compile it again for wasm32, without options that enable threads, exceptions or other features"
         raise
 
 
@@ -155,7 +155,7 @@ def _parse_signature(text: str) -> Signature:
 def _build_declaration(signatures: list[Signature], limits: Mapping[str, int]) -> Declaration:
     for name, value in limits.items():
         if name not in LIMITS or not 0 <= value <= LIMITS[name][1]:
-            allowed = ", ".join(f"{known} up to {most}" for known, (_, most) in LIMITS.items())
+            allowed = ", ".join(f"{known} up to {maximum}" for known, (_, maximum) in LIMITS.items())
             raise InvalidField(f"a contract cannot have the limit {name[:80]}={value}", field="limit", limit=allowed)
     chosen = {name: limits.get(name, default) for name, (default, _) in LIMITS.items()}
     functions = []

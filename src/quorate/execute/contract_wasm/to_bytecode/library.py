@@ -44,9 +44,9 @@ class FunctionLibrary:
         if label not in self._lines and label not in self.missing:
             try:
                 self._translate(label)
-            except NotProvable as fault:
+            except NotProvable as error:
                 self.work += LINES_MAX // 8
-                self.missing[label] = f"a call of {self.name_of(label) or 'a table'} ({fault.message})"
+                self.missing[label] = f"a call of {self.name_of(label) or 'a table'} ({error.message})"
         return self._lines.get(label)
 
     def _spend(self, work: int) -> None:
