@@ -1,8 +1,8 @@
-"""Finds the rows of a withheld table in other files, also where a program has written them in another form.
+"""Finds the rows of a withheld table in other files, even if a program has reformatted them.
 
-Both sides are reduced to *words*: the numbers and names in their cells, in one spelling. A line *repeats* a row if it
-has several of its cells, and no other row has all of those. That also happens by chance. So each match is weighed in
-bits, by how rare its cells are in the table, and a file counts only if chance cannot explain its matches.
+Both sides are reduced to *words*: the numbers and names in their cells, normalized. A line *repeats* a row if it has
+several of the row's cells, and no other row has all of those. That can also happen by chance. So each match is scored
+in bits, by how rare its cells are in the table, and a file is reported only if chance cannot explain its matches.
 """
 
 from __future__ import annotations
@@ -22,17 +22,18 @@ from quorate.model.units import MIB
 from quorate.publishing.leaks.texts import read_texts, split_lines
 
 SAMPLED_CELLS = 100_000
-"""Of a larger table, about so many cells are indexed evenly, and as many again in rows that a public file names."""
+"""A larger table is sampled: about this many cells evenly, and as many again from rows that a public file mentions."""
 EDGE_ROWS = 100
-"""The first and the last rows are always indexed, because programs print those."""
+"""This many rows at the start and at the end are always indexed, because programs tend to print those."""
 THOROUGH_LINES = 20_000
-"""After so many lines that resemble rows, a line is compared only if it has an identifier, or is one of a sample."""
+"""After this many row-like lines, only lines with an identifier and one in every `LINE_STRIDE` are compared."""
 LINE_STRIDE = 64
 MATCHES_MAX = 100_000
 EVIDENCE_BITS = 12
-"""If columns were independent, chance would give a reported file's matches once in 2 ** EVIDENCE_BITS cases."""
+"""The score at which a file is reported. With independent columns, chance reaches it once in 2 ** EVIDENCE_BITS."""
 IDENTIFIER_BITS = 5
-"""An identifier is a word of at least IDENTIFIER_LETTERS that only one row has. It is rarer than the table can show."""
+"""The bonus for matching an identifier: a word of at least `IDENTIFIER_LETTERS` that only one row has. Such a word is
+rarer than its frequency in the table suggests."""
 IDENTIFIER_LETTERS = 4
 _ORDERED_CELLS_MIN = 6
 _FEW_LINES = 50
@@ -50,9 +51,9 @@ Cell = tuple[str, ...]
 
 
 class _Match(NamedTuple):
-    """A line has the cells in `columns` of `row`. That is None if several rows have them.
+    """A line's match with the cells in `columns` of `row`. `row` is None if several rows have those cells.
 
-    `shares` has the rarest word of each cell, and the chance that a line like those of the table has it.
+    `shares` has the rarest word of each cell, and the probability that a line like the table's rows contains it.
     """
 
     row: int | None
@@ -61,19 +62,19 @@ class _Match(NamedTuple):
 
 
 class RowIndex:
-    """The rows of one table, by their words."""
+    """An index of the rows of one table by their words."""
 
     def __init__(self, rows: Iterable[Sequence[str]]) -> None:
         self._rows = [tuple(map(_split_cell, row)) for row in rows]
         self._width = max(map(len, self._rows), default=0)
         self._rows_with: dict[str, set[int]] = defaultdict(set)
         self._cell_counts = Counter(cell for row in self._rows for cell in enumerate(row))
-        # Answers on a scale have no rare words, so only their order tells such rows apart.
+        # Rows of rating-scale answers have no rare words, so also index each row by its whole sequence of words.
         self._in_order: dict[int, tuple[int | None, int]] = {}
         for number, row in enumerate(self._rows):
             for word in chain.from_iterable(row):
                 self._rows_with[word].add(number)
-            for start in (0, 1):  # the first column often is an identifier that gets dropped
+            for start in (0, 1):  # The first column is often an identifier that gets dropped.
                 key = hash(tuple(chain.from_iterable(row[start:])))
                 self._in_order[key] = (None if key in self._in_order else number, start)
         self._identifiers = {
@@ -81,7 +82,7 @@ class RowIndex:
         }
 
     def count_repeated(self, lines: Iterable[str]) -> int:
-        """Return how many rows the lines repeat at least, or 0 if they may be aggregates or match by chance."""
+        """Return a lower bound on the rows that the lines repeat, or 0 if they may be aggregates or chance matches."""
         by_columns: dict[tuple[int, ...], list[_Match]] = defaultdict(list)
         seen: Counter[str] = Counter()
         trials = 0
@@ -110,7 +111,7 @@ class RowIndex:
         return len({row for by_row in weighed.values() for row, bits in by_row.items() if bits >= 1})
 
     def _match_in_order(self, words: Cell) -> _Match | None:
-        """Return the row that the words are, apart from an added first or last column."""
+        """Return the match with the row that has exactly these words, ignoring an added first or last column."""
         for part in (words, words[1:], words[:-1]):
             number, start = self._in_order.get(hash(part), (None, 0))
             if number is not None:
@@ -121,7 +122,8 @@ class RowIndex:
         return None
 
     def _match_any_order(self, words: set[str], line_width: int) -> _Match | None:
-        """Return the best of the rows that have one of the rarest words. An added column may have the very rarest."""
+        """Return the best match among rows with one of the rarest words. The very rarest may be from an added
+        column."""
         ranked = [self._rows_with[word] for word in sorted(words, key=lambda word: (self._count_rows(word), word))]
         numbers = []
         for at, rows in enumerate(ranked[:_ANCHORS]):
@@ -153,18 +155,20 @@ class RowIndex:
         return len(self._rows_with[word])
 
     def _measure(self, match: _Match, seen: Counter[str], trials: int) -> float:
-        """Return how unlikely it is, in bits, that a line has such cells of any row.
+        """Return the score of a match: how unlikely it is, in bits, that a line has such cells of any row by chance.
 
-        `seen` counts the lines with each word, among the `trials` that resemble rows.
+        `trials` is the number of row-like lines, and `seen` counts those that contain each word.
         """
-        # A small number may be rare in the table and common in the file. A few lines cannot show that.
+        # A word such as a small number may be rare in the table but common in the file, so use the higher frequency.
+        # `_FEW_LINES` damps the estimate for a short file.
         bits = -sum(math.log2(max(share, (seen[word] - 1) / (trials + _FEW_LINES))) for word, share in match.shares)
-        # Among many lines, identifiers prove no more than other words: the lines may be shuffled cells.
+        # The identifier bonus shrinks with the number of lines, because many lines may just be shuffled cells.
         is_identified = len(match.shares) > 2 and any(word in self._identifiers for word, _ in match.shares)
         return bits - math.log2(len(self._rows)) + is_identified * IDENTIFIER_BITS / trials
 
     def _weigh(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
-        """Return the bits of the best matches in the same columns, less those of choosing their lines and columns."""
+        """Return the total score of the best matches in the same columns, minus the bits for choosing lines and
+        columns."""
         total = -math.log2(math.comb(self._width, column_count))
         best = 0.0
         for taken, bits in enumerate(sorted((bits for bits in row_bits if bits >= 1), reverse=True)):
@@ -174,14 +178,14 @@ class RowIndex:
 
 
 def _are_groups(matches: Sequence[_Match]) -> bool:
-    """Return whether most of the lines stand for several rows, as the labels of counts and means do."""
+    """Return whether at least half of the lines match several rows, as the group labels of counts and means do."""
     return 2 * sum(match.row is None for match in matches) >= len(matches)
 
 
 def index_tables(content: bytes, public: Iterable[bytes]) -> Iterator[RowIndex]:
     """Yield an index for each table in a withheld file. Raises BadTable if its format cannot be read.
 
-    A large table is sampled. The rows that the beginnings of the `public` files seem to name are added to that sample.
+    A large table is sampled. Rows whose key appears near the start of a `public` file are added to the sample.
     """
     naming: set[str] = set()
     for text in read_texts(content):
@@ -196,14 +200,14 @@ def index_tables(content: bytes, public: Iterable[bytes]) -> Iterator[RowIndex]:
 
 
 class SplitTable(NamedTuple):
-    """`header` has the rows above the data, such as titles, names and units."""
+    """A table's data `rows`, and the `header` rows above them, such as titles, column names and units."""
 
     header: list[list[str]]
     rows: Iterator[list[str]]
 
 
 def split_table(text: str) -> SplitTable | None:
-    """Split a text into cells, or return None if it is no table."""
+    """Split a text into cells, or return None if it is not a table."""
     lines = split_lines(text)
     first = [line for line in islice(lines, EDGE_ROWS) if line.strip()]
     if not (separator := _find_separator(first)):
@@ -211,7 +215,7 @@ def split_table(text: str) -> SplitTable | None:
     rows = _split_rows(chain(first, lines), separator)
     top = list(islice(rows, EDGE_ROWS))
     header = top[: _count_header_rows(top)]
-    # Files that were joined repeat their header.
+    # Concatenated files repeat their header.
     return SplitTable(header, (row for row in chain(top, rows) if row not in header)) if header else None
 
 
@@ -243,7 +247,7 @@ def _sample(top: list[list[str]], rows: Iterable[list[str]], stride: int, naming
 
 
 def _find_separator(lines: Sequence[str]) -> str:
-    """Return the separator that gives most lines the same number of cells, or "" if the lines are no table."""
+    """Return the separator that gives most lines the same number of cells, or "" if the lines are not a table."""
     for separator in "\t;|, ":
         widths = Counter(map(len, _split_rows(lines, separator)))
         if any(width > 1 and 2 * count > widths.total() for width, count in widths.items()):
@@ -256,7 +260,7 @@ def _split_rows(lines: Iterable[str], separator: str) -> Iterator[list[str]]:
         lines = (line.strip().replace("\t", " ") for line in lines)
     reader = csv.reader(lines, delimiter=separator, skipinitialspace=True)
     while True:
-        with suppress(csv.Error):  # the reader goes on after a cell that is too long
+        with suppress(csv.Error):  # Resume after a cell that is too long.
             yield from filter(None, reader)
             return
 
@@ -284,7 +288,7 @@ def _split_cell(cell: str) -> Cell:
 
 @lru_cache(maxsize=1 << 16)
 def _normalize(word: str) -> str:
-    """Return the usual spelling of a word, or "" for a gap. Fractions are rounded, because printed ones are."""
+    """Return a word's normal form, or "" for a missing value. Fractions are rounded, because printed ones are."""
     if len(word) > 40 or not _NUMBER.fullmatch(word):
         return "" if word in _GAPS else word
     if word.isdigit():

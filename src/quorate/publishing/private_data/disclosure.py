@@ -21,7 +21,7 @@ from quorate.scripts.tracked_files import GIT_S, find_tracked, git_variables
 
 STDOUT = "stdout"
 LOG = "log"
-"""The names by which `--disclose` knows the standard output and the log. `--withhold` knows the first."""
+"""The names of the standard output and the log for `--disclose`. `--withhold` accepts only `STDOUT`."""
 _NAMED_FILES_MAX = 20
 _IGNORED = "git ignores it"
 _UNTRACKED_PROFILE = "it often holds tokens, and git does not track it"
@@ -45,10 +45,10 @@ class PublicFile(NamedTuple):
 def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: Callable[[str], bool] | None) -> None:
     """Raise PolicyRefused unless the author agrees to publish each file that is probably private.
 
-    That is a file that looks secret, that git ignores, of git's history, or outside the project, which is the current
-    directory and what git tracks in its repository. `disclosed` has the paths of `--disclose`. A directory among them,
-    or `is_named`, does not cover a file that looks secret. `ask` gets one question about all other such files.
-    An `.Rprofile` with code of its own is among them unless git tracks it.
+    Such a file looks secret, is git-ignored, belongs to git's history, is an untracked `.Rprofile` with custom code, or
+    is outside the project (the current directory and the files that git tracks in its repository). `disclosed` has the
+    paths of `--disclose`. A file that looks secret must be listed there itself. For the others, a disclosed directory
+    or `is_named` is enough. `ask` is called once, for all files that remain.
     """
     project = Path.cwd()
     allowed = {place for path in disclosed for place in _list_places(Path(os.path.expanduser(path)))}
@@ -73,7 +73,7 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
     reasons |= {file: "it lies outside the project" for file, place in outside.items() if place not in tracked}
     ignored = find_ignored({one for both in inside.values() for one in both if one.is_relative_to(project)}, project)
     reasons |= {file: ignored[place] for file, places in inside.items() for place in places if place in ignored}
-    # An interpreter reads its profile unasked, and users keep tokens there under names that no search knows.
+    # An interpreter loads its profile automatically, and users keep tokens there under names that no pattern detects.
     profiles = {file: both[1] for file, both in inside.items() if _is_own_profile(both[0].name, file.head)}
     tracked = find_tracked(profiles.values())
     reasons = {file: _UNTRACKED_PROFILE for file, place in profiles.items() if place not in tracked} | reasons
@@ -97,7 +97,7 @@ def list_undisclosed(names: Iterable[str], disclosed: Sequence[str]) -> list[str
 def require_numba_consent(files: Sequence[PublicFile], disclosed: Sequence[str]) -> None:
     """Raise PolicyRefused unless numba's compiled files are disclosed. The search for withheld rows misses them."""
     if names := list_undisclosed((file.name for file in files if file.name.endswith(".nbc")), disclosed):
-        place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]  # its cache has one level of directories
+        place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]  # numba's cache has one directory level.
         said = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
         fix = Fix("to keep private, add ", Options(withhold=place), "; to publish, add ", Options(disclose=place))
         raise PolicyRefused(said, field="bundle", fix=fix)
@@ -135,7 +135,7 @@ def _suggest_options(files: Sequence[PublicFile]) -> Fix:
 
 
 def find_ignored(paths: Collection[Path], project: Path) -> dict[Path, str]:
-    """Return the reason for each path in the project that git ignores, or may ignore. Each repository is asked once."""
+    """Return the reason for each path in the project that git ignores, or may ignore. Run git once per repository."""
     has_entry = cache(lambda folder, name: os.path.lexists(folder / name))
     top = next((folder for folder in (project, *project.parents) if has_entry(folder, ".git")), project)
     questions: dict[Path, dict[str, list[Path]]] = defaultdict(lambda: defaultdict(list))
@@ -143,7 +143,7 @@ def find_ignored(paths: Collection[Path], project: Path) -> dict[Path, str]:
         for repository, entry in _split_by_repository(path, top, has_entry):
             folders = (repository / folder for folder in entry.parents)
             if has_entry(repository, ".git") or any(has_entry(folder, ".gitignore") for folder in folders):
-                questions[repository][f"./{entry}"].append(path)  # a leading colon would have a meaning for git
+                questions[repository][f"./{entry}"].append(path)  # git would interpret a leading colon.
     reasons: dict[Path, str] = {}
     for repository, entries in questions.items():
         answer = _ask_git(repository, entries)
@@ -153,7 +153,7 @@ def find_ignored(paths: Collection[Path], project: Path) -> dict[Path, str]:
 
 
 def _split_by_repository(path: Path, top: Path, has_entry: Callable[[Path, str], bool]) -> Iterator[tuple[Path, Path]]:
-    """Yield each repository on the way to `path` with its part of that way. Git looks into no submodule or link."""
+    """Yield each repository above `path`, with the part of the path in it. git does not enter submodules or links."""
     place = top
     for name in path.relative_to(top).parts:
         place /= name
@@ -171,7 +171,7 @@ def _ask_git(top: Path, entries: Collection[str]) -> set[str] | None:
     command = ("git", "-c", "core.fsmonitor=", "--work-tree=.", "check-ignore", "-z", "--stdin")
     try:
         with tempfile.TemporaryDirectory() as empty:
-            if not os.path.lexists(top / ".git"):  # git reads .gitignore only for a repository, so lend it an empty one
+            if not os.path.lexists(top / ".git"):  # git reads .gitignore only in a repository, so make an empty one.
                 for name in ("objects", "refs"):
                     Path(empty, name).mkdir()
                 Path(empty, "HEAD").write_text("ref: refs/heads/main\n")

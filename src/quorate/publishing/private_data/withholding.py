@@ -1,4 +1,7 @@
-"""Keeps files out of a bundle, and keeps secrets from being published by accident."""
+"""Keeps files out of a bundle, and keeps secrets from being published by accident.
+
+A bundle lists a withheld file only by a salted digest. The salts are in a private *opening* file beside the bundle.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +57,7 @@ SALT_BYTES = 32
 _NAMED_FILES_MAX = 20
 _SEARCHED_FILES_MAX = 100
 _SEARCHED_BYTES_MIN = 64
-"""A search inside other files takes time, and finds a short text by chance."""
+"""Limits on the search for withheld files inside other files: it is slow, and a short text would match by chance."""
 _SECRET_VARIABLE = re.compile(r"(?i)(.*_)?(token|secret|passw(or)?d|pass|pwd|pat|(api|access|private|secret)_?key)s?")
 
 
@@ -74,9 +77,9 @@ def read_salts(path: Path) -> dict[str, str]:
 
 
 def choose_salts(opening: Path, paths: Collection[str]) -> dict[str, str]:
-    """Return the salts of an existing opening, and new ones for further paths.
+    """Return the salts of an existing opening file, and new ones for further paths.
 
-    An earlier bundle may have been published already, and nobody could rerun it if its salts were lost.
+    Existing salts are kept, because nobody could rerun an already published bundle without them.
     """
     known = read_salts(opening) if opening.exists() else {}
     return {path: os.urandom(SALT_BYTES).hex() for path in paths} | known
@@ -109,13 +112,13 @@ def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) 
 
 
 def move_stdout(result: Element) -> Element:
-    """Return the result with its standard output as a file, which is how a bundle withholds that."""
+    """Return the result with its standard output moved into a file, which a bundle can then withhold."""
     files = ResultFiles({**list_contents(result.files), WITHHELD_STDOUT: result.written})
     return replace(result, written=b"", files=files)
 
 
 def name_output(path: str) -> str:
-    """Return the name by which `--withhold` and `--disclose` know a file of the result."""
+    """Return the name of a result file as the user passes it to `--withhold` and `--disclose`."""
     return STDOUT if path == WITHHELD_STDOUT else name_of(path)
 
 
@@ -281,7 +284,7 @@ def _describe_copy(name: str, withheld_path: str) -> PolicyRefused:
 
 
 def _find_copy(content: bytes, secrets: Collection[bytes]) -> bytes:
-    """Return the secret that `content` is or contains. It may be compressed, or a zip such as an earlier bundle."""
+    """Return the secret that `content` is or contains, or b"". The content may be compressed, or be a zip."""
     if content in secrets or (content := unpack(content)) in secrets:
         return content
     if copy := _find_plain_copy(content, secrets):

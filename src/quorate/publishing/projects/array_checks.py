@@ -1,4 +1,4 @@
-"""Checks that the results of an array are what its user takes them for."""
+"""Detects common mistakes in an array: a step that runs once for each *element*, such as a seed or an input file."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from quorate.publishing.projects.step_results import StepRun
 
 
 def require_combined(steps: Sequence[StepRun]) -> None:
-    """Raise BadScript if the later steps have looked for the elements' results in another place than their folders."""
+    """Raise BadScript if the later steps read stale results, or none, instead of those in the elements' directories."""
     later = [step for step in steps if not step.folder]
     elements = steps[: len(steps) - len(later)]
     if not (elements and later):
@@ -31,7 +31,7 @@ def require_combined(steps: Sequence[StepRun]) -> None:
 
 
 def list_warnings(steps: Sequence[StepRun]) -> list[str]:
-    """Return what the author and the readers must know."""
+    """Return a warning for the author and the readers if all elements have the same result."""
     ends = [(step.result.done.output, list_outputs(step.result.done)) for step in steps if step.folder]
     if ends[1:] and ends.count(ends[0]) == len(ends):
         return [f"all {len(ends):,} elements have the same result; the script may set its own seed or ignore its input"]

@@ -1,4 +1,4 @@
-"""Divides the files of a confirmed run into public and private ones, checks the public ones, and names them."""
+"""Divides the files of a confirmed run into public and private ones, checks the public ones, and reports both."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
 
 UNREAD_FILES_MAX = 100
 UNREAD_BYTES_MAX = 64 * MIB
-"""So much of the withheld files that no step has read is compared with the public ones."""
+"""Limits on the withheld files that no step has read, but whose data is still searched for in the public files."""
 
 
 class BundleContents:
@@ -92,12 +92,13 @@ class BundleContents:
         self._inputs = [one for one in paths if one not in placeholders and not one.endswith(LAUNCHER_SUFFIX)]
         folders = set(recipe.recipe.runtime.settings.empty_folders) - list_parents(self._result.files)
         self._bare_names = sorted({*placeholders, *(folder for folder in folders if name_of(folder).strip("./"))})
-        """The files and folders of which readers get only the names."""
+        """The files and directories of which readers get only the names."""
         self._withheld_inputs: set[str] = set()
         self._withheld_outputs: set[str] = set()
         self._withheld_names: set[str] = set()
         self._answered: set[str] = set()
-        """The withheld outputs that are private only by an answer. A public one may have the same content."""
+        """The outputs that are withheld only because of an answer to a prompt. A public file may have the same
+        content."""
         self._newly_public: list[str] = []
         self._steps = list_step_files(run.steps, {file.path for file in recipe.recipe.inputs}, set(self._result.files))
         self._unread: dict[str, bytes] = {}
@@ -115,7 +116,7 @@ class BundleContents:
 
     @property
     def private_contents(self) -> dict[str, bytes]:
-        """The withheld files by their paths, with those that no step has read, and without large outputs."""
+        """The contents of the withheld files by path, including those that no step has read, but not large outputs."""
         outputs = list_contents(self.result.files)
         written = {path: one for path in sorted(self._withheld_outputs) if isinstance(one := outputs.get(path), bytes)}
         return written | self._unread | {path: self._recipe.files[path] for path in sorted(self._withheld_inputs)}
@@ -152,16 +153,16 @@ class BundleContents:
         return [path for path in self._result.files if path not in self._withheld_outputs]
 
     def list_steps(self) -> tuple[StepFiles, ...]:
-        """Return what each step has read and written. Readers demand a writer for a withheld standard output too."""
+        """Return what each step read and wrote. Every output needs a writer, so withheld stdout gets the last step."""
         if not (self._steps and self._withholds_stdout):
             return self._steps
         *earlier, last = self._steps
         return (*earlier, replace(last, wrote=tuple(sorted((*last.wrote, WITHHELD_STDOUT)))))
 
     def withhold(self, consent: Consent, record: ProjectRecord, out: Path | None) -> None:
-        """Mark the private files. Raises a UserError if a name of the command matches nothing.
+        """Mark the private files. Raises a UserError if a name passed to `--withhold` matches nothing.
 
-        An output may also be named as it was saved, in `out` or beside a file of the user.
+        An output may also be named by the path at which it was saved, in `out` or beside a file of the user.
         """
         for name in dict.fromkeys(consent.private_names):
             if name == STDOUT:
@@ -171,7 +172,7 @@ class BundleContents:
                 self._withheld_outputs |= self._answered
             if self._find_withheld(name, record, out) or name == STDOUT:
                 self._read_unused_files(name, record)
-                self.log = None  # a warning may quote the data
+                self.log = None  # A warning may quote the data.
             elif name in consent.withheld and name not in consent.decisions.private_outputs:
                 said = f"the run has no input or output {name} to withhold"
                 fix = "pass --withhold the name that the script uses, and correct the name if it is in quorate.toml"
@@ -228,7 +229,8 @@ class BundleContents:
             self._withheld_outputs.add(WITHHELD_STDOUT)
 
     def _apply_answers(self, private: Sequence[str]) -> None:
-        """Withhold the outputs that the answers cover, also where this command reads them as inputs."""
+        """Withhold the outputs that the author's answers mark as `private`, also if this command reads them as
+        inputs."""
         answers = set(private)
         earlier = set(self._withheld_outputs)
         self._withheld_outputs.update(path for path in self._result.files if is_among(name_of(path), answers))
@@ -236,7 +238,7 @@ class BundleContents:
             self._withhold_stdout()
         self._answered |= self._withheld_outputs - earlier
         covered = [path for path in self._inputs if is_among(name_of(path), answers)]
-        # Code that is private by its own name stops the command later, instead of becoming public.
+        # Code that an answer names directly is marked too, so that a later check fails instead of publishing it.
         self._withhold_inputs([one for one in covered if name_of(one) in answers or not is_never_withheld(one, ())])
         if self.private:
             self.log = None
@@ -247,7 +249,7 @@ class BundleContents:
         self._withheld_inputs.update(paths)
 
     def _prepare_search(self, progress: Progress) -> LeakSearch | None:
-        # The steps may have read a copy or an extract of a withheld file, and not that file itself.
+        # Include unread files: the steps may have read only a copy or an extract of a withheld file.
         withheld = self._unread | {path: self._recipe.files[path] for path in sorted(self._withheld_inputs)}
         if not withheld:
             return None
@@ -257,14 +259,14 @@ class BundleContents:
             return search
         said = f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
         progress("note", ImportantNote(f"{said}; check them yourself"))
-        # A step may have converted it into a table that is withheld too.
+        # A step may have converted such a file into a readable table that is withheld too.
         contents = list_contents(self._result.files)
         paths = sorted(self._withheld_outputs - self._answered)
         converted = {path: content for path in paths if isinstance(content := contents.get(path), bytes)}
         return LeakSearch({name_of(path): one for path, one in (converted | withheld).items()}) if converted else search
 
     def _search(self, disclosed: Sequence[str], progress: Progress) -> Findings:
-        """Search all that is public and not disclosed. Raises PolicyRefused if the names of the outputs are a leak."""
+        """Search the public, undisclosed files for withheld data. Raises PolicyRefused if output names leak it."""
         recipe = self._recipe
         if not (search := self._prepare_search(progress)):
             return Findings({}, [])
@@ -291,7 +293,7 @@ class BundleContents:
         guarded = dataclasses.replace(recipe, recipe=listed, files={**self._unread, **recipe.files})
         outputs = {path: one for path, one in list_contents(self._result.files).items() if path not in self._answered}
         withholding.require_no_copies(guarded, self.result.written, ResultFiles(outputs), self._withheld_outputs)
-        private = {*self.private} - {*self.public}  # an input may be public although its new version is not
+        private = {*self.private} - {*self.public}  # An input may be public although its new version is not.
         if leaks := {name: leak for name, leak in findings.leaks.items() if name not in private}:
             raise withholding.describe_leaks(recipe, leaks)
 
@@ -324,7 +326,7 @@ class BundleContents:
             opened += [file.path for file in before.withheld if file.path in public]
             self._newly_public = list(map(withholding.name_output, opened))
             old, new = ({file.path: file.sha256 for file in outcome.files} for outcome in (before, after))
-            # Another bundle has other salts, so its withheld files cannot be compared.
+            # A bundle at another path has other salts, so its withheld files cannot be compared.
             unknown = set() if earlier == self._path else {file.path for file in (*before.withheld, *after.withheld)}
             paths = sorted(path for path in (old.keys() | new.keys()) - unknown if old.get(path) != new.get(path))
             printed = [STDOUT] if before.stdout != after.stdout else []
@@ -332,7 +334,7 @@ class BundleContents:
         return None
 
     def announce(self, report: RunReport, changed: Sequence[str] | None, progress: Progress) -> None:
-        """Name what becomes public, what stays private, what has changed, and what readers will be warned of."""
+        """Report what becomes public, what stays private, what has changed, and which warnings readers will see."""
         code = [path for path in self._public_inputs if is_code(path)]
         data = [path for path in self._public_inputs if not is_code(path)]
         outputs = [path for path in self._public_outputs if path not in self._public_inputs]
@@ -380,9 +382,9 @@ class BundleContents:
                 progress("note", ImportantNote(f"readers are told that {some([*map(name_of, paths)])} {what}"))
 
     def _find_withheld(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
-        """Withhold what the name matches, and return whether there is such a file.
+        """Withhold the files that the name matches, and return whether there is such a file.
 
-        It is matched by its path in the job, and by the real file, which a step may know under another name.
+        A file matches by its path in the job, or by its real path, because a step may use it under another name.
         """
         run = self._run
         assert run.draft.origin is not None
@@ -452,7 +454,7 @@ class BundleContents:
 
 
 def _abbreviate(paths: Sequence[str]) -> list[str]:
-    """Return the names of the files. Of many, those that share a directory and a suffix are counted."""
+    """Return the names of the files. If there are many, those that share a directory and a suffix become one count."""
     return list(group_names([*map(name_of, paths)]).values())
 
 
@@ -464,7 +466,7 @@ def _locate(content: FileContent) -> bytes | Path:
 
 
 def group_steps(steps: Sequence[StepRun]) -> list[Sequence[StepRun]]:
-    """Return the runs of each step of the recipe. The elements of an array are its first step."""
+    """Group the runs by step of the recipe. All elements of an array belong to the first step."""
     count = max(1, sum(bool(step.folder) for step in steps))
     return [steps[:count], *([step] for step in steps[count:])]
 
@@ -472,9 +474,9 @@ def group_steps(steps: Sequence[StepRun]) -> list[Sequence[StepRun]]:
 def list_step_files(
     steps: Sequence[StepRun], inputs: Collection[str], outputs: Collection[str]
 ) -> tuple[StepFiles, ...]:
-    """Return an entry for each step of the recipe, or none at all if they would not fit into the bundle's outcome.
+    """Return the files that each step of the recipe read and wrote, or () if that is too large for the outcome.
 
-    Only the bundle's `inputs` and `outputs` are named, so a file that a later step has removed stays unknown.
+    Only the bundle's `inputs` and `outputs` are listed, so a file that a later step has removed is not disclosed.
     """
     groups = group_steps(steps)
     last_writers = {path: number for number, group in enumerate(groups, 1) for step in group for path in step.outputs}

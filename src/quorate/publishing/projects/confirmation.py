@@ -1,6 +1,7 @@
 """Confirms the steps of a project run: it runs each exactly as a reader will, and compares the bytes.
 
-The probes (`probes.py`) follow once all steps are confirmed. Both are remembered once they have passed.
+Once all steps are confirmed, the probes (`probes.py`) test whether any input is really an old result. Passed
+confirmations and probes are stored in the project record, and are not repeated.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ class Mismatch(NamedTuple):
     step_index: int
     done: Execution
     is_in_addresses: bool
-    """Whether only printed memory addresses differ, which move with the number of files."""
+    """Whether only printed memory addresses differ. They depend on the number of files in the run."""
 
     def has_bytes_of(self, other: Execution) -> bool:
         """Return whether another run of the step has given the same bytes as this confirmation."""
@@ -61,10 +62,10 @@ class Mismatch(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """What the checks have found.
+    """The findings of the confirmations and probes.
 
-    `reproduced` has the user's files that a step writes with the same bytes if it does not find them. `earlier_results`
-    are other inputs that a step can write, and `unprobed` those about which the probes have shown nothing.
+    `reproduced` has the user's files that a step rewrites with the same bytes if they are absent. `earlier_results` are
+    other inputs that a step can write, and `unprobed` are the inputs for which the probes were inconclusive.
     """
 
     mismatch: Mismatch | None
@@ -94,17 +95,17 @@ class _StepFiles(FolderSource):
 
 
 class StepChecker:
-    """Confirms and probes steps, several at once if the machine has room. Large results wait near `destination`."""
+    """Confirms and probes steps, in parallel if possible. Large results are kept temporarily near `destination`."""
 
     def __init__(self, destination: Path, progress: Progress) -> None:
         self.spare_runs: dict[bytes, tuple[Execution, Path]] = {}
-        """Successful runs as a reader that have confirmed nothing yet. Each stands for a run of exactly its task."""
+        """Successful runs that have not confirmed a step yet, by task digest. Each can replace a run of that task."""
         self._destination = destination
         self._progress = progress
         self._turn = "a second time"
 
     async def run_early(self, run: ProjectRun, recipe: RecipeRun, engine: NativeScripts, folder: str) -> None:
-        """Run the step that follows those of `run` as a reader would, on a guess at the `recipe`."""
+        """Speculatively run the step after those of `run` as a reader would, using a guessed `recipe`."""
         chain = StepChain(replace(build_task(draft_run(recipe)), result_folder=folder))
         for step in run.steps:
             chain.add_step(step.result.done, step.locate)
@@ -132,7 +133,7 @@ class StepChecker:
         reproduced: set[str] = set()
 
         def judge(check: _Confirmation, done: Execution, folder: Path) -> None:
-            describe_execution(done, check.task.limits.run_ms)  # it raises an error if this machine has failed
+            describe_execution(done, check.task.limits.run_ms)  # Raises an error if this machine has failed.
             if paths := _list_reproduced(run, check, done):
                 reproduced.update(paths)
             elif mismatch := _compare(check, done, folder):
@@ -141,7 +142,7 @@ class StepChecker:
                 record.state.checks.append(check.key)
                 record.save()
                 return
-            # It may yet confirm a run without the old results, but its large files will be gone by then.
+            # Keep the run to confirm a retry without the old results, unless it has large files, which get deleted.
             if done.status is RunStatus.SUCCESS and LargeFile not in map(type, list_outputs(done).values()):
                 self.spare_runs[_identify(check.task)] = done, folder
 
@@ -170,7 +171,7 @@ class StepChecker:
             found = judge_probe(run, probe, done)
             if isinstance(found, list):
                 reproduced.update(found)
-                # The steps now start over without these files, and this one need not compute them a second time.
+                # The steps will restart without these files. Cache this result, so that this step need not run again.
                 inputs = StepInputs(probe.task, {})
                 record.store(inputs.entry_name, inputs.describe_result(done))
             else:
@@ -211,7 +212,7 @@ async def _confirm_builds(draft: Draft, place: Place, progress: Progress) -> Non
 
 
 def _choose_probed_steps(run: ProjectRun) -> Iterator[StepRun]:
-    """Of the elements that have used the same files and folders besides their arguments, only the first is probed."""
+    """Yield the steps to probe. Of array elements that used the same paths, apart from arguments, only the first."""
     seen = set()
     for step in run.steps:
         used = frozenset({*step.result.read, *step.result.tested, *step.result.used}).difference(step.task.args)
@@ -221,7 +222,7 @@ def _choose_probed_steps(run: ProjectRun) -> Iterator[StepRun]:
 
 
 def _list_confirmations(run: ProjectRun, chain: StepChain) -> Iterator[_Confirmation]:
-    """Each step is given the first results of the earlier ones, so it need not wait for their confirmations."""
+    """Yield a confirmation for each step. Each uses the first run's earlier results, so all can run in parallel."""
     due: list[StepInputs] = []
     for index, step in enumerate(run.steps):
         inputs, *due = due or [StepInputs(task, chain.outputs) for task in chain.prepare_together()]
@@ -236,7 +237,7 @@ async def _run_checks(
     chain: StepChain,
     judge: Callable[[_Check, Execution, Path], None],
 ) -> None:
-    """Run the checks, and give `judge` their ends in order, each with the folder of its large files."""
+    """Run the checks, and pass each result to `judge` in order, with the directory of its large files."""
     waiting = list(reversed(due))
     ends: dict[int, tuple[Execution, Path]] = {}
 
