@@ -58,13 +58,13 @@ def _sign(message: bytes, key_file: Path) -> TextSignature:
             fix = "install the client of OpenSSH 8.1 or later"
             raise UnsupportedMachine(f"cannot start ssh-keygen: {error.strerror}", fix=fix) from None
         if done.returncode:
-            said = printable(f"ssh-keygen could not sign: {' '.join(done.stderr.splitlines()[-1:])[:200]}")
+            problem = printable(f"ssh-keygen could not sign: {' '.join(done.stderr.splitlines()[-1:])[:200]}")
             fix = "pass a private key and type its passphrase in a terminal, or the .pub file of a key in ssh-agent"
-            raise WrongKey(said, field="ssh-key", fix=fix)
+            raise WrongKey(problem, field="ssh-key", fix=fix)
         blob = base64.b64decode(b"".join(Path(folder, "statement.sig").read_bytes().splitlines()[1:-1]))
     try:
         return TextSignature(verify_ssh_signature(blob, message), blob)
     except BadSignature:
-        said = f"readers cannot check signatures of {key_file}; security keys and certificates are not supported"
+        problem = f"readers cannot check signatures of {key_file}; security keys and certificates are not supported"
         fix = f"pass a plain Ed25519 or ECDSA key, or an RSA key of at least {RSA_BITS[0]} bits"
-        raise WrongKey(said, field="ssh-key", fix=fix) from None
+        raise WrongKey(problem, field="ssh-key", fix=fix) from None

@@ -106,7 +106,9 @@ class RowIndex:
             for columns, group in by_columns.items()
             if not _are_groups(group)
         }
-        if all(self._weigh(bits.values(), len(columns), trials) < EVIDENCE_BITS for columns, bits in weighed.items()):
+        if all(
+            self._score_group(bits.values(), len(columns), trials) < EVIDENCE_BITS for columns, bits in weighed.items()
+        ):
             return 0
         return len({row for by_row in weighed.values() for row, bits in by_row.items() if bits >= 1})
 
@@ -166,7 +168,7 @@ class RowIndex:
         is_identified = len(match.shares) > 2 and any(word in self._identifiers for word, _ in match.shares)
         return bits - math.log2(len(self._rows)) + is_identified * IDENTIFIER_BITS / trials
 
-    def _weigh(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
+    def _score_group(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
         """Return the total score of the best matches in the same columns, minus the bits for choosing lines and
         columns."""
         total = -math.log2(math.comb(self._width, column_count))

@@ -83,8 +83,8 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
     lines = [printable(f"{file.name} ({reasons[file]})") for file in doubtful]
     question = "\n  ".join(["These files become public, for everyone who gets the bundle:", *lines])
     if ask is None or not ask(f"{question}\nPublish them?"):
-        said = f"the bundle would publish {some(lines, _NAMED_FILES_MAX)}"
-        raise PolicyRefused(said, field="bundle", fix=_suggest_options(doubtful))
+        message = f"the bundle would publish {some(lines, _NAMED_FILES_MAX)}"
+        raise PolicyRefused(message, field="bundle", fix=_suggest_options(doubtful))
 
 
 def list_undisclosed(names: Iterable[str], disclosed: Sequence[str]) -> list[str]:
@@ -98,9 +98,9 @@ def require_numba_consent(files: Sequence[PublicFile], disclosed: Sequence[str])
     """Raise PolicyRefused unless numba's compiled files are disclosed. The search for withheld rows misses them."""
     if names := list_undisclosed((file.name for file in files if file.name.endswith(".nbc")), disclosed):
         place = [os.path.dirname(os.path.dirname(names[0])) or names[0]]  # numba's cache has one directory level.
-        said = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
+        message = f"numba may have copied withheld data from global arrays into {some(names, 1)}"
         fix = Fix("to keep private, add ", Options(withhold=place), "; to publish, add ", Options(disclose=place))
-        raise PolicyRefused(said, field="bundle", fix=fix)
+        raise PolicyRefused(message, field="bundle", fix=fix)
 
 
 def _is_own_profile(name: str, head: bytes) -> bool:
@@ -138,15 +138,15 @@ def find_ignored(paths: Collection[Path], project: Path) -> dict[Path, str]:
     """Return the reason for each path in the project that git ignores, or may ignore. Run git once per repository."""
     has_entry = cache(lambda folder, name: os.path.lexists(folder / name))
     top = next((folder for folder in (project, *project.parents) if has_entry(folder, ".git")), project)
-    questions: dict[Path, dict[str, list[Path]]] = defaultdict(lambda: defaultdict(list))
+    queries: dict[Path, dict[str, list[Path]]] = defaultdict(lambda: defaultdict(list))
     for path in paths:
         for repository, entry in _split_by_repository(path, top, has_entry):
             folders = (repository / folder for folder in entry.parents)
             if has_entry(repository, ".git") or any(has_entry(folder, ".gitignore") for folder in folders):
-                questions[repository][f"./{entry}"].append(path)  # git would interpret a leading colon.
+                queries[repository][f"./{entry}"].append(path)  # git would interpret a leading colon.
     reasons: dict[Path, str] = {}
-    for repository, entries in questions.items():
-        answer = _ask_git(repository, entries)
+    for repository, entries in queries.items():
+        answer = _check_ignored(repository, entries)
         for name in entries.keys() if answer is None else entries.keys() & answer:
             reasons |= dict.fromkeys(entries[name], _UNKNOWN if answer is None else _IGNORED)
     return reasons
@@ -165,7 +165,7 @@ def _split_by_repository(path: Path, top: Path, has_entry: Callable[[Path, str],
     yield top, place.relative_to(top)
 
 
-def _ask_git(top: Path, entries: Collection[str]) -> set[str] | None:
+def _check_ignored(top: Path, entries: Collection[str]) -> set[str] | None:
     """Return the entries that git ignores in the directory `top`, or None if git cannot tell."""
     variables = git_variables()
     command = ("git", "-c", "core.fsmonitor=", "--work-tree=.", "check-ignore", "-z", "--stdin")

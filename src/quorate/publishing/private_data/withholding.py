@@ -70,9 +70,9 @@ def read_salts(path: Path) -> dict[str, str]:
     text = read_text(path, "opening", DOCUMENT_BYTES_MAX, "ask the author for the file that --withhold has written")
     try:
         return dict(decode_document(text.encode(), Opening, str(path)).salts)
-    except BadBundle as fault:
+    except BadBundle as error:
         raise WrongKey(
-            f"{path} is not a valid opening file: {fault.message}", field="opening", fix="copy the file again"
+            f"{path} is not a valid opening file: {error.message}", field="opening", fix="copy the file again"
         ) from None
 
 
@@ -100,11 +100,11 @@ def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) 
     run = replace(run, recipe=msgspec.structs.replace(run.recipe, inputs=inputs))
     runtime = run.recipe.runtime
     if not isinstance(runtime, NativeRuntime):
-        said = (
+        message = (
             "a bundle in WebAssembly cannot withhold files: its random numbers are derived from the files, so they "
             "would confirm a guess of a withheld one"
         )
-        raise PolicyRefused(said, field="withhold", fix="omit --runtime")
+        raise PolicyRefused(message, field="withhold", fix="omit --runtime")
     if has_named_seed:
         return run
     # The default seed is a digest of the files, so without the salts it would confirm a guess of their content.
@@ -124,12 +124,12 @@ def name_output(path: str) -> str:
 
 def describe_large_file(path: str, large_folder: Path) -> PolicyRefused:
     """Return the error for a large input that the user wants to withhold."""
-    said = f"{printable(name_of(path))} is a large file, which cannot be withheld with a salt"
+    message = f"{printable(name_of(path))} is a large file, which cannot be withheld with a salt"
     fix = (
         f"omit --withhold for it, also in quorate.toml, and keep {large_folder} private; the zip then shows its name, "
         "size and SHA-256"
     )
-    return PolicyRefused(said, field="withhold", fix=fix)
+    return PolicyRefused(message, field="withhold", fix=fix)
 
 
 def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, str]) -> None:
@@ -144,12 +144,12 @@ def require_withheld_file(file: InputFile, content: bytes, salts: Mapping[str, s
     if _digest_salted(salts[file.path], content) != file.sha256:
         unix = content.replace(b"\r\n", b"\n")
         if file.sha256 in (_digest_salted(salts[file.path], one) for one in (unix, unix.replace(b"\n", b"\r\n"))):
-            said = f"nothing was run, because {name} has other line endings than the author's file"
-            raise WrongKey(said, field="file", fix="copy it again without converting it")
-        said = (
+            message = f"nothing was run, because {name} has other line endings than the author's file"
+            raise WrongKey(message, field="file", fix="copy it again without converting it")
+        message = (
             f"nothing was run, because {name} is not the author's file, or the opening file belongs to another bundle"
         )
-        raise WrongKey(said, field="file", fix="ask the author for both files again")
+        raise WrongKey(message, field="file", fix="ask the author for both files again")
 
 
 def require_no_secret_inputs(run: RecipeRun) -> None:
@@ -162,9 +162,9 @@ def require_no_secret_inputs(run: RecipeRun) -> None:
         name = printable(name_of(path))
         content = next(run.large[path].read_blocks(), b"") if path in run.large else run.files[path]
         if has_secret_name(path) or _has_private_key(content):
-            said = f"{name} seems to contain a key or a password, and the bundle would publish it"
+            message = f"{name} seems to contain a key or a password, and the bundle would publish it"
             raise PolicyRefused(
-                said,
+                message,
                 field="bundle",
                 fix=Fix("omit the file, or make the bundle with ", Options(withhold=[name_of(path)])),
             )
@@ -176,11 +176,11 @@ def require_no_secret_settings(run: RecipeRun) -> None:
     recipe = run.recipe
     for file in recipe.withheld:
         if is_never_withheld(file.path, run.files, run.files[file.path]):
-            said = (
+            message = (
                 f"{printable(name_of(file.path))} is code, which readers must be able to see, so the bundle cannot "
                 "withhold it"
             )
-            raise PolicyRefused(said, field="withhold", fix="withhold only data, also in quorate.toml")
+            raise PolicyRefused(message, field="withhold", fix="withhold only data, also in quorate.toml")
     steps = recipe.runtime.settings.steps if isinstance(recipe.runtime, NativeRuntime) else ()
     arguments = [*recipe.arguments, *(word for step in steps for word in step.arguments)]
     _require_no_password_in_address("an argument", " ".join(arguments).encode())
@@ -189,8 +189,10 @@ def require_no_secret_settings(run: RecipeRun) -> None:
         name = entry.partition("=")[0]
         _require_no_password_in_address(f"the variable {name}", entry.encode())
         if _SECRET_VARIABLE.fullmatch(name):
-            said = f"the variable {printable(name)} seems to contain a secret, and the bundle would publish it"
-            raise PolicyRefused(said, field="bundle", fix="omit the variable, or read the secret from a withheld file")
+            message = f"the variable {printable(name)} seems to contain a secret, and the bundle would publish it"
+            raise PolicyRefused(
+                message, field="bundle", fix="omit the variable, or read the secret from a withheld file"
+            )
 
 
 def list_public_inputs(run: RecipeRun) -> list[str]:
@@ -199,9 +201,9 @@ def list_public_inputs(run: RecipeRun) -> list[str]:
 
 def _require_no_password_in_address(name: str, content: bytes) -> None:
     if has_password_in_address(content):
-        said = f"{printable(name)} has a password in a URL, and the bundle would publish it"
+        message = f"{printable(name)} has a password in a URL, and the bundle would publish it"
         fix = "remove the password, or keep it in a data file and pass that to --withhold"
-        raise PolicyRefused(said, field="bundle", fix=fix)
+        raise PolicyRefused(message, field="bundle", fix=fix)
 
 
 def require_no_copies(
@@ -216,11 +218,11 @@ def require_no_copies(
     contents = list_contents(outputs)
     hidden = {path: contents.pop(path) for path in withheld_outputs if path in contents}
     if changed := min(withheld.keys() & contents.keys(), default=""):
-        said = (
+        message = (
             f"the run has written to {printable(name_of(changed))}, so its outputs would publish it although it is "
             "withheld from the bundle"
         )
-        raise PolicyRefused(said, field="withhold", fix="let the script work on a copy in /tmp")
+        raise PolicyRefused(message, field="withhold", fix="let the script work on a copy in /tmp")
     public = {name_of(path): content for path, content in run.files.items() if path not in withheld}
     public |= {f"the output {name_of(path)}": one for path, one in contents.items() if isinstance(one, bytes)}
     public |= {"the standard input": run.stdin, "the standard output": stdout}
@@ -249,14 +251,14 @@ def describe_leaks(run: RecipeRun, leaks: Mapping[str, Leak]) -> PolicyRefused:
         f"{'the standard output' if name == STDOUT else name} repeats {leak.what}" for name, leak in leaks.items()
     ]
     sources = sorted({leak.source for leak in leaks.values()})
-    said = f"{some(repeats, _NAMED_FILES_MAX)} of the withheld file{'s' if sources[1:] else ''} {some(sources)}"
+    message = f"{some(repeats, _NAMED_FILES_MAX)} of the withheld file{'s' if sources[1:] else ''} {some(sources)}"
     names = list(leaks)[:_NAMED_FILES_MAX]
     code = {name_of(path) for path, content in run.files.items() if is_code(path, content)}
     data = [name for name in names if name not in code and name != STDIN]
     ways = [Fix("add ", Options(withhold=data))] if data else []
     ways += [Fix("remove the rows from the code or the standard input")] if len(data) < len(names) else []
     fix = Fix(Fix.join(", and ", ways), "; if the rows may be public, add ", Options(disclose=names))
-    return PolicyRefused(said, field="withhold", fix=fix)
+    return PolicyRefused(message, field="withhold", fix=fix)
 
 
 def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile) -> None:
@@ -279,8 +281,8 @@ def require_no_copies_in_large_file(run: RecipeRun, path: str, file: StampedFile
 
 
 def _describe_copy(name: str, withheld_path: str) -> PolicyRefused:
-    said = printable(f"{name} contains the withheld file {name_of(withheld_path)}")
-    return PolicyRefused(said, field="withhold", fix="withhold that too, or remove it from the run")
+    message = printable(f"{name} contains the withheld file {name_of(withheld_path)}")
+    return PolicyRefused(message, field="withhold", fix="withhold that too, or remove it from the run")
 
 
 def _find_copy(content: bytes, secrets: Collection[bytes]) -> bytes:

@@ -170,17 +170,17 @@ class BundleContents:
                 printed = {f"{step.folder}/{PRINTED_FILE}" for step in self._run.steps if step.folder}
                 self._answered |= printed.intersection(self._result.files)
                 self._withheld_outputs |= self._answered
-            if self._find_withheld(name, record, out) or name == STDOUT:
+            if self._withhold_matches(name, record, out) or name == STDOUT:
                 self._read_unused_files(name, record)
                 self.log = None  # A warning may quote the data.
             elif name in consent.withheld and name not in consent.decisions.private_outputs:
-                said = f"the run has no input or output {name} to withhold"
+                message = f"the run has no input or output {name} to withhold"
                 fix = "pass --withhold the name that the script uses, and correct the name if it is in quorate.toml"
-                raise errors.InvalidField(said, field="withhold", fix=fix)
+                raise errors.InvalidField(message, field="withhold", fix=fix)
         private = self._withheld_inputs | self._withheld_outputs
         journals = {path + suffix for path in private for suffix in JOURNAL_SUFFIXES}
         for path in journals.intersection((*self._inputs, *self._result.files)):
-            self._find_withheld(name_of(path), record, out)
+            self._withhold_matches(name_of(path), record, out)
         self._apply_answers(consent.decisions.private_outputs)
 
     def review(self, consent: Consent, progress: Progress) -> RecipeRun:
@@ -195,11 +195,11 @@ class BundleContents:
             outputs = sorted(map(name_of, self._withheld_outputs - self._answered - {WITHHELD_STDOUT}))
             decisions.save_withheld(consent.withheld, list_other_names(consent, outputs), progress)
         if names := list_undisclosed(map(name_of, sorted(self._withheld_names)), consent.disclosed):
-            said = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
+            message = f"the run lists or tests the withheld {some(names)}, so the bundle would publish those names"
             fix = (
                 "let the script name the files that it needs, or add --disclose with their directory to allow the names"
             )
-            raise errors.PolicyRefused(said, field="withhold", fix=fix)
+            raise errors.PolicyRefused(message, field="withhold", fix=fix)
         findings = self._search(consent.disclosed, progress)
         if not consent.is_hosted:
             leaking = {name_database(name): leak.what for name, leak in findings.leaks.items()}
@@ -212,7 +212,7 @@ class BundleContents:
         if self.private or self._unread:
             require_numba_consent(public, consent.disclosed)
         require_consent(public, consent.disclosed, consent.ask)
-        self._report_doubts(findings, consent, progress)
+        self._report_caveats(findings, consent, progress)
         return recipe
 
     def _salt_inputs(self) -> RecipeRun:
@@ -223,8 +223,8 @@ class BundleContents:
 
     def _withhold_stdout(self) -> None:
         if WITHHELD_STDOUT in self._result.files:
-            said = f"the printed output cannot be withheld, because the run writes a file {WITHHELD_STDOUT}"
-            raise errors.PolicyRefused(said, field="withhold", fix="give that file another name")
+            message = f"the printed output cannot be withheld, because the run writes a file {WITHHELD_STDOUT}"
+            raise errors.PolicyRefused(message, field="withhold", fix="give that file another name")
         if self._result.written:
             self._withheld_outputs.add(WITHHELD_STDOUT)
 
@@ -257,8 +257,10 @@ class BundleContents:
         search = LeakSearch({name_of(path): content for path, content in withheld.items()})
         if not search.unread:
             return search
-        said = f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
-        progress("note", ImportantNote(f"{said}; check them yourself"))
+        message = (
+            f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
+        )
+        progress("note", ImportantNote(f"{message}; check them yourself"))
         # A step may have converted such a file into a readable table that is withheld too.
         contents = list_contents(self._result.files)
         paths = sorted(self._withheld_outputs - self._answered)
@@ -272,9 +274,11 @@ class BundleContents:
             return Findings({}, [])
         names = list_undisclosed(map(name_of, self._result.files), disclosed)
         if leak := search.search_names(names):
-            said = f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
+            message = (
+                f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
+            )
             fix = "let the script number its files, or add --disclose with their directory to allow the names"
-            raise errors.PolicyRefused(said, field="withhold", fix=fix)
+            raise errors.PolicyRefused(message, field="withhold", fix=fix)
         contents = list_contents(self._result.files)
         outputs = [(name_of(path), _locate(contents[path])) for path in self._public_outputs]
         inputs = [
@@ -297,17 +301,17 @@ class BundleContents:
         if leaks := {name: leak for name, leak in findings.leaks.items() if name not in private}:
             raise withholding.describe_leaks(recipe, leaks)
 
-    def _report_doubts(self, findings: Findings, consent: Consent, progress: Progress) -> None:
+    def _report_caveats(self, findings: Findings, consent: Consent, progress: Progress) -> None:
         private = set(self.private)
         if derived := self.derived:
-            said = f"from private data, and public: {printable(', '.join(_abbreviate(derived)))}"
-            progress("derived", f"{said}; a search cannot show that they reveal nothing")
+            message = f"from private data, and public: {printable(', '.join(_abbreviate(derived)))}"
+            progress("derived", f"{message}; a search cannot show that they reveal nothing")
         if incomplete := [name for name in findings.incomplete if name not in private]:
-            said = f"{some(_abbreviate(incomplete), 8)} could not be searched completely for withheld rows"
-            progress("note", ImportantNote(f"{said}; look at such files yourself"))
+            message = f"{some(_abbreviate(incomplete), 8)} could not be searched completely for withheld rows"
+            progress("note", ImportantNote(f"{message}; look at such files yourself"))
         if kept := [name for name in consent.disclosed if name and os.path.relpath(name) in private]:
-            said = f"{some(kept)} stays private in spite of --disclose, because --withhold or quorate.toml covers it"
-            progress("note", ImportantNote(said))
+            message = f"{some(kept)} stays private in spite of --disclose, because --withhold or quorate.toml covers it"
+            progress("note", ImportantNote(message))
         if self._unused:
             progress("note", f"no step has read or written {some(self._unused)}, so the bundle does not mention it")
 
@@ -381,7 +385,7 @@ class BundleContents:
             if paths:
                 progress("note", ImportantNote(f"readers are told that {some([*map(name_of, paths)])} {what}"))
 
-    def _find_withheld(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
+    def _withhold_matches(self, name: str, record: ProjectRecord, out: Path | None) -> bool:
         """Withhold the files that the name matches, and return whether there is such a file.
 
         A file matches by its path in the job, or by its real path, because a step may use it under another name.

@@ -112,7 +112,7 @@ class StepChecker:
         task = replace(chain.prepare_step(), id=b"early", result_folder=chain.make_step_folder())
         done = await engine.run(task)
         if done.status is RunStatus.SUCCESS:
-            self.spare_runs[_identify(task)] = done, Path(task.result_folder)
+            self.spare_runs[_hash_task(task)] = done, Path(task.result_folder)
 
     async def check(self, run: ProjectRun, recipe: RecipeRun, record: ProjectRecord) -> Verdict:
         """Check those steps of `run` that need it. `recipe` is what the bundle will hold.
@@ -144,20 +144,22 @@ class StepChecker:
                 return
             # Keep the run to confirm a retry without the old results, unless it has large files, which get deleted.
             if done.status is RunStatus.SUCCESS and LargeFile not in map(type, list_outputs(done).values()):
-                self.spare_runs[_identify(check.task)] = done, folder
+                self.spare_runs[_hash_task(check.task)] = done, folder
 
-        due = []
+        pending = []
         for check in _list_confirmations(run, chain):
             if check.key in record.state.checks:
                 continue
-            if self.spare_runs and (spare := self.spare_runs.pop(_identify(check.task), None)):
+            if self.spare_runs and (spare := self.spare_runs.pop(_hash_task(check.task), None)):
                 judge(check, *spare)
             else:
-                due.append(check)
-        if due:
-            subject = "it" if len(due) == len(run.steps) else some([*dict.fromkeys(one.step.name for one in due)])
+                pending.append(check)
+        if pending:
+            subject = (
+                "it" if len(pending) == len(run.steps) else some([*dict.fromkeys(one.step.name for one in pending)])
+            )
             self._progress("again", f"running {subject} {self._turn}, to check that it produces the same bytes")
-            await _run_checks(due, draft, run.place, chain, judge)
+            await _run_checks(pending, draft, run.place, chain, judge)
         self._turn = "once more"
         return Verdict(min(mismatches, key=lambda one: one.step_index, default=None), frozenset(reproduced))
 
@@ -175,24 +177,26 @@ class StepChecker:
                 inputs = StepInputs(probe.task, {})
                 record.store(inputs.entry_name, inputs.describe_result(done))
             else:
-                passed.append(_mark(probe.key, found))
+                passed.append(_hash_finding(probe.key, found))
                 record.save()
 
         published = read_tree(build_task(draft)).files
         probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
-        if due := [one for one in probes if not any(_mark(one.key, word) in passed for word in get_args(Finding))]:
-            hidden = sorted({name_of(path) for one in due for path in one.choice.files or [one.choice.folder]})
-            said = f"checking with {plural(len(due), 'further start')} that these inputs are no old results"
-            self._progress("again", f"{said}: {some(hidden, 3)}")
-            await _run_checks(due, draft, run.place, chain, judge)
+        if pending := [
+            one for one in probes if not any(_hash_finding(one.key, word) in passed for word in get_args(Finding))
+        ]:
+            hidden = sorted({name_of(path) for one in pending for path in one.choice.files or [one.choice.folder]})
+            message = f"checking with {plural(len(pending), 'further start')} that these inputs are no old results"
+            self._progress("again", f"{message}: {some(hidden, 3)}")
+            await _run_checks(pending, draft, run.place, chain, judge)
         earlier, unknown = (
-            frozenset(path for one in probes if _mark(one.key, word) in passed for path in one.choice.files)
+            frozenset(path for one in probes if _hash_finding(one.key, word) in passed for path in one.choice.files)
             for word in ("earlier result", "unknown")
         )
         return Verdict(None, frozenset(reproduced), True, earlier, unknown - earlier)
 
 
-def _identify(task: Task) -> bytes:
+def _hash_task(task: Task) -> bytes:
     limits = (task.limits.memory_bytes, task.limits.cpu_cores, task.limits.disk_bytes)
     given = (task.digest, task.entry, task.args, task.stdin, task.workspace, task.local_files, limits)
     return digest("early run", msgspec.msgpack.encode(given))
@@ -223,36 +227,36 @@ def _choose_probed_steps(run: ProjectRun) -> Iterator[StepRun]:
 
 def _list_confirmations(run: ProjectRun, chain: StepChain) -> Iterator[_Confirmation]:
     """Yield a confirmation for each step. Each uses the first run's earlier results, so all can run in parallel."""
-    due: list[StepInputs] = []
+    pending: list[StepInputs] = []
     for index, step in enumerate(run.steps):
-        inputs, *due = due or [StepInputs(task, chain.outputs) for task in chain.prepare_together()]
+        inputs, *pending = pending or [StepInputs(task, chain.outputs) for task in chain.prepare_together()]
         yield _Confirmation(inputs.compute_confirmation_key(step.result), index, step, inputs.task)
         chain.add_step(step.result.done, step.locate)
 
 
 async def _run_checks(
-    due: Sequence[_Check],
+    pending: Sequence[_Check],
     draft: Draft,
     place: Place,
     chain: StepChain,
     judge: Callable[[_Check, Execution, Path], None],
 ) -> None:
     """Run the checks, and pass each result to `judge` in order, with the directory of its large files."""
-    waiting = list(reversed(due))
-    ends: dict[int, tuple[Execution, Path]] = {}
+    waiting = list(reversed(pending))
+    results: dict[int, tuple[Execution, Path]] = {}
 
     async def run(engine: NativeScripts, check: _Check) -> None:
         task = replace(check.task, id=os.urandom(16), result_folder=chain.make_step_folder())
-        ends[id(check)] = await engine.run(task), Path(task.result_folder)
-        while waiting and (end := ends.pop(id(waiting[-1]), None)):
+        results[id(check)] = await engine.run(task), Path(task.result_folder)
+        while waiting and (end := results.pop(id(waiting[-1]), None)):
             judge(waiting.pop(), *end)
 
     slots = count_slots(draft.resources.cpu_cores, draft.limits.memory_bytes)
     async with open_native_engine(draft, slots, place) as engine:
-        await for_each(due, lambda check: run(engine, check), min(len(due), engine.slots))
+        await for_each(pending, lambda check: run(engine, check), min(len(pending), engine.slots))
 
 
-def _mark(key: bytes, finding: str) -> bytes:
+def _hash_finding(key: bytes, finding: str) -> bytes:
     """Return the key under which the record keeps this finding of a probe."""
     return digest("probe finding", key, finding.encode())
 
