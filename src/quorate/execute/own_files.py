@@ -23,6 +23,6 @@ def build_element_task(task: Task, element: bytes) -> Task:
         own = decode(element, RunInput)
         files = sorted((*task.workspace.files, *own.workspace.files), key=lambda file: file.path)
         workspace = replace(task.workspace, files=tuple(files))
-    except (MalformedBytes, InvalidField):  # their texts may quote the sealed input
+    except (MalformedBytes, InvalidField):  # their messages may quote the sealed input
         raise InvalidField("an element of the array has no valid arguments and files", field="input") from None
     return replace(task, entry=task.entry.removesuffix(OWN_FILES), args=own.arguments, workspace=workspace)

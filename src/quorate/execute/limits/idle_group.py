@@ -46,7 +46,7 @@ class IdleGroup:
         self.path = path
 
     def begin(self) -> None:
-        """Call this after the self-test, which would fail or understate the speed on a busy machine."""
+        """Start moving children into the group. Call it after the self-test, which a busy machine would distort."""
         self._has_begun = True
         for child in list(self._children):
             self.hold(child)
@@ -61,14 +61,14 @@ class IdleGroup:
             _move_tree(child.pid, self.path / LEAF)
 
     def release(self, pid: int) -> None:
-        """Take back a worker that is about to be killed. It needs processor time to exit, and the node may wait."""
+        """Move a worker out of the group before it is killed, because it needs processor time to exit."""
         if self.path is not None:
             with contextlib.suppress(OSError):
                 (_find_own_group()[1] / "cgroup.procs").write_text(str(pid))
 
 
 IDLE_GROUP = IdleGroup()
-"""The setting applies to the whole process, so that no kind of worker can miss it."""
+"""One group serves the whole process, so that the setting covers every kind of worker."""
 
 
 def _find_own_group() -> tuple[Path, Path]:
@@ -106,7 +106,7 @@ def _create(group: Path) -> None:
 
 
 def _move_tree(pid: int, group: Path) -> None:
-    """The parent moves first, so each of its children is either listed afterwards or born in the group."""
+    """Move a process tree. The parent moves first, so each child is either listed afterwards or starts in the group."""
     with contextlib.suppress(ProcessLookupError):
         (group / "cgroup.procs").write_text(str(pid))
     for child in _list_children(pid):

@@ -1,4 +1,4 @@
-"""Runs `jailed_latex.py` once on a machine, and keeps its result for all jobs that have TeX Live."""
+"""Builds TeX's format files with `jailed_latex.py`, once per machine, for all jobs that use TeX Live."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ROOM_BYTES = 128 * MIB
 
 
 def select_texlive(lock: EnvironmentLock) -> list[CondaPackage]:
-    """Return the lock's files of TeX Live. Raises InvalidField unless they are none, or exactly the pinned ones."""
+    """Return the lock's TeX Live packages. Raises InvalidField unless there are none, or exactly the locked set."""
     packages = [one for one in lock.conda if one.is_debian]
     if packages and set(packages) != list_texlive().keys():
         said = "the job has other files of Debian than this release's TeX Live"

@@ -21,7 +21,7 @@ from quorate.model.locks.environment_lock import DEBIAN_SUFFIX, CondaPackage
 from quorate.model.locks.wheel_lock import Wheel
 
 TEXLIVE, TEXLIVE_YEAR = "texlive", "2022"
-"""Its name and its version among the packages of a job."""
+"""The name and the version of TeX Live among the packages of a job."""
 MIRROR_VARIABLE = "QUORATE_DEBIAN_MIRROR"
 SNAPSHOT_VARIABLE = "QUORATE_DEBIAN_SNAPSHOT"
 MIRROR_FIX = f"try again, or set {MIRROR_VARIABLE} to a mirror of Debian 12 that has this file"
@@ -30,11 +30,11 @@ _SNAPSHOT_CLIENT = Wheel(
     bytes.fromhex("592bb404b87fa3e7877ae1ef041c97f339dc360ec60868a08374f54c0d89aeb0"),
     115_515,
 )
-"""This client of the snapshot service states its default address. It is only read, and never installed."""
+"""The snapshot service's default address is read from the source of this client, which is never installed."""
 
 
 class DebianFile(NamedTuple):
-    """A package of Debian. `path` is its place below a mirror."""
+    """A Debian package. `path` is relative to a mirror's root."""
 
     path: str
     sha256: bytes
@@ -56,9 +56,9 @@ def list_texlive() -> Mapping[CondaPackage, DebianFile]:
 
 
 async def download(file: DebianFile, target: Path, fetch: Callable[[Wheel], Awaitable[Path]]) -> str:
-    """Write the file to `target`. Return why that failed, or nothing. `fetch` returns the place of a wheel.
+    """Download the file to `target`, and return an error message or "". `fetch` returns the local path of a wheel.
 
-    A machine that names its own mirror turns to the snapshot service only if it names that too.
+    If the user has configured a mirror, the snapshot service is used only if its address is configured too.
     """
     fault = "no mirror of Debian is known"
     for mirror in _list_mirrors():

@@ -1,6 +1,6 @@
-"""Decides which version of the engine a module needs, or why none runs it. Clients and providers ask the same code.
+"""Decides which version of the engine a module needs, or why none runs it. Clients and providers share this code.
 
-A module needs the first engine exactly if released nodes admit it. So its jobs can have members of any release.
+A module gets the first engine exactly if released nodes accept it, so that providers of any release can run it.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ def validate(module: bytes, settings: Mapping[str, Any]) -> None:
     """Raise MalformedModule unless the module is valid with the features of `settings`. No guard applies."""
     config = wasmtime.Config()
     for name, value in settings.items():
-        if name.startswith("wasm_"):  # the package's class lacks some of the switches
+        if name.startswith("wasm_"):  # `wasmtime.Config` lacks some of the switches
             getattr(bindings, f"wasmtime_config_{name}_set")(config.ptr(), value)
     config.parallel_compilation = False
     with wasmtime.Engine(config) as engine:

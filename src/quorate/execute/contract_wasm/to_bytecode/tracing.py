@@ -29,7 +29,7 @@ class TracedCall:
     """One run, for at most `CYCLES_MAX` cycles. `lines_of` returns the assembly for a label, or None if it is missing.
 
     Attributes:
-        stop: Words for what ended the run and where, if that has no translation.
+        stop: A description of the untranslatable code that ended the run, if any, and of its location.
         words: The addresses of the words of memory that the run has read.
         is_endless: Whether the run used up its cycles.
     """
@@ -123,7 +123,7 @@ class TracedCall:
         self._machine.call(function)
 
     def _stop_at(self, what: str) -> None:
-        """Name the innermost function of the module, because a user does not know the routines."""
+        """Set `stop`, naming the innermost function of the user's module and not one of the added routines."""
         labels = {function.start: label for label, function in self._functions.items()}
         names = (self._library.name_of(labels[frame.function.start]) for frame in reversed(self._machine.frames))
         name = next(filter(None, names), None)

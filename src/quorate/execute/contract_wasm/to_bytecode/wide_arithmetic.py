@@ -1,5 +1,5 @@
-"""The instructions that compute with i64. The machine traps where WebAssembly wraps, and compares only with sign, so
-the plain opcode is used only where the bounds of the operands allow it."""
+"""Translates the i64 arithmetic instructions. The contract machine traps where WebAssembly wraps, and has only signed
+comparisons, so the plain opcode is used only where the bounds of the operands allow it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 
 def _leave(code: GrowingCode, low: int = CELL_MIN, high: int = CELL_MAX) -> None:
-    """Note the i64 that the last line has left."""
+    """Record that the last emitted line has pushed an i64 within these bounds."""
     code.push(low, high).wide = True
 
 
@@ -86,7 +86,7 @@ def _rotate(there: str, back: str, code: GrowingCode) -> None:
 
 
 def _compare(op: str, code: GrowingCode, *, is_signed: bool = True) -> None:
-    """With their top bits flipped, unsigned numbers compare like signed ones."""
+    """Emit a comparison. With their top bits flipped, unsigned numbers compare like signed ones."""
     operands = code.take(2)
     if not is_signed and any(operand.low < 0 for operand in operands):
         for operand in operands:

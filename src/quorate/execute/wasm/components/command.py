@@ -26,14 +26,14 @@ _CAUSES = {
         "cannot (enter|leave) component|size overflow|length (overflow|too large)"
     ),
 }
-"""What wasmtime says if a guest breaks the canonical ABI. Any other error may be this machine's, and is no vote."""
+"""wasmtime's messages for violations of the canonical ABI. Other errors may be local, so they never count as a
+result."""
 _IMPORT_ERROR = "component imports"
 """How wasmtime begins the message of an import that its linker cannot satisfy."""
 
 
 class ComponentTrap(wasmtime.WasmtimeError):
-    """An error that has ended a component. The C API gives traps only as text, so `name` is found from that. It is
-    the name of the trap, or else the `cause` itself."""
+    """An error that ended a component. `name` is the trap's name, parsed from the C API's text, or else that text."""
 
     def __init__(self, cause: str) -> None:
         super().__init__(cause)

@@ -1,4 +1,4 @@
-"""The resources and functions of wasi:filesystem. Most methods only call the handler of preview 1 for the same job."""
+"""The resources and functions of wasi:filesystem. Most methods only call the matching handler of WASI preview 1."""
 
 from __future__ import annotations
 

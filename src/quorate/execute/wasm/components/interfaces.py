@@ -1,4 +1,4 @@
-"""The interfaces that a component may import, and what a program must be given to call them."""
+"""The interfaces that a component may import, and the capabilities (`given`) that a program needs to call them."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _BUILD_FOR_RELEASE = "build it for a release of WASI 0.2, such as the target was
 
 
 def interface_of(name: str) -> str:
-    """Return `cli/run` for `wasi:cli/run@0.2.3`, and an empty text for a name that is not of WASI 0.2."""
+    """Return `cli/run` for `wasi:cli/run@0.2.3`, and an empty string for a name outside WASI 0.2."""
     match = _RELEASE.fullmatch(name)
     return match[1] if match else ""
 
 
 def need_of(interface: str) -> str:
-    """Return the word of `given` that some functions of `interface` need, or an empty text."""
+    """Return the capability, such as `clock`, that some functions of `interface` need, or an empty string."""
     return next((need for prefix, need in _NEEDS.items() if interface.startswith(prefix)), "")
 
 

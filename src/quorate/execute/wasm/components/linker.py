@@ -1,4 +1,4 @@
-"""Defines the imports of a component in a linker of wasmtime, and leads each call to its handler.
+"""Defines the imports of a component in a wasmtime linker, and dispatches each call to its handler.
 
 The rules of `wasi.dispatch` hold here too, except that a call ends the guest by returning an error to the engine.
 Handlers trust the types of their operands, so a component must have passed the type check of `command`.
@@ -49,7 +49,7 @@ _new_error = native_function("error_new", 1)
 
 
 class HostFunction(NamedTuple):
-    """`handler` takes the session and the operands. If the function `can_fail`, the guest expects a `result`."""
+    """An imported function. `handler` takes the session and the operands. With `can_fail`, it returns a `result`."""
 
     name: str
     handler: Callable[..., Any]
@@ -58,7 +58,7 @@ class HostFunction(NamedTuple):
 
 
 class ComponentImports:
-    """Leads the calls of guests to the session of the present run. It must live as long as its linkers."""
+    """Dispatches the calls of guests to the session of the current run. It must live as long as its linkers."""
 
     def __init__(self) -> None:
         self._run: tuple[ComponentSession, ValueConverter] | None = None
@@ -69,7 +69,7 @@ class ComponentImports:
 
     @contextmanager
     def serving(self, session: ComponentSession, store: wasmtime.Store) -> Iterator[None]:
-        """Lead all calls to `session` inside the block."""
+        """Dispatch all calls to `session` inside the block."""
         self._run = session, ValueConverter(session, ctypes.addressof(store._context().contents))
         try:
             yield
@@ -116,7 +116,7 @@ class ComponentImports:
         return self._answer(lambda session, converter, number: session.resources[number].drop(), number)
 
     def _answer(self, work: Callable[[ComponentSession, ValueConverter, Any], None], operand: Any) -> int:
-        """Meter `work`, and return 0 or the address of an error. ctypes would only print an exception."""
+        """Run `work` with fuel metering, and return 0 or an error's address, because ctypes only prints exceptions."""
         if self._run is not None:
             session, converter = self._run
             meter = session.meter
@@ -164,12 +164,12 @@ def _handler_of(interface: str, member: str) -> Callable[..., Any]:
 
 
 def _never_called(session: ComponentSession, *operands: Any) -> None:
-    """Stand for the functions that take a resource which no guest can get, such as an incoming request."""
+    """Handle the functions that take a resource which no guest can get, such as an incoming request."""
     raise AssertionError("a guest has a resource that no handler creates")
 
 
 def _need_of(interface: str, member: str) -> str:
-    """Return what a program must be given for a function. As in preview 1, only paths and listings need `files`."""
+    """Return the capability that a function needs. As in preview 1, only paths and listings need `files`."""
     need = need_of(interface)
     if need == "files" and not member.endswith(("-at", ".read-directory")):
         return ""

@@ -127,7 +127,7 @@ class RequestOptions(_HoldsText):
         self._settings: dict[str, Any] = {"method": Variant("get"), "status-code": Integer(U16, 200)}
 
     def other_method(self, method: str, value: Any = None) -> Any:
-        """Store or return a setting. Those without a default are options."""
+        """Store or return a setting. Settings without a default have the WASI type `option`."""
         if not method.startswith("set-"):
             return self._settings.get(method, Option())
         self._settings[method.removeprefix("set-")] = Integer(U16, value) if isinstance(value, int) else value
@@ -178,7 +178,7 @@ class FutureResponse(AlwaysReady):
 
 
 def _drop_operands(session: ComponentSession, resource: Resource, optional: Option) -> None:
-    """Drop the two resources that the guest has given away with its call."""
+    """Drop the two resources whose ownership the guest has passed with its call."""
     resource.drop()
     if optional.payload is not None:
         optional.payload.drop()

@@ -17,7 +17,6 @@ NS_PER_S = 10**9
 
 
 def datetime_of(time_ns: int) -> dict[str, Any]:
-    """Return the record `datetime` for a time."""
     return {"seconds": time_ns // NS_PER_S, "nanoseconds": Integer(U32, time_ns % NS_PER_S)}
 
 
