@@ -34,12 +34,12 @@ class IdleGroup:
         try:
             path = _find_parent(yield_to) / NAME
             _create(path)
-        except OSError as fault:
+        except OSError as error:
             fix = 'run the node as root on Linux 5.15 or newer, or set it to "desktop"'
             if yield_to == "desktop":
                 fix = "use Linux 5.15 and systemd 252 or newer, and run quorate node join --unit"
             raise UnsupportedMachine(
-                f"jobs cannot be limited to idle processor time: {fault}",
+                f"jobs cannot be limited to idle processor time: {error}",
                 field="yield_to",
                 fix=f"{fix}, or remove the setting from the node's config.json",
             ) from None

@@ -28,8 +28,8 @@ def select_texlive(lock: EnvironmentLock) -> list[CondaPackage]:
     """Return the lock's TeX Live packages. Raises InvalidField unless there are none, or exactly the locked set."""
     packages = [one for one in lock.conda if one.is_debian]
     if packages and set(packages) != list_texlive().keys():
-        said = "the job has other files of Debian than this release's TeX Live"
-        raise InvalidField(said, field="conda", fix="use the release of Quorate that made the job")
+        message = "the job has other files of Debian than this release's TeX Live"
+        raise InvalidField(message, field="conda", fix="use the release of Quorate that made the job")
     return packages
 
 

@@ -60,15 +60,15 @@ async def download(file: DebianFile, target: Path, fetch: Callable[[Wheel], Awai
 
     If the user has configured a mirror, the snapshot service is used only if its address is configured too.
     """
-    fault = "no mirror of Debian is known"
+    error = "no mirror of Debian is known"
     for mirror in _list_mirrors():
-        fault = await conda.download_address(f"{mirror.rstrip('/')}/{file.path}", target, file.size_bytes)
-        if not fault and hashlib.sha256(target.read_bytes()).digest() == file.sha256:
+        error = await conda.download_address(f"{mirror.rstrip('/')}/{file.path}", target, file.size_bytes)
+        if not error and hashlib.sha256(target.read_bytes()).digest() == file.sha256:
             return ""
-        fault = fault or pip.ALTERED
+        error = error or pip.ALTERED
     snapshot = os.environ.get(SNAPSHOT_VARIABLE, "")
     if snapshot == "off" or (not snapshot and os.environ.get(MIRROR_VARIABLE)):
-        return fault
+        return error
     snapshot = snapshot or _read_snapshot_address(await fetch(_SNAPSHOT_CLIENT))
     return await conda.download_address(f"{snapshot.rstrip('/')}/file/{file.sha1}", target, file.size_bytes)
 

@@ -39,8 +39,8 @@ def admit_module(module: bytes, guard: GuardLimits) -> Outline:
         return found
     try:
         sections_of(module)
-    except MalformedModule as fault:
-        fault.fix = DAMAGED_FIX
+    except MalformedModule as cause:
+        cause.fix = DAMAGED_FIX
         raise
     return _admit_or_name_feature(module, guard)
 
@@ -49,18 +49,18 @@ def _admit_component(data: bytes, guard: GuardLimits) -> Outline:
     """Check the structure of a component, and validate its modules. Only compilation validates what joins them."""
     try:
         return ComponentReader(guard, _admit_or_name_feature).read(data)
-    except MalformedModule as fault:
-        fault.fix = fault.fix or DAMAGED_FIX
+    except MalformedModule as cause:
+        cause.fix = cause.fix or DAMAGED_FIX
         raise
 
 
 def _admit_or_name_feature(module: bytes, guard: GuardLimits) -> Outline:
     try:
         return _admit_to_second_engine(module, guard)
-    except MalformedModule as fault:
-        if not fault.fix:  # no feature is named yet
+    except MalformedModule as cause:
+        if not cause.fix:  # no feature is named yet
             _refuse_unsupported(module)
-            fault.fix = INVALID_FIX
+            cause.fix = INVALID_FIX
         raise
 
 
@@ -106,13 +106,13 @@ def validate(module: bytes, settings: Mapping[str, Any]) -> None:
     with wasmtime.Engine(config) as engine:
         try:
             wasmtime.Module.validate(engine, module)
-        except wasmtime.WasmtimeError as fault:
-            raise describe_invalid(fault) from None
+        except wasmtime.WasmtimeError as cause:
+            raise describe_invalid(cause) from None
 
 
-def describe_invalid(fault: wasmtime.WasmtimeError) -> MalformedModule:
+def describe_invalid(cause: wasmtime.WasmtimeError) -> MalformedModule:
     """Return the error for a module that wasmtime has refused."""
-    reason = str(fault).strip().rpartition("\n")[2].strip()[:200] or "no reason"
+    reason = str(cause).strip().rpartition("\n")[2].strip()[:200] or "no reason"
     error = MalformedModule(f"the module does not validate: {reason}", field="module")
     error.reason = reason
     return error

@@ -14,7 +14,7 @@ from quorate.execute.contract_wasm.to_bytecode.routines import wrapping_lines
 from quorate.language.opcodes import CELL_MAX, CELL_MIN
 
 
-def _leave(code: GrowingCode, low: int = CELL_MIN, high: int = CELL_MAX) -> None:
+def _push_i64(code: GrowingCode, low: int = CELL_MIN, high: int = CELL_MAX) -> None:
     """Record that the last emitted line has pushed an i64 within these bounds."""
     code.push(low, high).wide = True
 
@@ -24,10 +24,10 @@ def _wrapping(op: str, combine: Callable[[int, int], int], code: GrowingCode) ->
     corners = [combine(a, b) for a in (left.low, left.high) for b in (right.low, right.high)]
     if min(corners) >= CELL_MIN and max(corners) <= CELL_MAX:
         code.emit(op)
-        _leave(code, min(corners), max(corners))
+        _push_i64(code, min(corners), max(corners))
         return
     code.emit(*(["CALL multiply"] if op == "MUL" else wrapping_lines(op, code.label())))
-    _leave(code)
+    _push_i64(code)
 
 
 def _bitwise(op: str, code: GrowingCode) -> None:
@@ -39,13 +39,13 @@ def _divide(op: str, code: GrowingCode, *, is_signed: bool) -> None:
     left, right = code.take(2)
     if left.low >= 0 and right.low >= 0:
         code.emit(op)
-        _leave(code, 0, left.high)
+        _push_i64(code, 0, left.high)
         return
     if is_signed:
         code.emit(op)
     else:
         code.emit("CALL divide", *(["POP"] if op == "DIV" else ["SWAP", "POP"]))
-    _leave(code)
+    _push_i64(code)
 
 
 def _shift_left(code: GrowingCode) -> None:
@@ -57,7 +57,7 @@ def _shift_left(code: GrowingCode) -> None:
         return
     code.take(2)
     code.emit("SHL")
-    _leave(code)
+    _push_i64(code)
 
 
 def _shift_right(code: GrowingCode, *, is_signed: bool) -> None:
@@ -65,24 +65,24 @@ def _shift_right(code: GrowingCode, *, is_signed: bool) -> None:
     count.keep_bits(63)
     if value.low >= 0:
         code.emit("SHR")
-        _leave(code, 0, value.high >> count.low)
+        _push_i64(code, 0, value.high >> count.low)
     elif is_signed:  # a negative value is inverted before and after the shift, which brings in zeros
         push_value, push_count = code.spill(2)
         code.emit(push_value, "PUSH 0", "LT", "NEG", "DUP", push_value, "XOR", push_count, "SHR", "XOR")
-        _leave(code, CELL_MIN >> count.low, CELL_MAX >> count.low)
+        _push_i64(code, CELL_MIN >> count.low, CELL_MAX >> count.low)
     elif count.low:
         code.emit("SHR")
-        _leave(code, 0, CELL_MAX >> (count.low - 1))
+        _push_i64(code, 0, CELL_MAX >> (count.low - 1))
     else:
         code.emit("SHR")
-        _leave(code)
+        _push_i64(code)
 
 
 def _rotate(there: str, back: str, code: GrowingCode) -> None:
     code.take(2)[1].keep_bits(63)
     push_value, push_count = code.spill(2)
     code.emit(push_value, push_count, there, push_value, push_count, "NEG", "PUSH 63", "AND", back, "OR")
-    _leave(code)
+    _push_i64(code)
 
 
 def _compare(op: str, code: GrowingCode, *, is_signed: bool = True) -> None:

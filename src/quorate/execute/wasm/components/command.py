@@ -87,8 +87,8 @@ class ComponentRuntime:
                 error = bindings.wasmtime_component_func_call(function._func, store._context(), None, 0, result, 1)
             if error:
                 raise wasmtime.WasmtimeError._from_ptr(error)
-        except wasmtime.WasmtimeError as fault:
-            raise ComponentTrap(last_line_of(fault)) from None
+        except wasmtime.WasmtimeError as failure:
+            raise ComponentTrap(last_line_of(failure)) from None
         return 0 if result.of.result.is_ok else 1
 
     def _check_imports(self, code: component.Component) -> None:
@@ -103,10 +103,10 @@ class ComponentRuntime:
             store.set_limits(instances=0)
             try:
                 linker.instantiate(store, code)
-            except wasmtime.WasmtimeError as fault:
-                if not str(fault).startswith(_IMPORT_ERROR):
+            except wasmtime.WasmtimeError as failure:
+                if not str(failure).startswith(_IMPORT_ERROR):
                     return
-                names = " of ".join(reversed(str(fault).split("`")[1:4:2]))
+                names = " of ".join(reversed(str(failure).split("`")[1:4:2]))
                 raise ForbiddenImport(
                     f"the component's import {names[:160]} is not in WASI 0.2, or has another type there",
                     field="module",
@@ -124,9 +124,9 @@ class ComponentRuntime:
         return isinstance(result, component.ResultType) and result.ok is None and result.err is None
 
 
-def last_line_of(fault: Exception) -> str:
+def last_line_of(failure: Exception) -> str:
     """Return the root cause of an error of wasmtime. The lines before it may have names that the guest chose."""
-    return str(fault).strip().rpartition("\n")[2].strip()
+    return str(failure).strip().rpartition("\n")[2].strip()
 
 
 def _name_trap(cause: str) -> str:

@@ -128,9 +128,9 @@ class ComponentImports:
                 return 0
             except GuestStopped as stop:
                 session.stop(stop)
-            except BaseException as fault:
+            except BaseException as error:
                 session.ending = RunEnd(RunStatus.WORKER_DEATH, 0)
-                session.fault = fault
+                session.fault = error
         return int(_new_error(b"the host has ended the run"))
 
     def _call(self, session: ComponentSession, converter: ValueConverter, call: tuple[int, ...]) -> None:
