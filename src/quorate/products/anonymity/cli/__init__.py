@@ -1,1 +1,1 @@
-"""`quorate note`, `quorate ticket`, and `--anonymous`."""
+"""The commands `quorate note` and `quorate ticket`, and the `--anonymous` option."""

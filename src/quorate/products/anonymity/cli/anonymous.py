@@ -1,4 +1,4 @@
-"""The `JobSender` of `--anonymous`: a fresh identity, which a note or a ticket pays."""
+"""The `JobSender` for `--anonymous`, which submits a job under a new identity and pays with a note or a ticket."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class AnonymousSender:
     def with_identity(
         self, work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
     ) -> int:
-        """A quote buys nothing."""
+        """Run `work` with an anonymous client. For a quote (`key` is None), no ticket is bought."""
         require_nameless(draft, key or "")
 
         async def inside() -> int:

@@ -1,4 +1,4 @@
-"""`quorate note`: money and results that you can spend without your name."""
+"""`quorate note`: puts money and results into a shielded pool, from which they can be spent anonymously."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ STATES = {
     ),
     "redeemed": "its money is reserved for your next anonymous job",
 }
-"""Those that need a word."""
+"""Explanations that `note list` prints for the states whose names are not self-explanatory."""
 T = TypeVar("T")
 
 app = App(
@@ -88,7 +88,7 @@ def add(
             field="result",
             fix="pass only --result",
         )
-    if result is not None and not result.strip():  # such as "$JOB" after a submit that has failed
+    if result is not None and not result.strip():  # for example, "$JOB" is empty after a failed submit
         raise errors.InvalidField(
             "the job id for --result is empty", field="result", fix="pass a job id from quorate list"
         )
@@ -230,7 +230,10 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
 
 
 def receiver_named(to: str) -> str:
-    """A pseudonym is looked up on this machine. Asking the node for its name would link it to you."""
+    """Return the node id of the pseudonym named `to`, or `to` itself if there is no such pseudonym.
+
+    The lookup is local, because sending the pseudonym's name to the node would link the pseudonym to the user.
+    """
     try:
         return pseudonym_keyring(home_folder(), to).identity().node_id.hex()
     except (errors.MissingKey, errors.InvalidField):

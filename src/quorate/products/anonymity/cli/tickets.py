@@ -1,4 +1,4 @@
-"""`quorate ticket`: buy, list and refund tickets."""
+"""`quorate ticket`: buys, lists and refunds the tickets that pay for anonymous jobs."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The commands for clauses and all that belongs to them: events, cases, agents, policies, covers, witnesses."""
+"""The commands for clauses and for their events, cases, agents, policies, covers and witnesses."""

@@ -1,4 +1,4 @@
-"""Asks an agent on behalf of a command."""
+"""Helpers with which commands start an agent and send requests to it."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
 
 
 def say_next(words: str) -> None:
-    """Only a person at a terminal gets it. Nothing is wrong, so the log of a script does not need it."""
+    """Suggest the next command on stderr, but only at a terminal: the log of a script does not need the hint."""
     if sys.stderr.isatty():
         render.note(f"next: {words}")
 
 
 def start_if_needed(agent: str) -> None:
-    """The machine of a tenant has no agent of its own."""
+    """Start the agent unless it is running, or this home belongs to a tenant, who has no local agent."""
     if not is_of_tenant(str(home := home_folder())):
         start_agent(home, agent or MAIN_AGENT)

@@ -1,4 +1,4 @@
-"""`quorate audit`: searches and checks the log of an agent, and deletes files beside it."""
+"""`quorate audit`: searches and checks an agent's audit log, and deletes files that the log refers to."""
 
 from __future__ import annotations
 

@@ -199,7 +199,7 @@ async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseVi
             render.note(f"waits: {view.reason}")
         if hint:
             hint.cancel()
-        if view.state == "owed":  # witnesses that follow the log answer sooner than this
+        if view.state == "owed":  # delay the hint, because running witnesses normally approve within seconds
             said = "; ".join(filter(None, (f"waits: {view.reason}", _way_on(view))))
             hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, said)
         printed, reason = len(final), view.reason
@@ -223,7 +223,7 @@ def _say_lines(lines: Iterable[CaseLine]) -> None:
 
 
 def _say_end(view: CaseView) -> None:
-    """The lines tell of a payment and of a step in progress themselves."""
+    """Print the case's final state and a hint, omitting a state that the case's lines already show."""
     if view.state not in ("open", "owed") and (view.state != "paid" or view.reason):
         render.say(f"{view.state:<7} {view.reason}".rstrip())
     if way_on := _way_on(view):
@@ -233,7 +233,7 @@ def _say_end(view: CaseView) -> None:
 
 
 def _way_on(view: CaseView) -> str:
-    """What to type when a case does not come to a good end by itself."""
+    """Return the commands to try for a failed case or a case that waits for witnesses, or "" for other cases."""
     jobs = [line.job for line in view.lines if line.kind == "step" and line.name == view.step]
     if view.state == "failed" and jobs and jobs[-1]:
         return f"what the step wrote: quorate result {jobs[-1][:8]}; its errors: quorate logs {jobs[-1][:8]}"

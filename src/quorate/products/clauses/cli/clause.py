@@ -1,4 +1,4 @@
-"""`quorate clause`: all commands for clauses."""
+"""`quorate clause`: the command group that collects the subcommands for clauses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate clause new`, `check` and `sign`: what happens to the file of a clause before it is published."""
+"""`quorate clause new`, `check` and `sign`: the commands that work on a clause's file before it is published."""
 
 from __future__ import annotations
 
@@ -191,7 +191,7 @@ def check(
 def _tried_cases(
     file: Path, clause: Clause, lists: dict[str, bytes], lines: bytes, starting: list[TriedEvent]
 ) -> list[TriedCase]:
-    """Raises JobFailed for the first case that would fail."""
+    """Run a local trial case for each event in `starting`. Raise JobFailed for the first case that fails."""
     from quorate.products.clauses.cli.trial import Trial
 
     cases, texts, paid = [], lines.split(b"\n"), dict[bytes, str]()
@@ -211,10 +211,10 @@ def _say_some(tried: list[TriedEvent]) -> None:
 
 
 def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin: bool = False) -> dict[str, str]:
-    """The digests of the public files. Each program is checked as `quorate run` would check it."""
+    """Check each program as `quorate run` would, and return the digests of the clause's public files by path."""
     from quorate.products.clauses.cli.wheels import files_of_script
 
-    wheels = {step.wheels for step in clause.all_steps}  # their lists were checked in the signed form
+    wheels = {step.wheels for step in clause.all_steps}  # wheel lists were checked in their signed form
     written = (name for name in clause.public_paths if name not in unwritten)
     contents = {
         name: named_file(file, clause, name, pins_anew=pin and name not in wheels) for name in written
@@ -236,8 +236,11 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, p
 
 
 def _pinned_files(file: Path, clause: Clause, *, salts: bool, pin: bool = False) -> dict[str, str]:
-    """The salted digests of the pinned files. With `salts`, a file that has no digest yet gets its salt. Then each file
-    must be here, because a signer vouches for its content."""
+    """Return the salted digests of the private files that the clause pins, by path.
+
+    With `salts`, create a salt for each file that has no digest yet, and require every file to exist, because a signer
+    vouches for its content. Without `salts`, skip missing files.
+    """
     digests = {}
     for path in clause.pinned_paths:
         pair = {name: file.parent / name for name in (path, path + SALT)}
@@ -338,7 +341,10 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
 
 
 def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
-    """A second signer must not bind another program than the first one did, unless that is meant."""
+    """Return the clause's text with its edition, names and file digests filled in, and write any new wheel lists.
+
+    A changed file is rejected unless `pin` is set, so that a second signer cannot sign a different program by accident.
+    """
     from quorate.products.clauses.cli.templates import known_names
     from quorate.products.clauses.cli.wheels import new_wheel_lists
 

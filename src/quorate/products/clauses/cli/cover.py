@@ -1,4 +1,4 @@
-"""`quorate cover`: the contract that holds the money of a clause."""
+"""`quorate cover`: creates, funds and shows the contract that holds the money of a clause."""
 
 from __future__ import annotations
 
@@ -85,9 +85,9 @@ class TermOptions:
             render.note_field("warning", "without --until, the cover never ends, so unspent money stays in it")
 
     def keyed(self, client: Client) -> KeyedTerms | None:
-        """Return the terms that need the keyed contract, or None if the options name none.
+        """Return the terms for a keyed cover (event key fields, dates, period limit), or None if no option sets any.
 
-        Without them the cover is a plain one, which pays for events of any date, and which every release can serve.
+        Without such terms, a plain cover is deployed. It pays for events of any date, and works with every release.
         """
         if not self.once_for and (self.period, self.since, self.until) == (None, None, None):
             return None

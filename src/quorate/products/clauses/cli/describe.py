@@ -30,7 +30,8 @@ RUN_MS = 600_000
 
 
 def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, dict[str, str]]:
-    """The template, which the model proposes if none is named, and the values that the user has confirmed."""
+    """Return the template's name and the values that the user confirmed. The model proposes a template if none is
+    given."""
     description = " ".join(description.split())
     if not 0 < len(description) <= CHARACTERS_MAX or not description.isprintable():
         fix = f"describe the clause in 1 to {CHARACTERS_MAX} printable characters"
@@ -79,7 +80,7 @@ def _buy_answer(home: Path, data: bytes, arguments: tuple[str, ...]) -> bytes:
     async def buy() -> bytes:
         async with await aconnect(home) as client:
             model = await _best_sold(client)
-            # Fuel bounds the price. A token for each byte leaves room for a slow provider.
+            # The fuel limit caps the price. Counting one token per input byte leaves a margin for slow providers.
             fuel = round((len(data) + ANSWER_TOKENS_MAX) * model.cpu_ms_per_unit * FUEL_PER_CPU_MS)
             limits = AskedLimits(memory_bytes=model.call_memory_bytes, fuel=fuel, run_ms=RUN_MS)
             fitted = await client.fit(Builder().function(model.name, *arguments, data=data).everyday(limits).build())
@@ -99,7 +100,7 @@ def _buy_answer(home: Path, data: bytes, arguments: tuple[str, ...]) -> bytes:
 
 
 async def _best_sold(client: Client) -> CatalogueModel:
-    """The best that has enough operators for a vote, or else the one with most."""
+    """Return the best chat model that enough operators sell for a vote, or else the model with the most operators."""
     ready = [one for one in (await client.providers()).providers if one.state == "ready"]
 
     def operators(model: CatalogueModel) -> int:
