@@ -43,12 +43,12 @@ app = App(
 )
 
 
-def _with_notes(of: str, work: Callable[[Notes], Awaitable[T]], after_interruption: str = "run it again") -> T:
+def _with_notes(owner: str, work: Callable[[Notes], Awaitable[T]], after_interruption: str = "run it again") -> T:
     async def inside(client: Client) -> T:
         foreground.on_interruption(f"interrupted; no money is lost: {after_interruption}")
         return await work(client.notes)
 
-    return foreground.with_client(inside, user=folder_of(of))
+    return foreground.with_client(inside, user=folder_of(owner))
 
 
 @app.command(
@@ -95,9 +95,9 @@ def add(
 
     async def work(notes: Notes) -> int:
         if result is not None:
-            return _say_added([await notes.add_result(result)], output)
+            return _print_added([await notes.add_result(result)], output)
         added = await notes.add(1 if count is None else count, AMOUNTS_MICRO[0] if amount is None else amount)
-        return _say_added(added, output)
+        return _print_added(added, output)
 
     return _with_notes(of, work, "quorate note list shows what was added")
 
@@ -126,8 +126,8 @@ def payouts(
     of = provider_folder(of)
     if switch == "off":
         if amount is not None:
-            said = "payouts that are turned off have no amount"
-            raise errors.ContradictoryOptions(said, field="amount", fix="leave out --amount")
+            message = "payouts that are turned off have no amount"
+            raise errors.ContradictoryOptions(message, field="amount", fix="leave out --amount")
         _with_notes(of, lambda notes: notes.stop_payouts())
         return output.answer({"payout_note_micro": 0}, "earnings now stay in the balance; your notes remain valid")
     amount_micro = AMOUNTS_MICRO[0] if amount is None else amount
@@ -140,7 +140,7 @@ def payouts(
     )
 
 
-def _say_added(views: Sequence[OwnNoteView], output: OutputOptions) -> int:
+def _print_added(views: Sequence[OwnNoteView], output: OutputOptions) -> int:
     if output.json:
         render.say_json({"notes": views})
     elif not views:
@@ -148,17 +148,17 @@ def _say_added(views: Sequence[OwnNoteView], output: OutputOptions) -> int:
     else:
         last, fees = views[-1], len(views) * NOTE_FEE_MICRO
         added = f"note {last.name}" if len(views) == 1 else f"{len(views)} notes"
-        render.say(f"added {added} of {_worth(last)}, for a fee of {render.money(fees)}")
+        render.say(f"added {added} of {_format_value(last)}, for a fee of {render.money(fees)}")
         needs = f"; it hides nobody until it has {CROWD_NOTES_MIN} notes of {CROWD_ACCOUNTS_MIN} accounts"
-        render.say(f"anonymity set: {_crowd(last)}{'' if last.hides else needs}")
+        render.say(f"anonymity set: {_format_crowd(last)}{'' if last.hides else needs}")
     return 0
 
 
-def _worth(view: OwnNoteView) -> str:
+def _format_value(view: OwnNoteView) -> str:
     return f"a result of program {render.short(view.program)}" if view.program else render.money(view.amount_micro)
 
 
-def _crowd(view: OwnNoteView) -> str:
+def _format_crowd(view: OwnNoteView) -> str:
     return f"{render.plural(view.notes, 'note')} of {render.plural(view.accounts, 'account')}"
 
 
@@ -169,7 +169,7 @@ def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     if output.json:
         render.say_json({"notes": views})
     elif shown := [view for view in views if view.state not in ("spent", "unpaid")]:
-        counts, oldest = Counter(map(_row, shown)), {_row(view): view.name for view in reversed(shown)}
+        counts, oldest = Counter(map(_format_row, shown)), {_format_row(view): view.name for view in reversed(shown)}
         rows = ((oldest[row], count, *row) for row, count in counts.items())
         render.say_table(("note", "count", "state", "worth", "crowd", "job"), rows)
         for state in sorted(STATES.keys() & {view.state for view in shown}):
@@ -179,9 +179,9 @@ def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _row(view: OwnNoteView) -> tuple[str, ...]:
-    crowd = _crowd(view) + ("" if view.hides else ", too few")
-    return view.state, _worth(view), crowd, " ".join(map(render.short, view.jobs))
+def _format_row(view: OwnNoteView) -> tuple[str, ...]:
+    crowd = _format_crowd(view) + ("" if view.hides else ", too few")
+    return view.state, _format_value(view), crowd, " ".join(map(render.short, view.jobs))
 
 
 @app.command(
@@ -244,7 +244,7 @@ def receiver_named(to: str) -> str:
 def renew(*, output: OutputOptions = PLAIN) -> int:
     """Turn the change left from your anonymous jobs into notes. This links those jobs to each other, but not to you."""
 
-    return _say_added(_with_notes("", lambda notes: notes.renew()), output)
+    return _print_added(_with_notes("", lambda notes: notes.renew()), output)
 
 
 @app.command(help_epilogue=epilogue("quorate note refund", *WORLD))

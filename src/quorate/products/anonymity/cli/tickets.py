@@ -47,19 +47,21 @@ def buy(
 
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; no money is lost: run quorate ticket buy 0 to finish the purchase")
-        return _say_bought(await client.tickets.buy(count, amount), output, "there was no unfinished purchase")
+        return _print_bought(await client.tickets.buy(count, amount), output, "there was no unfinished purchase")
 
     return foreground.with_client(work)
 
 
-def _say_bought(views: Sequence[TicketView], output: OutputOptions, nothing: str) -> int:
+def _print_bought(views: Sequence[TicketView], output: OutputOptions, empty_message: str) -> int:
     if output.json:
         render.say_json({"tickets": views})
     elif not views:
-        render.say(nothing)
+        render.say(empty_message)
     else:
         last, total = views[-1], render.money(sum(view.amount_micro for view in views))
-        render.say(f"bought {render.plural(len(views), 'ticket')} for {total}, valid until {_day(last.valid_until_ms)}")
+        render.say(
+            f"bought {render.plural(len(views), 'ticket')} for {total}, valid until {_format_time(last.valid_until_ms)}"
+        )
         crowd = f"{render.plural(last.buyers, 'account')} so far"
         render.say(
             f"anonymity set: {crowd}"
@@ -73,12 +75,12 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     """List your tickets, their anonymity sets, and the jobs that they paid for."""
     views = foreground.with_client(lambda client: client.tickets.list())
     titles = ("ticket", "state", "amount", "buyers", "valid until", "job")
-    rows = (_row(view) for view in views if view.jobs or view.state != "closed")
+    rows = (_format_row(view) for view in views if view.jobs or view.state != "closed")
     return output.table({"tickets": views}, titles, rows, "you have no tickets; buy one with quorate ticket buy")
 
 
-def _row(view: TicketView) -> tuple[object, ...]:
-    until = _day(view.valid_until_ms) if view.state in ("unsigned", "ready") else ""
+def _format_row(view: TicketView) -> tuple[object, ...]:
+    until = _format_time(view.valid_until_ms) if view.state in ("unsigned", "ready") else ""
     return (
         view.name,
         view.state,
@@ -95,7 +97,7 @@ def renew(*, output: OutputOptions = PLAIN) -> int:
 
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; no money is lost: run it again")
-        return _say_bought(
+        return _print_bought(
             await client.tickets.renew(), output, "the change left from settled jobs is less than one ticket"
         )
 
@@ -149,10 +151,10 @@ def terms(
         )
 
     async def work(client: Client) -> int:
-        now = await client.tickets.terms()
-        bits = now.puzzle_bits if puzzle_bits is None else puzzle_bits
-        new = TicketTerms(sell or (now.sells and not stop), bits, now.takes_notes if notes is None else notes)
-        if new != now:
+        current = await client.tickets.terms()
+        bits = current.puzzle_bits if puzzle_bits is None else puzzle_bits
+        new = TicketTerms(sell or (current.sells and not stop), bits, current.takes_notes if notes is None else notes)
+        if new != current:
             await client.tickets.terms(new)
         if output.json:
             render.say_json(new)
@@ -165,5 +167,5 @@ def terms(
     return foreground.with_client(work)
 
 
-def _day(time_ms: int) -> str:
+def _format_time(time_ms: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time_ms / 1000))

@@ -29,8 +29,8 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
 
     try:
         return foreground.run(inside)
-    except NoNetwork as fault:
-        if agent and fault.field == "agent":
+    except NoNetwork as error:
+        if agent and error.field == "agent":
             raise NoNetwork(
                 f"the agent {agent} is not running",
                 field="agent",
@@ -39,10 +39,10 @@ def with_agent(agent: str, work: Callable[[Clauses], Awaitable[T]]) -> T:
         raise
 
 
-def say_next(words: str) -> None:
+def say_next(command: str) -> None:
     """Suggest the next command on stderr, but only at a terminal: the log of a script does not need the hint."""
     if sys.stderr.isatty():
-        render.note(f"next: {words}")
+        render.note(f"next: {command}")
 
 
 def start_if_needed(agent: str) -> None:

@@ -81,9 +81,18 @@ def search(
         render.say("no entry matches")
     else:
         rows = (
-            (one.place, date_of(one.at_ms), one.kind, one.clause, one.case[:8], one.step, one.line[:80], anchor)
-            for one in found.entries
-            for anchor in [f"block {one.anchor_height}" if one.anchored_ms else "not yet"]
+            (
+                entry.place,
+                date_of(entry.at_ms),
+                entry.kind,
+                entry.clause,
+                entry.case[:8],
+                entry.step,
+                entry.line[:80],
+                anchor,
+            )
+            for entry in found.entries
+            for anchor in [f"block {entry.anchor_height}" if entry.anchored_ms else "not yet"]
         )
         render.say_table(("entry", "time", "kind", "clause", "case", "step", "what", "anchored"), rows)
         if found.total > len(found.entries):
@@ -105,7 +114,7 @@ def lineage(
         render.say_json(found)
         return 0
     rows = (
-        (link.step, link.role, _short(link.id), link.line[:60], " ".join(map(_short, link.parents)))
+        (link.step, link.role, _shorten_id(link.id), link.line[:60], " ".join(map(_shorten_id, link.parents)))
         for link in found.links
     )
     render.say_table(("step", "role", "id", "what", "from"), rows)
@@ -174,8 +183,8 @@ def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = ""
     """
     done = with_audits(agent, lambda audits: audits.delete(reason, file=file, case=case))
     kept = (f"kept for an active clause or another case: {name}" for name in done.shared)
-    return output.answer(done, f"deleted: {' '.join(map(_short, done.deleted)) or 'nothing'}", *kept)
+    return output.answer(done, f"deleted: {' '.join(map(_shorten_id, done.deleted)) or 'nothing'}", *kept)
 
 
-def _short(name: str) -> str:
+def _shorten_id(name: str) -> str:
     return f"#{name[6:]}" if name.startswith("entry ") else name[:8]

@@ -55,8 +55,8 @@ def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output:
     """
     foreground.on_interruption(f"interrupted; the case continues: quorate case show {case[:64]}")
     if not watch:
-        return _say_case(with_agent(agent, lambda clauses: clauses.case(case)), output)
-    view = with_agent(agent, lambda clauses: broken_pipe.while_read(_watched(clauses, case, output)))
+        return _print_case(with_agent(agent, lambda clauses: clauses.case(case)), output)
+    view = with_agent(agent, lambda clauses: broken_pipe.while_read(_watch_case(clauses, case, output)))
     if view.state in ("denied", "stopped", "failed"):
         return exit_code(errors.JobFailed("") if view.state == "failed" else errors.PolicyRefused(""))
     return 0
@@ -174,65 +174,67 @@ def export(
     data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
     manifest, key, _ = contents_of(unzipped(data))
     write_whole(out, data, secret=bool(disclose))
-    pins = {"network_id": manifest.network, "log_key": key} | ({"archive_key": manifest.archive_key} if archive else {})
+    trusted = {"network_id": manifest.network, "log_key": key} | (
+        {"archive_key": manifest.archive_key} if archive else {}
+    )
     if output.json:
-        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **pins})
+        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **trusted})
     else:
         private = f"discloses {', '.join(disclose)}" if disclose else "no private value"
         render.say(f"{out}: case {manifest.case[:16]}, {len(data):,} bytes, {private}")
-        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in pins.items())
+        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in trusted.items())
         render.say(f"quorate verify {shlex.quote(str(out))} {options}")
         if not before.ended:
             render.note(f"the case was {before.state} and had not ended; export it again after its end")
     return 0
 
 
-async def _watched(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
+async def _watch_case(clauses: Clauses, case: str, output: OutputOptions) -> CaseView:
     printed, reason, hint = 0, "", None
     async for view in clauses.watch(case):
         if output.json:
             render.say_json_line(view)
             continue
         final = [line for line in view.lines if line.final]
-        _say_lines(final[printed:])
+        _print_lines(final[printed:])
         if view.reason not in ("", reason) and not view.ended and view.state != "owed":
             render.note(f"waits: {view.reason}")
         if hint:
             hint.cancel()
         if view.state == "owed":  # delay the hint, because running witnesses normally approve within seconds
-            said = "; ".join(filter(None, (f"waits: {view.reason}", _way_on(view))))
-            hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, said)
+            message = "; ".join(filter(None, (f"waits: {view.reason}", _suggest_commands(view))))
+            hint = asyncio.get_running_loop().call_later(OWED_QUIET_S, render.note, message)
         printed, reason = len(final), view.reason
     if not output.json:
-        _say_end(view)
+        _print_end(view)
     return view
 
 
-def _say_case(view: CaseView, output: OutputOptions) -> int:
+def _print_case(view: CaseView, output: OutputOptions) -> int:
     if output.json:
         render.say_json(view)
     else:
-        _say_lines(view.lines)
-        _say_end(view)
+        _print_lines(view.lines)
+        _print_end(view)
     return 0
 
 
-def _say_lines(lines: Iterable[CaseLine]) -> None:
+def _print_lines(lines: Iterable[CaseLine]) -> None:
     for line in lines:
         render.say(f"{line.name:<7} {line.what:<22}  {line.how}".rstrip())
 
 
-def _say_end(view: CaseView) -> None:
+def _print_end(view: CaseView) -> None:
     """Print the case's final state and a hint, omitting a state that the case's lines already show."""
     if view.state not in ("open", "owed") and (view.state != "paid" or view.reason):
         render.say(f"{view.state:<7} {view.reason}".rstrip())
-    if way_on := _way_on(view):
-        render.note(way_on)
+    if hint := _suggest_commands(view):
+        render.note(hint)
     elif view.state == "paid":
         say_next(f"quorate case export {view.short} -o case.zip")
 
 
-def _way_on(view: CaseView) -> str:
+def _suggest_commands(view: CaseView) -> str:
     """Return the commands to try for a failed case or a case that waits for witnesses, or "" for other cases."""
     jobs = [line.job for line in view.lines if line.kind == "step" and line.name == view.step]
     if view.state == "failed" and jobs and jobs[-1]:

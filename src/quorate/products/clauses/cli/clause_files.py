@@ -51,15 +51,15 @@ RUNS = 10
 
 
 def add_commands(app: App) -> None:
-    unread = (errors.UnreadableFile, errors.BadText, errors.BadScript)
+    read_errors = (errors.UnreadableFile, errors.BadText, errors.BadScript)
     example = "quorate clause new flood"
     app.command(
         new, help_epilogue=epilogue(example, errors.InvalidField, errors.NameTaken, errors.NoSuchFunction, *WORLD)
     )
     example = "quorate clause check flood.toml --try events.jsonl"
-    app.command(check, help_epilogue=epilogue(example, *unread, errors.BadEvent, errors.JobFailed))
+    app.command(check, help_epilogue=epilogue(example, *read_errors, errors.BadEvent, errors.JobFailed))
     example = "quorate clause sign flood.toml --as office"
-    app.command(sign, help_epilogue=epilogue(example, *unread, errors.MissingKey))
+    app.command(sign, help_epilogue=epilogue(example, *read_errors, errors.MissingKey))
 
 
 def new(
@@ -93,20 +93,20 @@ def new(
             raise errors.NameTaken(
                 f"the file {name} already exists", field="template", fix="run the command in an empty directory"
             )
-    furnishes = not files_only and is_local(str(home)) and is_up(home)
-    made = foreground.run(lambda: templates.furnish(home, chosen)) if furnishes else []
+    sets_up = not files_only and is_local(str(home)) and is_up(home)
+    created = foreground.run(lambda: templates.furnish(home, chosen)) if sets_up else []
     names = templates.known_names(home, chosen.keys, contracts)
     files = templates.fitted_to_cover(home, templates.template_files(template, names, values))
     for name, data in files.items():
         write_whole(Path(name), data, secret=False, field="template")
     missing = [name for name in (*chosen.keys, *contracts) if name not in names]
     if output.json:
-        render.say_json({"files": list(files), "made": made, "names": names, "missing": missing})
+        render.say_json({"files": list(files), "made": created, "names": names, "missing": missing})
         return 0
     render.say(f"wrote {', '.join(files)}")
-    if keys := [name for name in made if name not in contracts]:
+    if keys := [name for name in created if name not in contracts]:
         render.say(f"created keys for --as: {', '.join(keys)}; in real use each party keeps its own")
-    if templates.COVER in made:
+    if templates.COVER in created:
         agree = f"{templates.COVER_NEEDS} of {', '.join(chosen.witnesses)} agree"
         render.say(f"created a cover with {render.money(templates.COVER_HOLDS_MICRO)}; it pays when {agree}")
         if int(values.get("payment", 0)) > templates.COVER_PAYS_MICRO_MAX:
@@ -117,7 +117,7 @@ def new(
         render.say(f"after publishing, start {templates.COVER_NEEDS} witnesses, or nothing is paid:")
         for name in chosen.witnesses[: templates.COVER_NEEDS]:
             render.say(f"  quorate witness follow --clause {template}.toml --as {name} > {name}.txt 2>&1 &")
-    if chosen.witnesses and not furnishes:
+    if chosen.witnesses and not sets_up:
         render.say("the clause's `operators` are those of a localnet: list operators that all parties trust")
     if missing:
         render.say(f"these names are not defined yet: {', '.join(missing)}")
@@ -158,17 +158,17 @@ def check(
     data = text_to_sign(file)
     clause = read_draft(file, data, unbound)
     lists = new_wheel_lists(file, clause)
-    digests = _checked_files(file, clause, lists) | _pinned_files(file, clause, salts=False)
-    notes = _notes(file, clause, digests, unbound) + edition_notes(clause, data)
+    digests = _check_files(file, clause, lists) | _hash_pinned(file, clause, salts=False)
+    notes = _collect_notes(file, clause, digests, unbound) + edition_notes(clause, data)
     lines = None if events is None else plain_bytes(read_bytes(events, "try", EVENTS_BYTES_MAX, "try fewer events"))
     tried = [] if lines is None else list(tried_events(clause, lines, now_ms()))
     starting, refused = ([one for one in tried if one.outcome == word] for word in ("starts", "refused"))
     if refused and len(refused) == len(tried):
-        said = f"{clause.id} would reject every event; line {refused[0].line}: {refused[0].words}"
+        message = f"{clause.id} would reject every event; line {refused[0].line}: {refused[0].words}"
         raise errors.BadEvent(
-            said, field=str(events), fix="write one event on each line, with the fields that `when` reads"
+            message, field=str(events), fix="write one event on each line, with the fields that `when` reads"
         )
-    cases = _tried_cases(file, clause, lists, lines or b"", starting[: RUNS if runs is None else runs])
+    cases = _try_cases(file, clause, lists, lines or b"", starting[: RUNS if runs is None else runs])
     if len(cases) < len(starting):
         notes.append(f"the steps were tried for only {len(cases):,} events; --runs {len(starting)} tries all")
     cost = clause.cost_micro_max
@@ -180,7 +180,7 @@ def check(
     counted += [f"{len(refused):,} would be rejected"] if refused else []
     price = "a step has no budget" if cost is None else f"at most {render.money(cost)} a case"
     render.say("; ".join(["good", *counted, price]))
-    _say_some(refused or starting)
+    _print_first_events(refused or starting)
     for case in cases:
         render.say(f"  {case.event}, step {case.step}: {case.end}" + (f": {case.words}" if case.words else ""))
     for note in notes:
@@ -188,29 +188,29 @@ def check(
     return 0
 
 
-def _tried_cases(
+def _try_cases(
     file: Path, clause: Clause, lists: dict[str, bytes], lines: bytes, starting: list[TriedEvent]
 ) -> list[TriedCase]:
     """Run a local trial case for each event in `starting`. Raise JobFailed for the first case that fails."""
     from quorate.products.clauses.cli.trial import Trial
 
     cases, texts, paid = [], lines.split(b"\n"), dict[bytes, str]()
-    for one in starting:
-        cases.append(case := Trial(file, clause, lists, read_event(stamped(texts[one.line - 1], now_ms()))).run(paid))
+    for event in starting:
+        cases.append(case := Trial(file, clause, lists, read_event(stamped(texts[event.line - 1], now_ms()))).run(paid))
         if case.end == "failed":
-            said = f"the case for this event would fail at step {case.step}: {case.words}"
-            raise errors.JobFailed(said, field=f"event {case.event}", fix="fix the step before the clause is signed")
+            message = f"the case for this event would fail at step {case.step}: {case.words}"
+            raise errors.JobFailed(message, field=f"event {case.event}", fix="fix the step before the clause is signed")
     return cases
 
 
-def _say_some(tried: list[TriedEvent]) -> None:
-    for one in tried[:SHOWN_MAX]:
-        render.say(f"  {one.id or f'line {one.line}'}: {one.words}")
+def _print_first_events(tried: list[TriedEvent]) -> None:
+    for event in tried[:SHOWN_MAX]:
+        render.say(f"  {event.id or f'line {event.line}'}: {event.words}")
     if len(tried) > SHOWN_MAX:
         render.say(f"  and {len(tried) - SHOWN_MAX:,} more; --json has all")
 
 
-def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin: bool = False) -> dict[str, str]:
+def _check_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin: bool = False) -> dict[str, str]:
     """Check each program as `quorate run` would, and return the digests of the clause's public files by path."""
     from quorate.products.clauses.cli.wheels import files_of_script
 
@@ -230,12 +230,14 @@ def _checked_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, p
         elif step.kind == "script":
             packed = files_of_script(file, step)
             if loose := sorted(packed - {step.program, *inputs}):
-                said = f"{step.program} imports {loose[0]}, which the clause's signatures would not cover"
-                raise errors.BadText(said, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')
+                message = f"{step.program} imports {loose[0]}, which the clause's signatures would not cover"
+                raise errors.BadText(
+                    message, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input'
+                )
     return {name: file_name(content) for name, content in contents.items()}
 
 
-def _pinned_files(file: Path, clause: Clause, *, salts: bool, pin: bool = False) -> dict[str, str]:
+def _hash_pinned(file: Path, clause: Clause, *, salts: bool, pin: bool = False) -> dict[str, str]:
     """Return the salted digests of the private files that the clause pins, by path.
 
     With `salts`, create a salt for each file that has no digest yet, and require every file to exist, because a signer
@@ -274,7 +276,7 @@ def _payment_notes(clause: Clause) -> list[str]:
     return notes
 
 
-def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[str]) -> list[str]:
+def _collect_notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[str]) -> list[str]:
     notes = _payment_notes(clause) if clause.steps[-1].kind == "pay" else []
     if chosen := ", ".join(clause.unpinned_paths):
         notes.append(
@@ -284,14 +286,14 @@ def _notes(file: Path, clause: Clause, digests: dict[str, str], unbound: list[st
         notes.append(
             f"not under [names] yet: {', '.join(unbound)}; `clause sign` adds your keys and covers of these names"
         )
-    if changed := _changed(clause, digests):
+    if changed := _find_changed(clause, digests):
         notes.append(f"{changed} has changed since its digest was written: quorate clause sign {file} --pin --as NAME")
-    if (kept := kept_signatures(file)) and kept.digest != clause.digest:
+    if (stored := kept_signatures(file)) and stored.digest != clause.digest:
         notes.append(f"{file} has changed since it was signed, so its signatures are void")
     return notes
 
 
-def _changed(clause: Clause, digests: dict[str, str]) -> str:
+def _find_changed(clause: Clause, digests: dict[str, str]) -> str:
     return next((path for path, digest in digests.items() if clause.files.get(path, digest) != digest), "")
 
 
@@ -306,7 +308,7 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
         Write the new digest of a program or pinned file that you changed. Earlier signatures become void.
     """
     home, before = home_folder(), text_to_sign(file)
-    identity, data = keyring_of(home).identity(), _completed(file, before, home, pin=pin)
+    identity, data = keyring_of(home).identity(), _complete_text(file, before, home, pin=pin)
     clause, resolve = read_clause(data, str(file)), TrustStore(home).trust().resolver(now_ms())
     dids, needed = clause.authorities
     me = own_name(identity, dids, resolve)
@@ -318,12 +320,12 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
             limit=limit,
             fix="pass --as NAME with the key of an authority",
         )
-    kept, text = kept_signatures(file), with_signatures(file, CLAUSE_TYPE, data).signed_by(identity, me)
+    stored, text = kept_signatures(file), with_signatures(file, CLAUSE_TYPE, data).signed_by(identity, me)
     signers = [clause.name_of(did) for did in signers_of(text, resolve) if did in dids]
     if data != before:
         write_whole(file, data, secret=False, field="file")
     write_whole(signatures_path(file), text.to_bytes(), secret=False, field="file")
-    if kept and kept.payload != data:
+    if stored and stored.payload != data:
         render.note(f"{file} has changed, so its earlier signatures are void")
     if me not in dids:
         render.note(
@@ -340,7 +342,7 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
     return 0
 
 
-def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
+def _complete_text(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
     """Return the clause's text with its edition, names and file digests filled in, and write any new wheel lists.
 
     A changed file is rejected unless `pin` is set, so that a second signer cannot sign a different program by accident.
@@ -356,8 +358,8 @@ def _completed(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
         )
         raise errors.BadText(free, field=str(file), fix=fix)
     lists = new_wheel_lists(file, draft)
-    digests = _checked_files(file, draft, lists, pin=pin) | _pinned_files(file, draft, salts=True, pin=pin)
-    if (changed := _changed(draft, digests)) and not pin:
+    digests = _check_files(file, draft, lists, pin=pin) | _hash_pinned(file, draft, salts=True, pin=pin)
+    if (changed := _find_changed(draft, digests)) and not pin:
         fix = "restore the file; or add --pin, and have every authority sign again"
         raise errors.BadText(f"the file differs from the one whose digest is in {draft.id}", field=changed, fix=fix)
     contracts = [word for word in unbound if any(step.contract == word for step in draft.all_steps)]

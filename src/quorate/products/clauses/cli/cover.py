@@ -116,14 +116,14 @@ class TermOptions:
 
 
 def _span_ms(text: str, field: str) -> int:
-    if not 1000 <= (found := span_ms(text, field) or 0) <= 36_500 * DAY_MS:
+    if not 1000 <= (duration := span_ms(text, field) or 0) <= 36_500 * DAY_MS:
         raise errors.InvalidField(
             f"the duration {text[:40]!a} is out of range",
             field=field,
             limit="1s to 100y",
             fix="pass a duration such as 30d",
         )
-    return int(found)
+    return int(duration)
 
 
 @app.command(
@@ -173,10 +173,10 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
         if fund:
             try:
                 await covers.fund_cover(client, contract, fund)
-            except errors.QuorateError as fault:
-                fault.extend_fix(f"the cover was created, so then run quorate cover fund {name} {fund}")
+            except errors.QuorateError as error:
+                error.extend_fix(f"the cover was created, so then run quorate cover fund {name} {fund}")
                 raise
-        return await _shown(client, name, contract, output)
+        return await _show_cover(client, name, contract, output)
 
     return foreground.with_client(work)
 
@@ -196,7 +196,7 @@ def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) ->
 
     async def work(client: Client) -> int:
         await covers.fund_cover(client, contract, amount_micro)
-        return await _shown(client, name, contract, output)
+        return await _show_cover(client, name, contract, output)
 
     return foreground.with_client(work)
 
@@ -205,7 +205,7 @@ def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) ->
 def show(name: CoverName, /, *, output: OutputOptions = PLAIN) -> int:
     """Show the terms of a cover, its money, and what it has paid."""
     contract = cover_called(home_folder(), name)
-    return foreground.with_client(lambda client: _shown(client, name, contract, output))
+    return foreground.with_client(lambda client: _show_cover(client, name, contract, output))
 
 
 def _keyed_fields(keyed: KeyedTerms) -> dict[str, object]:
@@ -213,7 +213,7 @@ def _keyed_fields(keyed: KeyedTerms) -> dict[str, object]:
     return {name: None if value == UNLIMITED else value for name, value in fields.items()}
 
 
-def _say_keyed(keyed: KeyedTerms | None, epoch_ms: int) -> None:
+def _print_keyed_terms(keyed: KeyedTerms | None, epoch_ms: int) -> None:
     if keyed is None:
         render.say("it pays once for each event id, and cannot end: it was created without --until")
         return
@@ -228,7 +228,7 @@ def _say_keyed(keyed: KeyedTerms | None, epoch_ms: int) -> None:
         render.say(f"from {time_text(end_ms)} on, its witnesses can give the rest to {keyed.funder.hex()}")
 
 
-async def _shown(client: Client, name: str, contract: str, output: OutputOptions) -> int:
+async def _show_cover(client: Client, name: str, contract: str, output: OutputOptions) -> int:
     cover = await read_cover(client, contract)
     terms, paid = cover.terms, cover.payouts()
     paid_micro = sum(one.amount_micro for one in paid)
@@ -243,7 +243,7 @@ async def _shown(client: Client, name: str, contract: str, output: OutputOptions
         f"it pays when {terms.needed} of {len(terms.witnesses)} witnesses agree, at most "
         f"{in_credits(terms.most_micro)} an event"
     )
-    _say_keyed(cover.keyed, client.genesis.epoch_ms)
+    _print_keyed_terms(cover.keyed, client.genesis.epoch_ms)
     if cover.has_ended:
         render.say("it has ended")
     render.say(

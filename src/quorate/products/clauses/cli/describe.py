@@ -38,7 +38,7 @@ def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, 
         raise errors.InvalidField(
             "the clause description is empty, too long or contains unprintable characters", field="describe", fix=fix
         )
-    if (ask := confirmation.asker()) is None:
+    if (confirm := confirmation.asker()) is None:
         fix = "run the command in a terminal and without --json, or edit a template: quorate clause new flood"
         raise errors.InvalidField(
             "--describe needs an interactive terminal, where you confirm what the language model proposes",
@@ -46,7 +46,7 @@ def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, 
             fix=fix,
         )
     chat = functools.partial(_buy_answer, home)
-    template = template or _confirmed_template(chat, ask, description)
+    template = template or _choose_template(chat, confirm, description)
     template_named(template)
     if Path(f"{template}.toml").exists():
         raise errors.NameTaken(
@@ -56,7 +56,7 @@ def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, 
     values = {
         name: value
         for name, value in proposed_values(chat, template, description).items()
-        if ask(f"Write {fields[name].new.format(value)} ({fields[name].meaning})?")
+        if confirm(f"Write {fields[name].new.format(value)} ({fields[name].meaning})?")
     }
     if not values:
         fix = f"give each number with its unit, or edit the template: quorate clause new {template}"
@@ -71,15 +71,15 @@ def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, 
     return template, values
 
 
-def _confirmed_template(chat: Chat, ask: Callable[[str], bool], description: str) -> str:
+def _choose_template(chat: Chat, confirm: Callable[[str], bool], description: str) -> str:
     name = proposed_template(chat, description)
-    return name if name and ask(f"Use the template {name} ({TEMPLATES[name].purpose})?") else ""
+    return name if name and confirm(f"Use the template {name} ({TEMPLATES[name].purpose})?") else ""
 
 
 def _buy_answer(home: Path, data: bytes, arguments: tuple[str, ...]) -> bytes:
     async def buy() -> bytes:
         async with await aconnect(home) as client:
-            model = await _best_sold(client)
+            model = await _choose_model(client)
             # The fuel limit caps the price. Counting one token per input byte leaves a margin for slow providers.
             fuel = round((len(data) + ANSWER_TOKENS_MAX) * model.cpu_ms_per_unit * FUEL_PER_CPU_MS)
             limits = AskedLimits(memory_bytes=model.call_memory_bytes, fuel=fuel, run_ms=RUN_MS)
@@ -99,7 +99,7 @@ def _buy_answer(home: Path, data: bytes, arguments: tuple[str, ...]) -> bytes:
     return foreground.run(buy)
 
 
-async def _best_sold(client: Client) -> CatalogueModel:
+async def _choose_model(client: Client) -> CatalogueModel:
     """Return the best chat model that enough operators sell for a vote, or else the model with the most operators."""
     ready = [one for one in (await client.providers()).providers if one.state == "ready"]
 
