@@ -218,7 +218,8 @@ async def _report(client: Client, original: str, job: str, output: OutputOptions
         view = await client.status(job)
         log = await client.logs(job)
         error = program_error(view, client.genesis.caps.limits, view.outcome, log=log, is_native=view.kind == NATIVE)
-        error.fix = f"see quorate logs {short(job)}" if log else ""  # the usual fixes name options of `run`
+        # The default advice names options that only `run` has.
+        error.fix = f"see quorate logs {short(job)}" if log else ""
         raise error
     if lacked := RunRecord(client.origin_of(job), result.elements()).lacked():
         render.note_field(

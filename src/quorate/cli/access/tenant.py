@@ -1,4 +1,4 @@
-"""`quorate tenant add | set | invite | join | list | remove | resume`."""
+"""`quorate tenant`: commands that manage tenants, which are groups of users who share jobs and quotas at a node."""
 
 from __future__ import annotations
 

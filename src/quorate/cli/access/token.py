@@ -1,4 +1,4 @@
-"""`quorate token new | list | revoke`. They need no key of a user, so they also work on a provider's machine."""
+"""`quorate token`: manage API tokens. These commands need no user key, so they also work on a provider's machine."""
 
 from __future__ import annotations
 

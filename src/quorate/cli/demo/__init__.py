@@ -1,1 +1,1 @@
-"""`quorate demo`: stories on a local network that is removed afterwards."""
+"""`quorate demo`: demonstrations that run on a temporary local network."""

@@ -1,4 +1,4 @@
-"""Types the commands of a demonstration, each as a process, and shows what they print."""
+"""Runs the `quorate` commands of a demo as subprocesses, and prints their output."""
 
 from __future__ import annotations
 
@@ -15,12 +15,13 @@ from quorate.cli.demo.setup import Narrator
 
 QUORATE = (sys.executable, "-m", "quorate")
 PREFACE = ("sealed ", "public ", "price ")
-"""`quorate run` prints these lines before every job."""
+"""Prefixes of the lines that `quorate run` prints before every job. The demo hides these lines by default."""
 COMMAND_S_MAX = 90
 
 
 class Prompt:
-    """Runs commands in a folder with the files of the story."""
+    """Runs `quorate` commands in the demo's working directory. `typed` records each displayed command and its
+    output."""
 
     def __init__(self, home: Path, narrator: Narrator) -> None:
         self.home, self.narrator = home, narrator
@@ -31,7 +32,7 @@ class Prompt:
         self.environment = inherited | {"QUORATE_HOME": str(home)}
 
     def show(self, command: str, *, expect: str = "", without: tuple[str, ...] = PREFACE) -> None:
-        """Prints a command and its output, but no line that begins with a word of `without`."""
+        """Run a command, and print it and its output, except for lines that start with a prefix in `without`."""
         self.narrator.line(f"$ quorate {command}")
         output = self.quietly(command)
         self.typed.append({"command": f"quorate {command}", "output": output})
@@ -44,7 +45,7 @@ class Prompt:
             )
 
     def quietly(self, command: str) -> str:
-        """What a command prints. Raises WorldError if it fails."""
+        """Run a command and return its output without printing it. Raise WorldError if it fails or times out."""
         try:
             done = subprocess.run(
                 [*QUORATE, *shlex.split(command)],

@@ -1,9 +1,8 @@
-"""`quorate demo`: runs a private job on a local network, in a temporary folder.
-`market.py` and the products have the other stories.
+"""`quorate demo`: runs a private job on a local network in a temporary directory.
 
-It starts six processes with their own keys and stores, and runs a Python script over a CSV file on four providers.
-It publishes the job as a bundle, verifies that and reruns it.
-It stops every process and removes the folder at the end, also after Ctrl-C or an error.
+The demo starts six processes with their own keys and stores, and runs a Python script over a CSV file on four
+providers. It then packs the job into a bundle, which it verifies and reruns. All processes and files are removed at the
+end, even after Ctrl-C or an error. The other demos are in `market.py` and in the `products` package.
 """
 
 from __future__ import annotations
@@ -61,7 +60,7 @@ app = App(
 
 @dataclass(frozen=True)
 class Shown:
-    """What the demo shows of the job."""
+    """The demo's finished job. `plaintexts` holds the unencrypted input and outputs, which no party may have stored."""
 
     job: str
     result: bytes
@@ -141,7 +140,7 @@ for story in products.DEMOS:
 
 
 def _best_runtime(narrator: Narrator) -> str:
-    """Installs real CPython where this machine can jail it, and else one in WebAssembly."""
+    """Install a Python runtime and return its name: native CPython if it can be jailed here, or else WebAssembly."""
     from quorate.execute.native import host_requirements
 
     if not host_requirements.is_hidden():
@@ -155,7 +154,7 @@ def _best_runtime(narrator: Narrator) -> str:
 
 
 async def _try_native(narrator: Narrator) -> str:
-    """Returns why it does not work, or nothing. The user's real providers do not begin to offer it."""
+    """Install and test the native runtime without offering it to others. Return why it fails, or "" if it works."""
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test
     from quorate.execute.native.store import NativeStore
@@ -191,7 +190,7 @@ def _draft(runtime: str, narrator: Narrator) -> Draft:
 
     narrator.step(f"$ quorate run {SCRIPT} --file {TABLE}" + ("" if runtime == RUNTIME else f" --runtime {runtime}"))
     with contextlib.chdir(example(FOLDER, SCRIPT).parent):
-        # The example may be installed in a hidden folder of the home, which no bundle may have as its working folder.
+        # The example may be installed in a hidden directory under ~, which a bundle must not have as working directory.
         return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=runtime, is_uploaded=True)).build()
 
 
@@ -237,7 +236,7 @@ def _verified(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptCheck:
 def _parties(home: Path, draft: Draft, shown: Shown, narrator: Narrator) -> list[Onlooker]:
     from quorate.cli.plaintext_search import onlookers, windows
 
-    rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # titles are common words
+    rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # The header row has only common words.
     pieces = windows(rows, [draft.module])
     parties = onlookers(home, shown.receipt, pieces)
     files, holders = sum(party.searched for party in parties), [party.party for party in parties if party.found]
@@ -250,7 +249,7 @@ def _parties(home: Path, draft: Draft, shown: Shown, narrator: Narrator) -> list
 
 
 def _check_bundle(prompt: Prompt, narrator: Narrator) -> dict[str, Any]:
-    """Raises WorldError unless the bundle is valid and gives the same bytes again."""
+    """Verify and rerun the bundle, and return a summary. Raise WorldError if it is invalid or the output differs."""
     narrator.step(f"For readers: quorate receipt --bundle {BUNDLE} has packed script, table, result and receipt")
     checked = prompt.asked(f"verify {BUNDLE}")
     narrator.line(f"$ quorate verify {BUNDLE}")

@@ -1,6 +1,6 @@
-"""A provider that LIES about every result, so that a demonstration can show a jury at work.
+"""A provider that deliberately returns WRONG results, so that a demo can show a dispute before a jury.
 
-No command of a node, no configuration and no supervisor starts it. Only `start_liar` does, in a local network.
+No node command, configuration or supervisor starts it. Only `start_liar` does, and only in a local network.
 """
 
 from __future__ import annotations
@@ -25,8 +25,10 @@ LIE = b"a lie\n"
 
 
 def start_liar(home: Path, name: str) -> None:
-    """Puts a liar in the place of the provider `name`, such as `provider-4`, with its keys and its stake. Returns when
-    it serves. If it ends, the honest provider is started again."""
+    """Replace the provider `name`, such as `provider-4`, with a lying one that uses the same keys and stake.
+
+    Return once the liar is serving. If the liar exits, the supervisor restarts the honest provider.
+    """
     known = {one.name: one for one in recorded(home) if one.role == "provider"}
     if name not in known or not is_local(str(home)):
         limit = "a provider of a running local network"
@@ -45,7 +47,7 @@ def start_liar(home: Path, name: str) -> None:
 
 
 class LyingEngine:
-    """Runs each guest in the real engine, and then tells another output."""
+    """Wraps the real engine, and replaces the output of every successful job with `LIE`."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -55,7 +57,7 @@ class LyingEngine:
 
     async def run(self, task: Task) -> Execution:
         ended = await self._engine.run(task)
-        is_job = bool(task.requester)  # it has to pass its self-test
+        is_job = bool(task.requester)  # The provider's self-test has no requester, and must still pass.
         return msgspec.structs.replace(ended, output=LIE) if is_job and ended.status == RunStatus.SUCCESS else ended
 
 

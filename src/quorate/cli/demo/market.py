@@ -1,7 +1,7 @@
-"""`quorate demo market`: types the commands of a buyer and of operators, and shows what they print.
+"""`quorate demo market`: runs the commands of a buyer and of operators, and prints their output.
 
-Each command is a process, as at a prompt. Only two things are done behind the scenes: the sequencer is frozen for a
-while, and one provider is replaced by a liar.
+Each command runs as a subprocess, as it would from a shell. The demo injects two failures without a visible command: it
+suspends the sequencer for a while, and it replaces one provider with one that returns wrong results.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from quorate.node.deployment.configs import Switches
 from quorate.node.deployment.new_network import FOUNDING
 
 OPERATORS = ("acme", "blue", "cobalt", "dune")
-"""They run provider-1 to provider-4."""
+"""The operators of provider-1 to provider-4."""
 RUN = "run reverse.wasm --input word.txt --fuel 1e8"
 WORD = "tekram"
 REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
@@ -42,7 +42,7 @@ PAUSE_S = 0.5
 
 @dataclass(frozen=True)
 class Played:
-    """The commands with their output, and the figures that the story ends with."""
+    """The outcome of the demo: the displayed commands with their output, and the final job count and money totals."""
 
     commands: list[dict[str, str]]
     jobs_without_ledger: int
@@ -53,7 +53,8 @@ class Played:
 
 
 def play(home: Path, narrator: Narrator) -> Played:
-    """Plays all scenes on a new network under `home`. Raises WorldError if one does not go as told."""
+    """Run the whole demo on a new network under `home`. Raise WorldError if a step fails or prints unexpected
+    output."""
     prompt = Prompt(home, narrator)
     _lay_out(prompt.folder)
     _here_and_away(prompt)
@@ -97,7 +98,7 @@ def _auction(prompt: Prompt) -> None:
 
 
 def _channel(prompt: Prompt) -> tuple[int, int]:
-    """How many jobs ran without the ledger, and what they have cost the buyer."""
+    """Run jobs over a payment channel while the sequencer is suspended. Return their number and their total cost."""
     had_micro = _balance(prompt.home)
     prompt.narrator.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
     prompt.show("channel open provider-1 100000")
@@ -121,7 +122,7 @@ def _balance(home: Path) -> int:
 
 @contextlib.contextmanager
 def _frozen(home: Path, name: str) -> Iterator[None]:
-    """Stops a process without ending it. If it ended, the supervisor would start it again at once."""
+    """Suspend the process `name` during the block. Killing it would make the supervisor restart it at once."""
     pid = next(process.pid for process in recorded(home) if process.name == name)
     os.kill(pid, signal.SIGSTOP)
     try:
@@ -131,7 +132,7 @@ def _frozen(home: Path, name: str) -> Iterator[None]:
 
 
 def _jury(prompt: Prompt) -> int:
-    """Play the dispute, and return what the liar loses beyond the network's bond. Nobody receives that."""
+    """Dispute a wrong result. Return the burnt amount: the stake that the liar loses beyond the network's bond."""
     prompt.narrator.step("dune begins to lie. Anybody may have a public result judged by a jury")
     start_liar(prompt.home, "provider-4")
     prompt.show(f"{RUN} --public --proof trust --operators dune", expect="a lie")
@@ -143,7 +144,7 @@ def _jury(prompt: Prompt) -> int:
 
 
 def _audit(prompt: Prompt, burnt_micro: int) -> tuple[int, int]:
-    """What the genesis gave out, and what the ledger says that the same accounts have now."""
+    """Check that the money adds up. Return the totals of the founding accounts at genesis and now."""
     founders = load_genesis(prompt.home).accounts
     given = sum(account.balance_micro + account.stake_micro for account in founders)
     with connect(prompt.home) as client:

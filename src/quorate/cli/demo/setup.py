@@ -1,4 +1,4 @@
-"""What every demonstration needs: a folder that is removed at the end, and a narrator."""
+"""Helpers that all demos share: a temporary home directory and a progress printer."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate import errors
 from quorate.cli.terminal import foreground, render
 
 FOLDER_BYTES_MAX = 60
-"""A socket's path has at most 107 bytes. This leaves room for the demo's own folder and the socket in it."""
+"""The longest usable path of the system's temporary directory, given that a socket's path has at most 107 bytes."""
 
 
 class Narrator:
@@ -34,14 +34,13 @@ class Narrator:
 
 @contextlib.contextmanager
 def temporary_home() -> Iterator[Path]:
-    """A new folder with a short path. At the end, also after Ctrl-C or SIGTERM, its processes are stopped and it is
-    removed."""
+    """Yield a new home with a short path. Stop its processes and remove it afterwards, even on Ctrl-C or SIGTERM."""
     home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_short_folder()))
     with foreground.interrupt_on_termination(reports_signal=False):
         try:
             yield home
         finally:
-            # Signals do not interrupt the clean-up, which takes a second or two.
+            # Ignore Ctrl-C during the cleanup, which takes a second or two.
             ignored = signal.signal(signal.SIGINT, signal.SIG_IGN)
             try:
                 _remove(home)
@@ -58,6 +57,6 @@ def _remove(home: Path) -> None:
 
 
 def _short_folder() -> str:
-    """The folder for temporary files, or /tmp if that folder's name is too long for the path of a socket."""
+    """Return the system's temporary directory, or /tmp if that path is too long to contain a socket."""
     usual = tempfile.gettempdir()
     return usual if len(os.fsencode(usual)) <= FOLDER_BYTES_MAX else "/tmp"

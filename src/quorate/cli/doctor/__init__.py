@@ -1,1 +1,1 @@
-"""`quorate doctor`: what works on this machine, the check of the installed files, and the file for a bug report."""
+"""`quorate doctor`: checks this machine and the installed files, and writes the support file for a bug report."""

@@ -1,4 +1,4 @@
-"""`quorate doctor`: reports what works, is simulated or is missing here, and the state of each promised feature."""
+"""`quorate doctor`: reports what works, is simulated or is missing on this machine, and the state of each feature."""
 
 from __future__ import annotations
 
@@ -207,9 +207,9 @@ def container_facts(home: Path) -> dict[str, str]:
 
 
 def native_facts() -> dict[str, Any]:
-    """Run the self-test of the native lane, and report its outcome and the jail layers that it found.
+    """Run the self-test of the native sandbox, and report its outcome and the jail layers that it found.
 
-    `cure` has the shell commands that fix an AppArmor restriction.
+    The key `cure` holds the shell commands that lift an AppArmor restriction.
     """
     from quorate.execute.native import host_requirements as machine
     from quorate.execute.native.selftest import self_test
@@ -489,7 +489,7 @@ class FeatureState(StrEnum):
 
 
 class FeatureKind(StrEnum):
-    """How real a feature can be without special hardware."""
+    """How far a feature can be implemented without special hardware, for example in full or only as a simulation."""
 
     REAL = "real"
     SMALL = "small"
