@@ -51,8 +51,8 @@ def share(job: str, /, *, to: str, days: int = GRANT_DAYS, output: OutputOptions
     """
     _refuse_anonymous(job)
     grant = foreground.with_client(lambda client: client.team.share(job, to, days=days))
-    said = f"{person(grant.to)} can read {SHARED}, for {plural(days, 'day')}"
-    return output.answer(grant, f"{said}\nTo end it sooner: quorate grant remove {short(grant.id)}")
+    message = f"{person(grant.to)} can read {SHARED}, for {plural(days, 'day')}"
+    return output.answer(grant, f"{message}\nTo end it sooner: quorate grant remove {short(grant.id)}")
 
 
 @app.command(help_epilogue=epilogue('quorate team comment JOB "June is missing"', *REFUSALS))
@@ -116,21 +116,21 @@ def files(job: str, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
     try:
         out.mkdir(0o700, parents=True)
         write_files(original.files, out)
-    except OSError as fault:
+    except OSError as error:
         raise errors.InvalidField(
-            f"cannot write to {out}: {fault.strerror}", field="out", fix="pass --out a new directory"
+            f"cannot write to {out}: {error.strerror}", field="out", fix="pass --out a new directory"
         ) from None
-    given = original.run_input
-    for has_some, what in (
-        (any(given.inputs) if given else original.input, "standard input"),
-        (given and given.workspace.environment, "variables"),
+    run_input = original.run_input
+    for is_present, what in (
+        (any(run_input.inputs) if run_input else original.input, "standard input"),
+        (run_input and run_input.workspace.environment, "variables"),
         (original.core.data, "data sets"),
         (original.settings.empty, "empty directories"),
         (original.settings.file_times_ns, "modification times"),
         (original.run_settings and original.run_settings.steps[1:], "further steps"),
         (original.lock and original.lock.packages, "pinned package versions"),
     ):
-        if has_some:
+        if is_present:
             render.note_field("warning", f"the job also has {what}, which this directory does not include")
     facts = {"script": original.script, "files": list(original.files), "arguments": original.arguments}
     arguments = printable(shlex.join(original.arguments)) or "none"
@@ -177,7 +177,7 @@ def copy(
     _refuse_anonymous(job)
     changes = CopyChanges(
         arguments=None if arguments is None else shell_words(arguments),
-        files={one.path: one.content for one in gathered(file, ())},
+        files={entry.path: entry.content for entry in gathered(file, ())},
         input=read_bytes(input, "input", INPUT_BYTES_MAX) if input else None,
         budget_micro=budget,
     )
@@ -190,8 +190,8 @@ def copy(
                 "a copy of a sealed job cannot be made public", field="public", fix="omit --public"
             )
         if is_public and not public and (file or input or arguments):
-            said = "the job is public, so anyone could read what you put into a copy"
-            raise errors.PolicyRefused(said, field="job", fix="add --public, or use quorate team files and quorate run")
+            text = "the job is public, so anyone could read what you put into a copy"
+            raise errors.PolicyRefused(text, field="job", fix="add --public, or use quorate team files and quorate run")
         draft = await asyncio.to_thread(copy_of, original, changes, lambda line: render.note_field("note", line))
         if (quoted := await client.quote(draft)).error:
             refusal = error_named(quoted.error, quoted.detail)
@@ -202,14 +202,14 @@ def copy(
         vote = f"{quoted.needed} of {quoted.replicas} must agree" if quoted.replicas > 1 else "no vote"
         among = f"; only among {', '.join(draft.demands.operators)}" if draft.demands.operators else ""
         render.note_field("proof", printable(f"{draft.proof.method}, like the original: {vote}{among}"))
-        made = await client.team.submit_copy(original.job, draft)
-        foreground.on_interruption(f"the copy keeps running, as job {short(made)}")
-        return await _report(client, original.job, made, output)
+        copy_id = await client.team.submit_copy(original.job, draft)
+        foreground.on_interruption(f"the copy keeps running, as job {short(copy_id)}")
+        return await _wait_and_report(client, original.job, copy_id, output)
 
     return foreground.with_client(work)
 
 
-async def _report(client: Client, original: str, job: str, output: OutputOptions) -> int:
+async def _wait_and_report(client: Client, original: str, job: str, output: OutputOptions) -> int:
     from quorate.client.records.run_record_check import RunRecord
     from quorate.files.file_formatting import some
 
@@ -233,5 +233,5 @@ async def _report(client: Client, original: str, job: str, output: OutputOptions
 
 def _refuse_anonymous(job: str) -> None:
     if client_of_job(job):
-        said = "this job was paid anonymously with a ticket or a note, and this command would link it to you"
-        raise errors.PolicyRefused(said, field="job", fix="send the job's files yourself")
+        message = "this job was paid anonymously with a ticket or a note, and this command would link it to you"
+        raise errors.PolicyRefused(message, field="job", fix="send the job's files yourself")

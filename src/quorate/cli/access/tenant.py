@@ -68,14 +68,16 @@ UNCHANGED = TenantOptions()
 @app.command(help_epilogue=epilogue(ADD, errors.NameTaken, *REFUSALS))
 def add(name: Name, /, *, terms: TenantOptions = UNCHANGED, output: OutputOptions = PLAIN) -> int:
     """Add a tenant: people who share their jobs and quotas."""
-    each = NEWCOMER_MICRO if terms.credits is None else terms.credits
-    return _done(output, lambda access: access.add_tenant(name, Quotas(**terms.quotas), each), _say_tenant)
+    credits_micro = NEWCOMER_MICRO if terms.credits is None else terms.credits
+    return _run_request(
+        output, lambda access: access.add_tenant(name, Quotas(**terms.quotas), credits_micro), _print_tenant
+    )
 
 
 @app.command(name="set", help_epilogue=epilogue("quorate tenant set research --jobs-open 500", *REFUSALS))
 def change(name: Name, /, *, terms: TenantOptions = UNCHANGED, output: OutputOptions = PLAIN) -> int:
     """Change quotas of a tenant. Those that you omit are unchanged."""
-    return _done(output, lambda access: access.set_tenant(name, terms.credits, **terms.quotas), _say_tenant)
+    return _run_request(output, lambda access: access.set_tenant(name, terms.credits, **terms.quotas), _print_tenant)
 
 
 @app.command(help_epilogue=epilogue(INVITE, errors.TooFewCredits, *REFUSALS))
@@ -105,7 +107,7 @@ def invite(
         if made.url.startswith("unix:"):
             render.note("only you can open this socket; for other people, start the node with --door ADDRESS")
 
-    return _done(output, lambda access: access.invite(name, role, days), say)
+    return _run_request(output, lambda access: access.invite(name, role, days), say)
 
 
 @app.command(
@@ -133,13 +135,13 @@ def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
     line = invitation_from(invitation, read_line)
     foreground.on_interruption("interrupted; run the same command again within ten minutes")
     session = foreground.run(lambda: join_tenant(line.text))
-    has = foreground.with_client(lambda client: client.account())
+    account = foreground.with_client(lambda client: client.account())
     if output.json:
         about = {"tenant": session.tenant, "role": session.role}
-        render.say_json(about | {"account": has.account, "balance_micro": has.balance_micro})
+        render.say_json(about | {"account": account.account, "balance_micro": account.balance_micro})
     else:
         render.say(f"joined {render.printable(session.tenant)} as {session.role}")
-        render.say(f"your account {render.short(has.account)} has {render.money(has.balance_micro)}")
+        render.say(f"your account {render.short(account.account)} has {render.money(account.balance_micro)}")
     return 0
 
 
@@ -147,12 +149,12 @@ def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:
 def listing(name: Name = "", /, *, output: OutputOptions = PLAIN) -> int:
     """Show the tenants and what they use, or one tenant with its people."""
     if name:
-        return _done(output, lambda access: access.tenant(name), _say_tenant)
+        return _run_request(output, lambda access: access.tenant(name), _print_tenant)
 
     async def ask(access: Access) -> dict[str, list[TenantView]]:
         return {"tenants": await access.tenants()}
 
-    return _done(output, ask, lambda found: _say_tenants(found["tenants"]))
+    return _run_request(output, ask, lambda found: _print_tenants(found["tenants"]))
 
 
 @app.command(
@@ -169,13 +171,13 @@ def remove(name: Name, /, *, person: str | None = None, output: OutputOptions = 
         The person to remove, as an account from `quorate tenant list NAME` (default: the whole tenant).
     """
     if person is not None:
-        return _done(output, lambda access: access.remove_person(name, person), _say_tenant)
+        return _run_request(output, lambda access: access.remove_person(name, person), _print_tenant)
 
     async def ask(access: Access) -> dict[str, str]:
         await access.remove_tenant(name)
         return {"removed": name}
 
-    return _done(
+    return _run_request(
         output,
         ask,
         lambda _: render.say(f"removed {name}; its jobs keep running, and the credits left in its pool are yours"),
@@ -185,37 +187,39 @@ def remove(name: Name, /, *, person: str | None = None, output: OutputOptions = 
 @app.command(help_epilogue=epilogue("quorate tenant resume research", *REFUSALS))
 def resume(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
     """Let the people of a tenant sign in again after a restore. First remove those who have left since the backup."""
-    return _done(output, lambda access: access.resume_tenant(name), _say_tenant)
+    return _run_request(output, lambda access: access.resume_tenant(name), _print_tenant)
 
 
-def _done(output: OutputOptions, ask: Callable[[Access], Awaitable[T]], say: Callable[[T], None]) -> int:
+def _run_request(
+    output: OutputOptions, request: Callable[[Access], Awaitable[T]], print_result: Callable[[T], None]
+) -> int:
     foreground.on_interruption("interrupted; quorate tenant list shows what has happened")
-    found = foreground.with_client(lambda client: ask(client.access))
-    (render.say_json if output.json else say)(found)
+    found = foreground.with_client(lambda client: request(client.access))
+    (render.say_json if output.json else print_result)(found)
     return 0
 
 
-def _use(view: TenantView) -> tuple[str, str, str]:
-    used, most = view.used, view.quotas
+def _format_usage(view: TenantView) -> tuple[str, str, str]:
+    used, quotas = view.used, view.quotas
     spent = in_credits(used.spend_day_micro, unit=False) + (
-        "" if most.spend_day_micro is None else f" of {in_credits(most.spend_day_micro, unit=False)}"
+        "" if quotas.spend_day_micro is None else f" of {in_credits(quotas.spend_day_micro, unit=False)}"
     )
-    sent = f"{render.size(used.upload_day_bytes)} of {render.size(most.upload_day_bytes)}"
-    return f"{used.jobs_open:,} of {most.jobs_open:,}", spent, sent
+    sent = f"{render.size(used.upload_day_bytes)} of {render.size(quotas.upload_day_bytes)}"
+    return f"{used.jobs_open:,} of {quotas.jobs_open:,}", spent, sent
 
 
-def _say_tenants(views: list[TenantView]) -> None:
+def _print_tenants(views: list[TenantView]) -> None:
     if views:
         titles = ("tenant", "people", "open jobs", "credits today", "sent today")
-        render.say_table(titles, ((view.name, len(view.people), *_use(view)) for view in views))
+        render.say_table(titles, ((view.name, len(view.people), *_format_usage(view)) for view in views))
         if paused := [view.name for view in views if view.paused]:
             render.note(f"paused since a restore: {', '.join(paused)}; see quorate tenant list {paused[0]}")
     else:
         render.say("no tenants; create one with quorate tenant add NAME")
 
 
-def _say_tenant(view: TenantView) -> None:
-    jobs, spent, sent = _use(view)
+def _print_tenant(view: TenantView) -> None:
+    jobs, spent, sent = _format_usage(view)
     render.say_field("tenant", view.name)
     if view.paused:
         render.say_field(

@@ -44,13 +44,13 @@ def new(
     """
     scopes = tuple(word for given in scope for word in given.split(","))
     foreground.on_interruption("interrupted; nobody has seen this token, so nobody can use it")
-    made = foreground.ask(access.new_token, in_range(TokenOrder(name, scopes, days, tenant)))
+    issued = foreground.ask(access.new_token, in_range(TokenOrder(name, scopes, days, tenant)))
     if output.json:
-        render.say_json(made)
+        render.say_json(issued)
     else:
-        render.say(made.token)
-        render.note(f"{' '.join(made.scopes)} for {made.tenant or 'the whole node'}, {render.plural(days, 'day')}")
-        render.note(f"the token is shown only now; to revoke it: quorate token revoke {made.id}")
+        render.say(issued.token)
+        render.note(f"{' '.join(issued.scopes)} for {issued.tenant or 'the whole node'}, {render.plural(days, 'day')}")
+        render.note(f"the token is shown only now; to revoke it: quorate token revoke {issued.id}")
     return 0
 
 
@@ -59,10 +59,12 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show the valid tokens, without their secrets."""
     views = foreground.ask(access.tokens, None)
     titles = ("id", "name", "tenant", "scopes", "expires in")
-    return output.table({"tokens": views}, titles, map(_row, views), "no tokens; create one with quorate token new")
+    return output.table(
+        {"tokens": views}, titles, map(_format_row, views), "no tokens; create one with quorate token new"
+    )
 
 
-def _row(view: TokenView) -> tuple[str, ...]:
+def _format_row(view: TokenView) -> tuple[str, ...]:
     left = render.age(view.expires_ms - now_ms())
     return view.id, view.name, view.tenant or "(all)", " ".join(view.scopes), left
 

@@ -58,8 +58,8 @@ class Prompt:
                 timeout=COMMAND_S_MAX,
             )
         except subprocess.TimeoutExpired:
-            said = f"quorate {command} timed out after {COMMAND_S_MAX} s"
-            raise errors.WorldError(said, field="demo", fix="try again when the machine is less busy") from None
+            message = f"quorate {command} timed out after {COMMAND_S_MAX} s"
+            raise errors.WorldError(message, field="demo", fix="try again when the machine is less busy") from None
         if done.returncode:
             last = done.stdout.strip().rpartition("\n")[2].removeprefix("quorate: error: ")
             raise errors.WorldError(f"quorate {command} failed: {last}", field="demo")

@@ -79,24 +79,24 @@ def demo(*, output: OutputOptions = PLAIN) -> int:
     foreground.on_interruption("interrupted; the network was stopped and its directory was removed")
     narrator = Narrator(quiet=output.json)
     with temporary_home() as home:
-        runtime = _best_runtime(narrator)
+        runtime = _install_runtime(narrator)
         narrator.step(f"A local network: {PROVIDERS} providers, a ledger for payments, your node")
         net = localnet.up(home, PROVIDERS, progress=narrator.line)
-        draft = _draft(runtime, narrator)
+        draft = _build_draft(runtime, narrator)
         shown = foreground.run(lambda: _run(home, draft, narrator))
-        path = _keep_receipt(home, shown)
+        path = _save_receipt(home, shown)
         prompt = Prompt(home, narrator)
         prompt.environment["QUORATE_WARM_SECONDS"] = "0"  # no process may outlive the demo
         prompt.quietly(f"receipt --bundle {BUNDLE}")
         stopped = control.down(home)
         narrator.step(f"The receipt, verified offline: all {len(stopped)} processes are stopped")
-        report = _verified(path, net, narrator)
-        parties = _parties(home, draft, shown, narrator)
+        report = _verify_receipt(path, net, narrator)
+        parties = _search_for_plaintext(home, draft, shown, narrator)
         bundle = _check_bundle(prompt, narrator)
     took_ms = round(1000 * (time.monotonic() - began))
     if output.json:
         render.say_json(
-            _plain(shown, net, report, parties) | {"runtime": runtime, "bundle": bundle, "took_ms": took_ms}
+            _summarize(shown, net, report, parties) | {"runtime": runtime, "bundle": bundle, "took_ms": took_ms}
         )
     narrator.step(f"Done in {render.duration(took_ms)}. Nothing is running, and the network's files are removed.")
     narrator.line("your own script: quorate localnet up, then quorate run script.py --file data.csv")
@@ -139,16 +139,16 @@ for story in products.DEMOS:
     app.command(story.import_path(products.PACKAGE), name=story.name, help=story.help)
 
 
-def _best_runtime(narrator: Narrator) -> str:
+def _install_runtime(narrator: Narrator) -> str:
     """Install a Python runtime and return its name: native CPython if it can be jailed here, or else WebAssembly."""
     from quorate.execute.native import host_requirements
 
     if not host_requirements.is_hidden():
-        lack = host_requirements.lack() or foreground.run(lambda: _try_native(narrator))
-        if not lack:
+        problem = host_requirements.lack() or foreground.run(lambda: _try_native(narrator))
+        if not problem:
             return NATIVE
         narrator.step(f"The script will run in {RUNTIME}, because {NATIVE} cannot run here")
-        narrator.line(lack)
+        narrator.line(problem)
     add_runtime(narrator)
     return RUNTIME
 
@@ -168,8 +168,8 @@ async def _try_native(narrator: Narrator) -> str:
             narrator.line(f"it stays in {store.folder}")
         with JailSupervisors() as supervisors:
             return await self_test(store, supervisors)
-    except errors.QuorateError as fault:
-        return str(fault)
+    except errors.QuorateError as error:
+        return str(error)
 
 
 def add_runtime(narrator: Narrator) -> None:
@@ -185,7 +185,7 @@ def add_runtime(narrator: Narrator) -> None:
         narrator.line(f"it stays in {store.folder}")
 
 
-def _draft(runtime: str, narrator: Narrator) -> Draft:
+def _build_draft(runtime: str, narrator: Narrator) -> Draft:
     from quorate.client.drafting.request_to_job import RunRequest, builder_of
 
     narrator.step(f"$ quorate run {SCRIPT} --file {TABLE}" + ("" if runtime == RUNTIME else f" --runtime {runtime}"))
@@ -215,7 +215,7 @@ async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
         return Shown(job, output, plaintexts, view.elapsed_ms, await client.receipt(job))
 
 
-def _keep_receipt(home: Path, shown: Shown) -> Path:
+def _save_receipt(home: Path, shown: Shown) -> Path:
     from quorate.receipt.verify import to_json
 
     path = home / "receipt.json"
@@ -223,7 +223,7 @@ def _keep_receipt(home: Path, shown: Shown) -> Path:
     return path
 
 
-def _verified(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptCheck:
+def _verify_receipt(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptCheck:
     report = check_file(path, net.network)
     narrator.line(report.line)
     narrator.line(f"{len(report.steps)} checks passed; they need only the file and the network id")
@@ -233,7 +233,7 @@ def _verified(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptCheck:
     return report
 
 
-def _parties(home: Path, draft: Draft, shown: Shown, narrator: Narrator) -> list[Onlooker]:
+def _search_for_plaintext(home: Path, draft: Draft, shown: Shown, narrator: Narrator) -> list[Onlooker]:
     from quorate.cli.plaintext_search import onlookers, windows
 
     rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # The header row has only common words.
@@ -258,7 +258,7 @@ def _check_bundle(prompt: Prompt, narrator: Narrator) -> dict[str, Any]:
     return {"id": checked["bundle"], "outcome": checked["outcome"], "rerun": prompt.typed[-1]["output"].strip()}
 
 
-def _plain(shown: Shown, net: LocalNet, report: ReceiptCheck, parties: list[Onlooker]) -> dict[str, Any]:
+def _summarize(shown: Shown, net: LocalNet, report: ReceiptCheck, parties: list[Onlooker]) -> dict[str, Any]:
     return {
         "network": net.network.hex(),
         "job": shown.job,

@@ -29,8 +29,8 @@ def start_liar(home: Path, name: str) -> None:
 
     Return once the liar is serving. If the liar exits, the supervisor restarts the honest provider.
     """
-    known = {one.name: one for one in recorded(home) if one.role == "provider"}
-    if name not in known or not is_local(str(home)):
+    providers = {process.name: process for process in recorded(home) if process.role == "provider"}
+    if name not in providers or not is_local(str(home)):
         limit = "a provider of a running local network"
         raise InvalidField(
             f"no local network here has a provider named {name}",
@@ -40,9 +40,9 @@ def start_liar(home: Path, name: str) -> None:
         )
     with control.alone(home), control.uninterrupted():
         control.end_supervisor(home)
-        stop([known[name]])
-        liar, _ = spawn(home, known[name], ("-m", __name__))
-        record(home, [liar if one.name == name else one for one in recorded(home)])
+        stop([providers[name]])
+        liar, _ = spawn(home, providers[name], ("-m", __name__))
+        record(home, [liar if process.name == name else process for process in recorded(home)])
     control.start(home)
 
 

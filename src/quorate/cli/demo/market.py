@@ -56,16 +56,16 @@ def play(home: Path, narrator: Narrator) -> Played:
     """Run the whole demo on a new network under `home`. Raise WorldError if a step fails or prints unexpected
     output."""
     prompt = Prompt(home, narrator)
-    _lay_out(prompt.folder)
-    _here_and_away(prompt)
-    _function(prompt)
-    _auction(prompt)
-    jobs, paid_micro = _channel(prompt)
-    burnt_micro = _jury(prompt)
+    _write_inputs(prompt.folder)
+    _show_local_and_remote(prompt)
+    _show_function(prompt)
+    _show_auction(prompt)
+    jobs, paid_micro = _show_channel(prompt)
+    burnt_micro = _show_jury(prompt)
     return Played(prompt.typed, jobs, paid_micro, *_audit(prompt, burnt_micro), burnt_micro)
 
 
-def _lay_out(folder: Path) -> None:
+def _write_inputs(folder: Path) -> None:
     (folder / "reports").mkdir()
     shutil.copy(example("guests", "reverse.wasm"), folder)
     (folder / "word.txt").write_text(f"\n{WORD}")
@@ -73,7 +73,7 @@ def _lay_out(folder: Path) -> None:
         (folder / "reports" / name).write_text(text)
 
 
-def _here_and_away(prompt: Prompt) -> None:
+def _show_local_and_remote(prompt: Prompt) -> None:
     prompt.narrator.step(f"A local network with four providers: {', '.join(OPERATORS)}. Your node is a server")
     founding = FOUNDING._replace(operators=OPERATORS)
     localnet.up(prompt.home, len(OPERATORS), founding=founding, switches=Switches(runs_jobs=True))
@@ -84,22 +84,22 @@ def _here_and_away(prompt: Prompt) -> None:
     prompt.show(RUN, expect=" of 4 agree")
 
 
-def _function(prompt: Prompt) -> None:
+def _show_function(prompt: Prompt) -> None:
     prompt.narrator.step("The providers sell a function by the minute. You send no program")
     prompt.show("function add search --per-minute 600")
     prompt.show('run search "river AND flood" --dir reports', expect="may.txt")
 
 
-def _auction(prompt: Prompt) -> None:
+def _show_auction(prompt: Prompt) -> None:
     prompt.narrator.step("An auction: the lowest sealed bid wins")
     for process, floor in (("provider-2", 5), ("provider-3", 2)):
         prompt.show(f"node price --of {process} --floor {floor}", without=("price ", "rule "))
     prompt.show(f"{RUN} --buy auction --proof trust", expect="at cobalt")
 
 
-def _channel(prompt: Prompt) -> tuple[int, int]:
+def _show_channel(prompt: Prompt) -> tuple[int, int]:
     """Run jobs over a payment channel while the sequencer is suspended. Return their number and their total cost."""
-    had_micro = _balance(prompt.home)
+    before_micro = _fetch_balance(prompt.home)
     prompt.narrator.step(f"A channel: paid jobs go on while the sequencer is stopped for {LEDGER_AWAY_S} s")
     prompt.show("channel open provider-1 100000")
     with _frozen(prompt.home, "sequencer"):
@@ -112,10 +112,10 @@ def _channel(prompt: Prompt) -> tuple[int, int]:
             time.sleep(PAUSE_S)
     prompt.narrator.line(f"{jobs} such jobs were run and paid. Now the sequencer is back")
     prompt.show("channel close provider-1", expect="has ended")
-    return jobs, had_micro - _balance(prompt.home)
+    return jobs, before_micro - _fetch_balance(prompt.home)
 
 
-def _balance(home: Path) -> int:
+def _fetch_balance(home: Path) -> int:
     with connect(home) as client:
         return client.account().balance_micro
 
@@ -131,7 +131,7 @@ def _frozen(home: Path, name: str) -> Iterator[None]:
         os.kill(pid, signal.SIGCONT)
 
 
-def _jury(prompt: Prompt) -> int:
+def _show_jury(prompt: Prompt) -> int:
     """Dispute a wrong result. Return the burnt amount: the stake that the liar loses beyond the network's bond."""
     prompt.narrator.step("dune begins to lie. Anybody may have a public result judged by a jury")
     start_liar(prompt.home, "provider-4")

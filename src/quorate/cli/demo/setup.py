@@ -35,17 +35,17 @@ class Narrator:
 @contextlib.contextmanager
 def temporary_home() -> Iterator[Path]:
     """Yield a new home with a short path. Stop its processes and remove it afterwards, even on Ctrl-C or SIGTERM."""
-    home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_short_folder()))
+    home = Path(tempfile.mkdtemp(prefix="quorate-", dir=_choose_temp_directory()))
     with foreground.interrupt_on_termination(reports_signal=False):
         try:
             yield home
         finally:
             # Ignore Ctrl-C during the cleanup, which takes a second or two.
-            ignored = signal.signal(signal.SIGINT, signal.SIG_IGN)
+            previous_handler = signal.signal(signal.SIGINT, signal.SIG_IGN)
             try:
                 _remove(home)
             finally:
-                signal.signal(signal.SIGINT, ignored)
+                signal.signal(signal.SIGINT, previous_handler)
 
 
 def _remove(home: Path) -> None:
@@ -56,7 +56,7 @@ def _remove(home: Path) -> None:
     shutil.rmtree(home, ignore_errors=True)
 
 
-def _short_folder() -> str:
+def _choose_temp_directory() -> str:
     """Return the system's temporary directory, or /tmp if that path is too long to contain a socket."""
     usual = tempfile.gettempdir()
     return usual if len(os.fsencode(usual)) <= FOLDER_BYTES_MAX else "/tmp"

@@ -109,7 +109,7 @@ def doctor(
         _print_machine(found)
         _print_tests(found)
         _print_features(found["features"], everything=every)
-    error = _lacking(found)
+    error = _find_machine_error(found)
     if error is None:
         return 0
     if output.json:
@@ -147,8 +147,8 @@ def examine() -> dict[str, Any]:
     models = model_facts()
     machine = machine_report()
     tested = self_tested(home, models=models["state"] == "real")
-    held = tested.pop("layers_held")
-    layers = {name: layer if name in held else ABSENT_LAYER for name, layer in machine["layers"].items()}
+    active_layers = tested.pop("layers_held")
+    layers = {name: layer if name in active_layers else ABSENT_LAYER for name, layer in machine["layers"].items()}
     return {
         **machine,
         "layers": layers,
@@ -198,8 +198,8 @@ def container_facts(home: Path) -> dict[str, str]:
     """Try to run a container, and report whether that worked and whether the providers under `home` may run them."""
     from quorate.execute.containers.engine import lack_of_containers
 
-    if lack := foreground.run(lack_of_containers):
-        return {"state": "absent", "detail": lack}
+    if problem := foreground.run(lack_of_containers):
+        return {"state": "absent", "detail": problem}
     with contextlib.suppress(errors.InvalidField):
         if any(load_config(path).containers for path in home.glob("*/config.json")):
             return {"state": "real", "detail": "turned on"}
@@ -220,13 +220,13 @@ def native_facts() -> dict[str, Any]:
 
     store = NativeStore()
     add = "quorate runtime add native"
-    lack = machine.lack(is_own=True) or ("" if store.has_root() else f"not installed; fix: {add}")
+    problem = machine.lack(is_own=True) or ("" if store.has_root() else f"not installed; fix: {add}")
     with JailSupervisors(is_own=True) as supervisors:
-        lack = lack or foreground.run(lambda: self_test(store, supervisors))
+        problem = problem or foreground.run(lambda: self_test(store, supervisors))
     offered = "turned on" if store.is_turned_on() else f"only for you; {add} offers it to others"
     return {
-        "state": _state(not lack),
-        "detail": lack or (f"only for you; {others}" if (others := machine.lack()) else offered),
+        "state": _state(not problem),
+        "detail": problem or (f"only for you; {others}" if (others := machine.lack()) else offered),
         "sandbox": choose_own_backend().describe(),
         "layers": supervisors.layers,
         "cure": list_apparmor_commands() if diagnose_user_namespaces() == APPARMOR else [],
@@ -237,10 +237,10 @@ def model_facts() -> dict[str, str]:
     from quorate.execute.models.selftest import lack_of_models
     from quorate.execute.pool.placement import PoolSettings
 
-    lack = lack_of_models(PoolSettings())
+    problem = lack_of_models(PoolSettings())
     return {
-        "state": "absent" if lack else "real",
-        "detail": lack or "onnxruntime has just run a test model in the jail",
+        "state": "absent" if problem else "real",
+        "detail": problem or "onnxruntime has just run a test model in the jail",
     }
 
 
@@ -249,8 +249,8 @@ def libsodium_facts() -> dict[str, str]:
 
     try:
         ristretto.library()
-    except errors.UnsupportedMachine as fault:
-        return {"state": "absent", "detail": str(fault)}
+    except errors.UnsupportedMachine as error:
+        return {"state": "absent", "detail": str(error)}
     return {"state": "real", "detail": "loaded; private jobs and validators need it"}
 
 
@@ -305,7 +305,7 @@ def _print_machine(found: dict[str, Any]) -> None:
         ("key hardware", found["key_hardware"]["state"], found["key_hardware"]["detail"]),
         ("GPU", found["gpu"]["state"], found["gpu"]["detail"]),
         ("cores", "real", f"{found['cores']}; a provider runs {render.plural(found['slots'], 'job')} at once"),
-        ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_running(found)}"),
+        ("network", _state(found["network"]), f"{found['home']} ({found['home_from']}); {_describe_processes(found)}"),
         (
             "API socket",
             _state(socket["fits"]),
@@ -342,7 +342,7 @@ def _print_native(native: dict[str, Any]) -> None:
         render.say(line)
 
 
-def _running(found: dict[str, Any]) -> str:
+def _describe_processes(found: dict[str, Any]) -> str:
     """Describe how many processes of the network are running, and whether a supervisor restarts those that exit."""
     processes = found["processes"]
     if not processes:
@@ -363,8 +363,8 @@ def _socket_notes(socket: dict[str, Any]) -> list[str]:
     ]
 
 
-def _state(there: bool) -> str:
-    return "real" if there else "absent"
+def _state(is_present: bool) -> str:
+    return "real" if is_present else "absent"
 
 
 def _print_tests(found: dict[str, Any]) -> None:
@@ -391,45 +391,45 @@ def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
     from quorate.node.roles.provider.selftest import tested_words
 
     failed = ""
-    shown = None
+    passed = None
     try:
-        shown = foreground.run(lambda: _shown(home))
-    except errors.QuorateError as fault:
-        failed = str(fault)
-    runs = shown is not None and bool(shown.capabilities)
-    simulated = "simulated" if runs and not foreground.run(_lack_of_enclave) else "absent"
+        passed = foreground.run(lambda: _shown(home))
+    except errors.QuorateError as error:
+        failed = str(error)
+    can_run = passed is not None and bool(passed.capabilities)
+    simulated = "simulated" if can_run and not foreground.run(_test_enclave) else "absent"
     return {
         "self_test": [
-            {"capability": word, "state": _state(shown is not None and word in shown.capabilities)}
+            {"capability": word, "state": _state(passed is not None and word in passed.capabilities)}
             for word in tested_words()
         ],
         "self_test_failed": failed,
         "simulated_parts": [SIM_ENCLAVE] if simulated == "simulated" else [],
-        "guest_memory_bytes": shown.memory_bytes if shown else 0,
-        "layers_held": shown.layers if shown else (),
+        "guest_memory_bytes": passed.memory_bytes if passed else 0,
+        "layers_held": passed.layers if passed else (),
         "privacy": [
             {
                 "tier": tier.name,
-                "state": _state_of(tier, runs=runs, enclave=simulated, models=models),
+                "state": _test_tier(tier, runs=can_run, enclave=simulated, models=models),
                 "meaning": tier.words.summary,
                 **tier.words.compared._asdict(),
             }
             for tier in COMPARED
         ],
         "proof": [
-            {"method": name, "state": simulated if method.needs_enclave else _state(runs), "meaning": method.summary}
+            {"method": name, "state": simulated if method.needs_enclave else _state(can_run), "meaning": method.summary}
             for name, method in METHODS.items()
         ],
     }
 
 
-def _state_of(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
+def _test_tier(tier: Tier, *, runs: bool, enclave: str, models: bool) -> str:
     if tier.is_split and not models:
         return "absent"
     return enclave if tier.simulated else _state(runs and tier.member.self_test(os.urandom))
 
 
-async def _lack_of_enclave() -> str:
+async def _test_enclave() -> str:
     from quorate.enclave.launcher import launcher_of
     from quorate.enclave.messages import EnclaveSetup
 
@@ -464,17 +464,17 @@ def _print_features(features: list[dict[str, Any]], *, everything: bool) -> None
         render.say_table(("id", "state", "can be", "feature", "note"), rows)
 
 
-def _lacking(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
+def _find_machine_error(found: dict[str, Any]) -> errors.UnsupportedMachine | None:
     """Return the error that a job would fail with on this machine, or None if jobs can run here."""
-    lacks = list(found["missing"])
+    missing = list(found["missing"])
     if found["wasmtime"]["state"] != "real":
-        lacks.append("wasmtime")
-    if not lacks and found["libsodium"]["state"] != "real":
+        missing.append("wasmtime")
+    if not missing and found["libsodium"]["state"] != "real":
         return errors.UnsupportedMachine(found["libsodium"]["detail"], field="doctor")
-    if not lacks:
+    if not missing:
         return None
     return errors.UnsupportedMachine(
-        f"this machine cannot run jobs, because it is missing {', '.join(lacks)}",
+        f"this machine cannot run jobs, because it is missing {', '.join(missing)}",
         field="doctor",
         fix="use Linux 5.13 or newer on x86-64 or aarch64; you can still submit jobs from here",
     )

@@ -49,7 +49,7 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
         )
     environment = options.of or Path(sys.prefix)
     text = file_list_at(options.list or environment / LIST_NAME)
-    signers = _signers(text, options.signer)
+    signers = _verify_signers(text, options.signer)
     listed = listed_files(text.payload)
     render.note(f"comparing {render.plural(len(listed), 'file')} in {environment}, and their compiled forms")
     found = differences(environment, listed)
@@ -57,7 +57,7 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
     is_own = environment.resolve() == Path(sys.prefix).resolve()
     if output.json:
         facts = {"outcome": outcome, "build": text.digest, "signers": signers, "files": len(listed)}
-        render.say_json({**facts, "checked_itself": is_own, "differences": [one._asdict() for one in found]})
+        render.say_json({**facts, "checked_itself": is_own, "differences": [change._asdict() for change in found]})
         return CODES[outcome]
     _print_differences(found, outcome, len(listed))
     render.say(f"build      {text.digest}")
@@ -69,7 +69,7 @@ def check_files(options: FilesOptions, output: OutputOptions) -> int:
     return CODES[outcome]
 
 
-def _signers(text: SignedText, demanded: str) -> tuple[str, ...]:
+def _verify_signers(text: SignedText, demanded: str) -> tuple[str, ...]:
     """Verify the signatures of the file list, and return its signers.
 
     Raise BadText for an invalid signature and TooFewSignatures if `demanded` has not signed, so that no file is
@@ -88,9 +88,9 @@ def _signers(text: SignedText, demanded: str) -> tuple[str, ...]:
             field="list",
             fix=fix,
         ) from None
-    except errors.InvalidField as fault:
-        fault.field = "signer"
-        fault.fix = "ask the publisher of the release for the signer's id"
+    except errors.InvalidField as error:
+        error.field = "signer"
+        error.fix = "ask the publisher of the release for the signer's id"
         raise
     return signers
 
@@ -100,10 +100,10 @@ def _print_differences(found: list[FileDifference], outcome: str, count: int) ->
         head = outcome if outcome == "valid" else f"consistent, {outcome}"
         render.say(f"{head}: all {count:,} files are as listed, and none is added")
         return
-    counts = Counter(one.kind for one in found)
+    counts = Counter(change.kind for change in found)
     render.say("INVALID: " + ", ".join(f"{number:,} {kind}" for kind, number in counts.items()))
-    for one in found[:SHOWN_MAX]:
-        path = one.path if one.path.isprintable() else ascii(one.path)
-        render.say(f"{one.kind:<10} {path}" + (f" ({one.why})" if one.why else ""))
+    for change in found[:SHOWN_MAX]:
+        path = change.path if change.path.isprintable() else ascii(change.path)
+        render.say(f"{change.kind:<10} {path}" + (f" ({change.why})" if change.why else ""))
     if len(found) > SHOWN_MAX:
         render.say(f"and {len(found) - SHOWN_MAX:,} more; --json lists all")
