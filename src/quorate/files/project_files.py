@@ -1,6 +1,6 @@
 """The names of the files that Quorate keeps in a project. This module imports nothing, so it loads at once."""
 
 SAVED_COMMAND_FILE = "quorate.toml"
-"""Its command is what `run` runs without a program."""
+"""This file holds the command that `quorate run` runs when no program is given."""
 LOCK_FILE = "quorate.lock"
-"""It names the project's results and packages."""
+"""This file records the project's results and packages."""

@@ -1,4 +1,4 @@
-"""Estimates for a quote how likely colluders are to get a wrong result accepted, and what load changes about that."""
+"""Estimates for a quote how likely colluders are to get a wrong result accepted, also when providers are busy."""
 
 from __future__ import annotations
 
@@ -99,11 +99,11 @@ def _describe_load_risk(core: JobCore, found: Match, colluders: int, usual: Odds
 
 
 def _compute_weighted_odds(found: Match, colluders: int, odds_of: Callable[[int, int, int], Odds]) -> Odds:
-    """Return the odds of the draw in `found`, if the colluders have its highest weight.
+    """Return the odds of the draw in `found`, assuming that each colluder has the highest weight.
 
-    Scores rise with finished jobs, so the operators that are never busy tend to have that weight. An honest operator
-    with half of it counts as half an operator. That errs on the safe side: two such halves are drawn sooner than one
-    whole, and can fill two places. `odds_of` takes the numbers of operators, colluders and rounds of an equal draw.
+    Scores rise with finished jobs, so operators that are never busy tend to have that weight. An honest operator with
+    half of it counts as half an operator. That is conservative: two such operators are drawn sooner than one of full
+    weight, and can fill two places. `odds_of` takes the numbers of operators, colluders and rounds of a uniform draw.
     """
     places = method_of(found.agreement.proof).places
     weights: dict[str, int] = {}

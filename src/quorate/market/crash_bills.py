@@ -1,4 +1,4 @@
-"""Which jobs pay only for what a crashed run used, and how much longer they may take for that (docs/adr/jobs.md)."""
+"""Decides which jobs pay only for what a crashed run used, and how much extra time they get (docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def compute_repeat_ms(core: JobCore, protocol: int) -> int:
 
 
 def extend_term_ms(term_ms: int, core: JobCore, protocol: int, runs: int, genesis: Genesis) -> int:
-    """Return the term of an agreement with time for the repeats of so many `runs`, as far as the ledger allows."""
-    allowed_ms = min(genesis.term_ms_max, paid_days(core) * DAY_MS)  # The ledger holds a bond for no more days.
+    """Return the agreement's term, extended for the repeats of `runs` runs as far as the ledger allows."""
+    allowed_ms = min(genesis.term_ms_max, paid_days(core) * DAY_MS)  # The ledger holds a bond only that long.
     longest_ms = allowed_ms - core.timeouts.match_ms - CLOCK_SKEW_MS_MAX
     return max(term_ms, min(term_ms + runs * compute_repeat_ms(core, protocol), longest_ms))

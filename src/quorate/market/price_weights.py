@@ -1,8 +1,7 @@
-"""Lowers the weight in the draw of a provider that asks more than the median (docs/adr/market.md).
+"""Lowers the weight in the draw of a provider that charges more than the median (docs/adr/market.md).
 
-The weight is multiplied by the square of the median price over the provider's own. So twice the price gets a quarter of
-the jobs, and half of the money. The factor is at most 1: otherwise colluders could buy the seats of a vote by asking
-little.
+The weight is multiplied by (median price / own price) squared. So twice the price gets a quarter of the jobs, and half
+of the money. The factor is at most 1, or else colluders could fill a cohort by offering low prices.
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ from quorate.model.offer import Prices
 from quorate.model.units import NodeId
 
 FULL_PPM = 1_000_000
-"""The factor of a provider that asks at most the median, in parts per million."""
+"""The factor of a provider that charges at most the median, in parts per million."""
 DEAR_BELOW_PPM = 900_000
-"""A provider with a lower factor asks over 5 % more than the median. It gets no extra jobs for being idle, because the
-draw keeps it idle on purpose. Smaller differences of price must not stop a batch from being spread evenly."""
+"""A provider with a lower factor charges over 5 % more than the median. It gets no extra jobs for being idle, because
+the draw keeps it idle on purpose. Smaller price differences must not stop a batch from being spread evenly."""
 
 
 def compute_price_factors(job: Job, listings: Sequence[Listing]) -> dict[NodeId, int]:
@@ -47,9 +46,9 @@ def _list_costs(prices: Prices, core: JobCore, meter: Meter) -> tuple[int, int, 
 
 
 def _find_median(listings: Sequence[Listing], amounts: Sequence[int]) -> int:
-    """Return the median of what the operators ask. Each counts once, so that many offers of one do not move it.
+    """Return the median of the operators' prices. Each operator counts once, however many offers it has.
 
-    This is the upper median, because half of the operators may ask for nothing.
+    This is the upper median, because half of the operators may charge nothing.
     """
     highest: dict[str, int] = {}
     for listing, amount in zip(listings, amounts, strict=True):

@@ -19,9 +19,9 @@ TRANSFER_MS = 300_000
 """The time for a transfer of small files, without any wait for a slot."""
 SLOT_WAIT_MS = DAY_MS - 1
 """The transfer timeout that clients sign by default, unless the network allows only a shorter one. The missing
-millisecond lets a node tell it from a day that a user has asked for."""
+millisecond lets a node distinguish this default from a user's explicit timeout of one day."""
 LONG_TIMEOUT_MS_MIN = 900_000
-"""A shorter transfer timeout asks for a substitute rather than a wait."""
+"""With a shorter transfer timeout, a busy member is replaced instead of awaited."""
 TERM_MARGIN_MS = 1_800_000
 """The part of the longest term that waiting leaves unused. It covers the settlement, clocks that differ, and the
 somewhat longer timeouts of a jury."""
@@ -41,15 +41,15 @@ def compute_room_wait_ms(timeouts: Timeouts) -> int:
 
 
 def compute_late_refusal_ms(timeouts: Timeouts) -> int:
-    """Return after how long a refusal counts as the end of such a wait. It is earlier, because the clocks differ."""
+    """Return the time after which a refusal counts as the end of that wait. It allows for clock differences."""
     return timeouts.transfer_ms * 3 // 4
 
 
 def may_prefer_idle_providers(core: JobCore) -> bool:
     """Return whether the draw of this job may favour providers that have free slots.
 
-    It may only if its result checks no other. A spot check buys its second opinion as a job for one provider that shuns
-    the first operator, so every job that shuns an operator counts as a check.
+    That is allowed only if the result is not compared with another. A spot check runs as a one-provider job that
+    excludes the first operator, so every job that excludes an operator counts as such a comparison.
     """
     return method_of(core.proof).places == 1 and core.call is None and not core.demands.shunned
 

@@ -1,9 +1,9 @@
 """Finds the fuel that a crashed run is billed for (docs/adr/jobs.md).
 
-wasmtime keeps fuel in a register. It stores the figure at calls, returns and `unreachable`, and compares it with the
-budget at the start of each function, in each turn of a loop and at large copies. So after any other trap the stored
-figure lacks all loops since the last call or return. A repeat with a smaller budget shows whether they fit into that
-budget. The places of stores and comparisons follow from the module alone, so every machine finds the same bill.
+wasmtime counts fuel in a register. It stores the count at calls, returns and `unreachable`, and compares it with the
+budget at each function entry, loop iteration and large copy. So after any other trap, the stored count omits all loops
+since the last call or return. A rerun with a smaller budget shows whether they fit into that budget. Stores and
+comparisons depend only on the module, so every machine finds the same bill.
 """
 
 from __future__ import annotations

@@ -22,7 +22,7 @@ from quorate.model.transaction import PostResultPart
 from quorate.model.units import KIB, Digest, NodeId
 
 KIB_PER_PRICE = 1_024
-"""A MiB costs what a KiB of a contract does, because blocks are deleted after some weeks and contracts never."""
+"""A MiB of results costs as much as a KiB of a contract, because blocks are deleted after weeks and contracts never."""
 FLAT_KIB = 1_024
 """The check of a proof, or a round that was forced too early, counts as this many KiB."""
 PATIENCE_MS = 30_000
@@ -56,8 +56,9 @@ def charge_fee(state: State, escrow: Escrow, key: NodeId, load_kib: int, why: st
 
 
 def hold_early_force_deposit(state: State, escrow: Escrow, member: NodeId) -> State:
-    """Hold a deposit that `member` will lose, if it forces a round before the requester can have stalled. `escrow` is
-    from before its transaction.
+    """Hold a deposit that `member` will lose, if it forces a round before the requester could be considered stalled.
+
+    `escrow` is the state before the member's transaction.
     """
     patient_ms = min(escrow.opened.time_ms + PATIENCE_MS, escrow.agreement.settle_by_ms - PATIENCE_MS)
     is_asked_to_end = escrow.pending is not None
@@ -109,9 +110,9 @@ def bill_false_report(state: State, escrow: Escrow, load_kib: int) -> State:
 
 
 def settle_deposits(state: State, escrow: Escrow, settlement: Settlement) -> State:
-    """Return the deposits of a job that ends, and burn each fee from the party that has caused the load.
+    """Refund the deposits of a job that ends, and burn each fee from the party that has caused the load.
 
-    `escrow` is from before the settlement, whose payments have been made.
+    `escrow` is the state before the settlement, whose payments have already been made.
     """
     deposits = escrow.deposits or ()
     for deposit in deposits:
@@ -124,7 +125,7 @@ def settle_deposits(state: State, escrow: Escrow, settlement: Settlement) -> Sta
         owed = compute_fee_micro(state, _count_needed_kib(escrow, settlement, deposit))
         posted_micro = compute_fee_micro(state, deposit.posted_kib)  # the deposit may have fallen short of it
         lost = max(0, posted_micro - owed)
-        if early is not None:  # the other members had to follow it
+        if early is not None:  # its early forcing made the others post
             state, taken = _collect(state, escrow, early, owed, "lost deposit")
             owed -= taken
         state, taken = _collect(state, escrow, escrow.agreement.requester, min(owed, spare_micro), "ledger fee")
@@ -140,7 +141,8 @@ def _count_needed_kib(escrow: Escrow, settlement: Settlement, deposit: Deposit) 
     outcomes = {event.kind for event in settlement.reputation if event.account == member}
     if deposit.is_early or member in escrow.terms.refuted or "dissented" in outcomes:
         return 0
-    # If the result was paid, the requester or a faster member has ended the upload. Otherwise the member gave it up.
+    # If a result was accepted, the requester or a faster member cut the upload short. Otherwise the member abandoned
+    # it.
     return deposit.needed_kib + (deposit.unfinished_kib if settlement.accepted else 0)
 
 
@@ -186,7 +188,7 @@ def _hold(state: State, agreement: Digest, deposit: Deposit, load_kib: int) -> S
 
 
 def _release(state: State, deposit: Deposit) -> State:
-    """Put a deposit back where it came from, so that lent stake never becomes free money."""
+    """Return a deposit to the balance and stake that it came from, so that lent stake never becomes spendable."""
     state = _add_funds(state, deposit.account, deposit.balance_micro, deposit.stake_micro)
     if state.accounts[deposit.account].removed:
         return start_unbonding(state, deposit.account, deposit.stake_micro)
@@ -207,7 +209,7 @@ def _collect(state: State, escrow: Escrow, key: NodeId, most_micro: int, why: st
 def _split_debit(state: State, key: NodeId, most_micro: int) -> tuple[int, int]:
     """Return how much of `most_micro` the balance of account `key` can pay, and how much of the rest its stake can.
 
-    The balance comes first, because the stake may be the treasury's. Sureties stay, as they do for a lost bond.
+    The balance comes first, because the stake may be lent by the treasury. Stake that is pledged as a surety is exempt.
     """
     account = state.accounts[key]
     from_balance = min(most_micro, account.balance_micro)

@@ -27,8 +27,8 @@ _CONNECT_S = 5.0
 class SharedPort:
     """Relays connections to the hub that listens at `hub`.
 
-    They do not count as callers of the endpoint, so a flood evicts no member. Nor can strangers fill `links_max`: the
-    endpoint accepts 200 connections a second, and Zenoh ends an unfinished handshake after 10 s.
+    They do not count towards the endpoint's connection limit, so a flood evicts no member. Nor can strangers fill
+    `links_max`: the endpoint accepts 200 connections a second, and Zenoh ends an unfinished handshake after 10 s.
     """
 
     def __init__(self, hub: str, links_max: int = MEMBERS_MAX, idle_s: float = IDLE_S) -> None:
@@ -39,7 +39,7 @@ class SharedPort:
         self._links: set[asyncio.Task[None]] = set()
 
     async def take_traffic(self, connection: socket.socket) -> bool:
-        """Return False for a caller of the endpoint. Relay or close any other connection. The caller sets a timeout."""
+        """Return False for a client of the endpoint, and relay or close any other connection. Call with a timeout."""
         with contextlib.ExitStack() as on_refusal:
             on_refusal.enter_context(connection)
             is_traffic = _ALPN_ENTRY not in await _peek_record(connection)
@@ -67,7 +67,7 @@ async def _peek_record(connection: socket.socket) -> bytes:
 
 
 async def _peek(connection: socket.socket, size: int) -> bytes:
-    """Poll for `size` bytes, because a socket with some unread ones is always reported as readable."""
+    """Poll until `size` bytes have arrived. A socket with unread bytes is always readable, so it cannot be awaited."""
     while True:
         with contextlib.suppress(BlockingIOError):
             if not (data := connection.recv(size, socket.MSG_PEEK)):

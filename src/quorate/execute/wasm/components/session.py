@@ -1,4 +1,4 @@
-"""The state of one run of a component: a session of preview 1, and the resources that the guest has handles for."""
+"""The state of one run of a component: a WASI preview 1 session, and the resources that the guest has handles for."""
 
 from __future__ import annotations
 
@@ -17,8 +17,7 @@ RESULT = 0
 
 
 class OperandMemory:
-    """Stands in for the guest's memory, so that the handlers of preview 1 serve components too. A pointer is the
-    number of a buffer."""
+    """A substitute for guest memory, so that preview 1 handlers serve components too. A pointer is a buffer index."""
 
     def __init__(self, memories: GuestMemory) -> None:
         self._memories = memories
@@ -36,7 +35,7 @@ class OperandMemory:
 
 
 class ComponentSession(WasiSession):
-    """`resources` has the resources of the guest by their numbers."""
+    """A WASI session that also keeps the guest's `resources`, by number."""
 
     hash_seed: tuple[int, int] | None = None
 
@@ -79,8 +78,7 @@ class ComponentSession(WasiSession):
 
 
 class Resource:
-    """Something that the guest has a handle for. A subclass has the methods of one resource of WASI, under their
-    names. Its `name` is the name of that resource."""
+    """An object that the guest has a handle for. A subclass implements the methods of the WASI resource `name`."""
 
     name = ""
 

@@ -35,7 +35,7 @@ def read_inode(session: ComponentSession, inode: Inode, offset: int, size: int) 
 
 
 class Pollable(Resource):
-    """An event that comes when the monotonic clock reaches `due_ns`."""
+    """An event that occurs when the monotonic clock reaches `due_ns`."""
 
     name = "pollable"
 
@@ -52,7 +52,7 @@ class Pollable(Resource):
 
 
 def poll(session: ComponentSession, pollables: Sequence[Pollable]) -> list[Integer]:
-    """Move the clocks on to the first event, and return the indexes of all events that have come."""
+    """Advance the clocks to the first event, and return the indexes of all events that are ready."""
     if not pollables:
         raise GuestStopped(RunStatus.ABORTED, "the program called poll with an empty list, which WASI forbids")
     min(pollables, key=lambda pollable: pollable.due_ns).block()
@@ -60,8 +60,6 @@ def poll(session: ComponentSession, pollables: Sequence[Pollable]) -> list[Integ
 
 
 class AlwaysReady(Resource):
-    """A resource for which a guest never has to wait."""
-
     def subscribe(self) -> Pollable:
         return Pollable(self.session)
 

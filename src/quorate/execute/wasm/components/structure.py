@@ -31,7 +31,7 @@ _LIFT, _LOWER, _NEW_RESOURCE, _LAST_BUILTIN = 0, 1, 2, 4
 _LAST_ENCODING, _LAST_OPTION = 2, 5
 _OUTER_ALIAS = 2
 Cost = Counter[str]
-"""What one instance of a module or component takes, by the words with which a refusal names it."""
+"""The resources that one instance of a module or component uses, keyed by their names in error messages."""
 
 
 def join_segments(data: bytes, padding_left: int = PADDING_BYTES_MAX) -> bytes:

@@ -1,10 +1,10 @@
 """Converts between Python objects and the values of wasmtime's C API (component/val.h: wasmtime_component_val_t).
 
-The C API has a cell of 32 bytes for each value, also for each byte of a list. The package makes several objects for
-each cell. These functions read and write the cells directly, and copy a list of bytes with one strided slice.
+The C API has a 32-byte cell for each value, even for each byte of a list, and the `wasmtime` package creates several
+objects per cell. For speed, this module accesses the cells directly, and copies a byte list with one strided slice.
 
-A `bool`, `str`, `list` or `tuple` stands for itself, `bytes` for list<u8>, `dict` for a record, `frozenset` for flags
-and `int` for u64. Integers of other sizes are lifted as `int` too.
+A `bool`, `str`, `list` or `tuple` maps to the type of that name, `bytes` to list<u8>, `dict` to a record, `frozenset`
+to flags and `int` to u64. Integers of other sizes are lifted (read from the guest) as `int` too.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from wasmtime import _ffi
 from quorate.execute.wasm.components.session import ComponentSession, Resource
 
 BYTE_FUEL = 32
-"""For each byte of a list or string that passes between guest and host."""
+"""The fuel for each byte of a list or string that passes between guest and host."""
 ITEM_FUEL = 1_000
-"""For each item of another list."""
+"""The fuel for each item of any other list."""
 CELL_BYTES = 32
 BOOL, U8, U16, U32, U64 = 0, 2, 4, 6, 8
 STRING, LIST, RECORD, TUPLE, VARIANT, ENUM, OPTION, RESULT, FLAGS, RESOURCE = range(12, 22)
@@ -80,7 +80,7 @@ class Result(NamedTuple):
 
 @cache
 def resource_type_number(name: str) -> int:
-    """Return the number by which wasmtime knows the resource `name` in this process."""
+    """Return the number that identifies the resource type `name` to wasmtime in this process."""
     return resource_type_number.cache_info().currsize
 
 
@@ -96,7 +96,7 @@ class ValueConverter:
         self._handles: list[int] = []
 
     def lift(self, address: int) -> Any:
-        """Return the object for the cell at `address`. This returns a borrowed handle to the guest."""
+        """Return the object for the cell at `address`. A borrowed handle in it is given back to the guest."""
         kind, first, second, third = _CELL.unpack(_MEMORY[address : address + CELL_BYTES])
         if kind == RESOURCE:
             host = self._convert_handle(_any_to_host, first)
@@ -123,7 +123,7 @@ class ValueConverter:
         return Result(bool(first & _MASKS[BOOL]), self._lift_payload(second))
 
     def lower(self, value: Any, address: int) -> None:
-        """Write `value` into the cell at `address`. wasmtime frees what it gets, so it has to make its own copy."""
+        """Write `value` into the cell at `address`. wasmtime frees the cell's content, so it gets a clone."""
         try:
             _clone_value(self._keep(self._cell(value)), address)
         finally:

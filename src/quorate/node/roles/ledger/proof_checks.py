@@ -1,9 +1,9 @@
-"""Verifies the proofs in transactions beside the ledger's loop, so that other transactions do not wait for them.
+"""Verifies the proofs in transactions outside the ledger's loop, so that other transactions do not wait for them.
 
-A rule asks its block for the verdict on a proof after all cheap refusals (`BlockContext.judge`). A `Postponer` answers
-from the known verdicts, or refuses the transaction without a trace and notes the check. `ProofChecks` runs that check
-in a thread, and then submits the transaction again. A verdict depends only on the transaction, so a replay without
-any of this reaches the same state.
+A rule requests a proof's verdict from `BlockContext.judge` after all cheap checks. A `Postponer` returns a cached
+verdict, or rejects the transaction without recording it and notes the check. `ProofChecks` runs that check in a thread,
+and then resubmits the transaction. A verdict depends only on the transaction, so a replay without any of this reaches
+the same state.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 VERDICTS_MAX = TRANSACTIONS_MAX
-"""The verdicts of one block must fit together. Each takes about 200 bytes."""
+"""The cache must hold all verdicts of one block. Each takes about 200 bytes."""
 WAITING_MAX = 64
 WAITING_PER_SIGNER_MAX = 4
-"""A transaction beyond these limits gets no answer, so its submitter repeats it."""
+"""A transaction beyond these limits gets no response, so its submitter retries."""
 
 
 class Postponer:
-    """A judge that verifies nothing. `missing` has the checks that it was asked for in vain, by transaction id."""
+    """A judge that only returns cached verdicts. `missing` collects the checks without one, by transaction id."""
 
     def __init__(self, verdicts: Mapping[Digest, bool]) -> None:
         self._verdicts = verdicts
@@ -73,7 +73,7 @@ class Verdicts:
     async def verify_block(
         self, state: State, batch: Sequence[AuthenticatedTx], context: BlockContext, verify: Verify
     ) -> None:
-        """Verify the proofs that a decided block needs and that have no verdict yet. This applies it on trial."""
+        """Verify the proofs that a decided block needs and that have no verdict yet, by applying it as a dry run."""
         if not any(TRANSACTIONS[tx.signed.noun].has_proof and tx.id not in self.known for tx in batch):
             return
         postponer = Postponer(self.known)
@@ -89,7 +89,7 @@ class Verdicts:
 
 
 class _Waiting(NamedTuple):
-    """A check, and what to do after it. `then` is told whether the check has reached a verdict."""
+    """A check, and the callback `then`, which receives whether the check has reached a verdict."""
 
     check: ProofCheck
     then: Callable[[bool, Turn], None]
@@ -121,7 +121,7 @@ class ProofChecks:
             key = next(iter(own))
             try:
                 await self.verdicts.verify(key, own[key].check)
-            except Exception as fault:  # such as a lack of memory, which says nothing about the proof
+            except Exception as fault:  # such as MemoryError, which is no verdict on the proof
                 self._node.fault_log.write(logging.ERROR, signer.hex()[:8], repr(fault)[:200], kind="unforeseen")
             self._node.put(partial(own.pop(key).then, key in self.verdicts.known))
             del self._waiting[signer]

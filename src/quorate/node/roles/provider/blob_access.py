@@ -1,7 +1,7 @@
-"""Keeps the blobs of a job among its parties (docs/adr/access.md). A digest is no secret, so it opens nothing alone.
+"""Restricts the blobs of a job to its parties (docs/adr/access.md). Knowing a digest alone grants no access.
 
 A node may download a blob, or name it in a job, only if it has sent the bytes, its own job has made them, or they are
-public. The members of an open job also lend its blobs to each other.
+public. The members of an open job also *lend* its blobs to each other: they serve them while the job lasts.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ HAS_READERS = ("blob_readers_added", b"of earlier leases")
 
 
 def name_loan(owner: NodeId, digest: Digest) -> Digest:
-    """Return the name under which a member asks its fellows for a blob of a job of `owner`.
+    """Return the name under which a member requests a blob of a job of `owner` from the other members.
 
-    A member may be drawn for the jobs of two nodes. If it asked by digest, it would get the blob because of one job,
-    and hand it to the other.
+    A member may be drawn for the jobs of two nodes. If it requested by digest, it could get the blob because of one
+    job, and hand it to the other.
     """
     return digests.digest("blob on loan", owner, digest)
 
@@ -49,7 +49,7 @@ class JobBlobs:
         self._find_lease = find_lease
         self._sent_inline = LRUCache[tuple[NodeId, Digest], bool](INLINE_MAX)
         self._names: dict[bytes, dict[Digest, Digest]] = {}
-        """For each open lease, the digests of the blobs that it lends, by the names under which fellows ask."""
+        """For each open lease, the digests of the blobs that it lends, by the names that other members request."""
         self._lending: dict[Digest, set[bytes]] = {}
         """For each of these names, the leases that have it."""
         node.package_sources.append(self._lend)
@@ -69,7 +69,7 @@ class JobBlobs:
         """Return whether `peer` may download the blob, and use it in a job without sending it."""
         if peer == self._node.node_id or digest == digests.EMPTY_BLOB or self._sent_inline.get((peer, digest)):
             return True
-        # Only the programs and states of contracts are held.
+        # `is_held` covers only the programs and states of contracts, which are public.
         return is_reader(self._index, peer, digest) or self._index.is_held(digest)
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
@@ -79,7 +79,7 @@ class JobBlobs:
         return any(kept.data == digest and kept.reader == peer for kept in self._node.data.kept.values())
 
     def note_inline(self, sender: NodeId, digest: Digest) -> None:
-        """Note that a blob came with a message. It gets no row yet, or any peer could fill the disk without a job."""
+        """Record in memory that a blob came with a message. A database row would let any peer fill the disk."""
         self._sent_inline[sender, digest] = True
 
     def note_state(self, state: LeaseState, turn: Turn) -> None:
@@ -106,7 +106,7 @@ class JobBlobs:
             if await node.ports.blobs.has(digest) and self.may_read(state.node, digest):
                 return True
             name = name_loan(state.node, digest)
-            # Before that rule, a fellow member may be of a release that knows a blob only by its digest.
+            # Without this protocol rule, a member may run a release that finds blobs only by digest.
             name_at_fellows = name if rules_among([node.members.protocol]).lends_by_owner else digest
             owner = BlobOwner(state.node, name, fellows, name_at_fellows)
             if not await node.fetcher.fetch_from_owner(digest, owner, is_wanted, cap):
