@@ -121,8 +121,8 @@ class ProofChecks:
             key = next(iter(own))
             try:
                 await self.verdicts.verify(key, own[key].check)
-            except Exception as fault:  # such as MemoryError, which is no verdict on the proof
-                self._node.fault_log.write(logging.ERROR, signer.hex()[:8], repr(fault)[:200], kind="unforeseen")
+            except Exception as error:  # such as MemoryError, which is no verdict on the proof
+                self._node.fault_log.write(logging.ERROR, signer.hex()[:8], repr(error)[:200], kind="unforeseen")
             self._node.put(partial(own.pop(key).then, key in self.verdicts.known))
             del self._waiting[signer]
             if own:
