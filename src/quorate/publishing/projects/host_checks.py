@@ -1,4 +1,4 @@
-"""Checks that a run on a host has not missed a file that only the user's own machine has."""
+"""Checks that a run on a remote host has not looked for a file that exists only on the user's own machine."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.scripts.excluded_files import has_secret_name
 
 
 def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None:
-    """Raise UnsentFiles if a step has looked for one of the `unsent` names. Those of directories end with a slash."""
+    """Raise UnsentFiles if a step has looked for one of the `unsent` names. Directory names end with a slash."""
     kinds = ("missing", "folders", "listed", "globbed")
     sought = {one.lstrip("/") for step in steps for kind in kinds for one in list_recorded(step.result.done, kind)}
     sought |= list_parents(sought)
@@ -29,7 +29,7 @@ def require_none_sought(steps: Sequence[StepRun], unsent: Sequence[str]) -> None
 
 
 def _is_listed(name: str, patterns: Sequence[str]) -> bool:
-    """Return whether a pattern matches the name. Keys and hidden files do not count, or most listings would stop."""
+    """Return whether a pattern matches the name. Ignore secret and hidden files, or most listings would be errors."""
     if has_secret_name(name) or os.path.basename(name).startswith("."):
         return False
     return bool(match_patterns([one for one in patterns if one.count("../") == name.count("../")], [name]))

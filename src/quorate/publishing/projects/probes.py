@@ -1,7 +1,7 @@
-"""Tells the data of a step from its old results, which no passive rule can do.
+"""Distinguishes a step's real input data from its old results, which observing a single run cannot do.
 
-What a run has written is hidden all at once from its confirmation. For the other inputs, a *probe* hides some from a
-step, and sees whether the step then writes them.
+Files that a run has overwritten are all hidden from its confirmation, the second run that checks it. For the other
+inputs, a *probe* runs a step with some of them hidden, and checks whether the step then writes them.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from quorate.publishing.projects.project_results import ProjectRun
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 SINGLE_PROBES_MAX = 6
-"""Of each step, so many inputs are hidden one at a time, the newest first. One more probe hides all others together."""
+"""This many inputs of each step are hidden one at a time, newest first. One more probe hides all the rest."""
 CODE_PROBES_MAX = 3
 FOLDER_PROBES_MAX = 4
 EXTRA_MS = 60_000
-"""A step may wait for a missing file for ever, so a probe has only four times the step's time and this much more."""
+"""A step may wait for a missing file forever, so a probe times out after four times the step's time plus this."""
 
 Finding: TypeAlias = Literal["data", "unknown", "earlier result"]
 
 
 class _Choice(NamedTuple):
-    """What a probe hides. If the run without a mixed group fails, that says nothing about any one of its files."""
+    """The files that a probe hides. If a run without a "mixed group" fails, that proves nothing about any one file."""
 
     files: tuple[str, ...]
     kind: Literal["data", "mixed group", "code", "folder"]
@@ -60,13 +60,13 @@ class Probe(NamedTuple):
 
 
 def list_old_results(run: ProjectRun) -> set[str]:
-    """Return the user's files that the run has replaced, unless they are named or an earlier step has read them."""
+    """Return the user's files that the run overwrote, except those that the user named or an earlier step read."""
     files = run.view.tree.files
     kept = set(run.view.named)
     old: set[str] = set()
     for step in run.steps:
         outputs = step.outputs
-        # Without a log to which the step has appended, the confirmation would differ for certain.
+        # Keep a file to which the step appended, such as a log. Without it, the confirmation would always differ.
         kept.update(path for path in step.inputs if _is_extended(files.get(path), outputs.get(path)))
         old |= (outputs.keys() & files.keys()) - kept
         kept |= step.inputs
@@ -82,12 +82,12 @@ def assume_absent(run: ProjectRun, old: set[str]) -> ProjectRun:
         tested = {path: state for path, state in step.result.tested.items() if path not in old}
         result = replace(step.result, read=read, tested=tested)
         steps.append(step._replace(tree=_hide_files(step.tree, old), result=result, inputs=step.inputs - old))
-        old = old - step.outputs.keys()  # the later steps have read the new files
+        old = old - step.outputs.keys()  # Later steps read the new version of these files.
     return run._replace(view=view, steps=tuple(steps))
 
 
 def _hide_files(tree: JobTree, paths: Collection[str]) -> JobTree:
-    """Return the tree without these files. Their folders stay, because a step may write them there."""
+    """Return the tree without these files. Their directories stay, because a step may write the files there."""
     return tree.without(paths)._replace(folders=tree.folders | list_parents(paths))
 
 
@@ -96,18 +96,18 @@ def _is_extended(old: object, new: object) -> bool:
 
 
 def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> Iterator[Probe]:
-    """Yield the probes of the `published` files that the step has read, tested or listed, except named ones."""
+    """Yield probes for the `published` files that the step read, tested or listed, except those that the user named."""
     tree = step.tree
     seen = dict.fromkeys(step.result.list_matches(tree.files.keys() & run.inputs), b"")
     states = {**seen, **step.result.tested, **step.result.read}
     heads = {path: content if isinstance(content := tree.files[path], bytes) else b"" for path in states}
     code = {path: states[path] for path in step.result.read if is_code(path, heads[path])}
     originals = (path for path in states if path in published and tree.files[path] == run.view.tree.files.get(path))
-    # Each face of a font would cost a whole run, and would take the place of a data file among the single probes.
+    # Skip fonts: each font file would cost a whole run, and would use up one of the single-file probes.
     originals = (path for path in originals if not path.startswith(f"{MATPLOTLIB_CONFIG}/"))
     unnamed = sorted(set(originals) - run.view.named, key=lambda path: (-tree.times_ns.get(path, 0), path))
     suspects = [path for path in unnamed if not is_code(path, heads[path])]
-    # make is told to build every target, so it generates its code again in any case.
+    # make runs with --always-make, so it regenerates its generated code in any case.
     programs = [] if step.name == "make" else [path for path in unnamed if is_code(path, heads[path])]
     modules = [path for path in programs if path in code][:CODE_PROBES_MAX]
     # A step that compiles may only test whether its program exists, and leave it to a later step to run it.
@@ -126,13 +126,13 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
         gone = {path for path in (*tree.files, *without.folders) if folder and f"{path}/".startswith(f"{folder}/")}
         without = without.without(gone)._replace(folders=without.folders - gone)
         task = with_tree(replace(step.task, limits=limits, is_observed=True), without, settings)
-        # A new file may be the raw data for whose lack an earlier probe has failed.
+        # The key covers all file names, because a new file may be the raw data that an earlier probe lacked.
         key = digest("probe", msgspec.msgpack.encode((given, sorted(tree.files)), order="deterministic"))
         yield Probe(key, step, task, choice)
 
 
 def _choose_data(step: StepRun, suspects: list[str]) -> Iterator[_Choice]:
-    """A step that lists its inputs does without any one of them, so listed files of one type are hidden together."""
+    """Yield the data files to hide. Listed files of one type are hidden together, as a step tolerates one missing."""
     listed = set(() if step.name == "make" else step.result.list_matches(suspects))
     groups: dict[tuple[str, ...], list[str]] = {}
     for path in suspects:
@@ -145,7 +145,7 @@ def _choose_data(step: StepRun, suspects: list[str]) -> Iterator[_Choice]:
 
 
 def _choose_folders(run: ProjectRun, step: StepRun, suspects: list[str]) -> list[_Choice]:
-    """A step may take an existing folder as the sign that its results are there, even an empty one."""
+    """Return the directories to hide. A step may skip its work if its result directory exists, even an empty one."""
     needed = {"", *list_parents(step.inputs.difference(suspects))}
     active = list_parents([*step.result.read, *step.result.tested, *list_outputs(step.result.done)])
     originals = {*run.view.tree.folders, *list_parents([*run.view.tree.files, *run.view.tree.folders])}
@@ -161,10 +161,10 @@ def _choose_folders(run: ProjectRun, step: StepRun, suspects: list[str]) -> list
 
 
 def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | list[str]:
-    """Return what the hidden files are, or those of them that the step has written with the same bytes.
+    """Return the finding about the hidden files, or the paths of those that the step rewrote with the same bytes.
 
-    A hidden folder is among those. Raises PolicyRefused if it has written one with other bytes, and the old one may
-    affect a result.
+    These paths include the hidden directory, if any. Raises PolicyRefused if the step wrote a hidden file with other
+    bytes, and the old file may affect a result.
     """
     hidden, kind, folder = probe.choice
     first = probe.step.result.done
@@ -174,10 +174,10 @@ def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | lis
     if folder and not hidden and done.status is RunStatus.SUCCESS:
         return _judge_idle_folder(run, probe.step, folder, done)
     if done.status is not RunStatus.SUCCESS:
-        if any(after[path] for path in written):  # SQLite and downloads leave an empty file
+        if any(after[path] for path in written):  # SQLite and downloads leave an empty file.
             return "earlier result"
         is_clear = done.status is RunStatus.NONZERO_EXIT and kind != "mixed group"
-        # Readers can read code, and a tool that misses some looks for many other files.
+        # Code needs no further check: readers can inspect it, and a tool that lacks some searches many other paths.
         return (
             "data" if is_clear and (kind == "code" or not _has_gone_another_way(run, probe.step, done)) else "unknown"
         )
@@ -185,22 +185,22 @@ def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | lis
         return "data" if kind == "code" else _judge_unwritten(probe.step, hidden, done)
     rest = [{path: one for path, one in files.items() if path not in written} for files in (before, after)]
     if before.keys() >= set(written) and (first.output, rest[0]) == (done.output, rest[1]):
-        # R looks into a file before it replaces it. Other bytes come from an update, as of a database.
+        # R reads a file before overwriting it. Other bytes mean that the step updates it, like a database.
         is_replaced = all(_hash(before[path]) == _hash(after[path]) for path in written)
         return [*written, *filter(None, [folder])] if is_replaced else "earlier result"
     return [*require_reproduced(probe.step, written, done), *filter(None, [folder])]
 
 
 def _judge_unwritten(step: StepRun, hidden: tuple[str, ...], done: Execution) -> Finding:
-    """Judge files without which the step has succeeded, and which are not among its results."""
+    """Return the finding about hidden files that the step did not write, although it succeeded without them."""
     first = step.result.done
     after = list_outputs(done)
     folders = set(map(os.path.dirname, hidden))
     if any(os.path.dirname(path) in folders for path in after.keys() - list_outputs(first).keys()):
-        return "earlier result"  # a cache may get a new name each time
+        return "earlier result"  # A cache file may get a new name each time.
     if (first.output, list_outputs(first)) == (done.output, after):
         return "data"
-    # A step deletes a checkpoint once it is done, or lists numbered ones of which an earlier run has written more.
+    # The files may be checkpoints: a step deletes those when done, or lists numbered ones from an earlier run.
     is_removed = not {*map(name_of, hidden)}.isdisjoint(place.lstrip("/") for place in list_recorded(first, "removed"))
     kinds = {_kind_of(path) for path in step.result.list_matches(hidden)}
     return "unknown" if is_removed or not kinds.isdisjoint(map(_kind_of, after)) else "data"
@@ -211,7 +211,7 @@ def _kind_of(path: str) -> tuple[str, ...]:
 
 
 def _judge_idle_folder(run: ProjectRun, step: StepRun, folder: str, done: Execution) -> Finding | list[str]:
-    """Judge a folder in which the step has touched nothing, by a successful run without it."""
+    """Return the finding about a directory in which the step touched nothing, given a successful run without it."""
     new = sorted(list_outputs(done).keys() - list_outputs(step.result.done).keys())
     if not new:
         return "data"
@@ -227,7 +227,7 @@ def _judge_idle_folder(run: ProjectRun, step: StepRun, folder: str, done: Execut
 
 
 def require_reproduced(step: StepRun, paths: list[str], done: Execution) -> list[str]:
-    """Return `paths`, which the step wrote when it did not find them. Raises PolicyRefused if the user's differ."""
+    """Return `paths`, which the step wrote when they were hidden. Raises PolicyRefused if the user's copies differ."""
     outputs = list_outputs(done)
     if stale := [name_of(path) for path in paths if _hash(outputs[path]) != _hash(step.tree.files[path])]:
         said = (
@@ -241,9 +241,9 @@ def require_reproduced(step: StepRun, paths: list[str], done: Execution) -> list
 
 
 def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bool:
-    """Return whether a failed probe has used or sought what the first run did not, such as a cache's raw data.
+    """Return whether a failed probe used or looked for files that the first run did not, such as a cache's raw data.
 
-    It may then have set out to compute the hidden file, and failed for another reason.
+    The step may then have tried to compute the hidden file, and failed for another reason.
     """
     probed = StepInputs(step.task, {}).describe_result(done)
     first = step.result
@@ -251,7 +251,7 @@ def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bo
         return True
     assert run.draft.origin is not None
     origin = replace(run.draft.origin, skips_missing=False, sent=(*run.draft.origin.sent, *run.view.sources))
-    # The results have been saved meanwhile, so even the first run may now seem to have lacked what it listed.
+    # Compare with the first run: results saved since then may make even that run appear to have lacked files.
     before, after = (
         RunRecord(origin, [element_of(0, str(one.status), one.exit_code, one.output, one.files)]).unsent()
         for one in (first.done, done)

@@ -1,6 +1,6 @@
 """Makes the bundle of a project run. It holds the files that the steps have read, and nothing else.
 
-maker = ProjectBundleMaker(path, consent, progress)               # refuses a bad place before anything runs
+maker = ProjectBundleMaker(path, consent, progress)               # rejects an unusable path before anything runs
 with open_project(request, maker.extend(choices), runner) as project:
     made, run = maker.publish_run(project, project.run())         # confirms, asks for consent, signs and writes
 """
@@ -80,18 +80,18 @@ from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.private_packages import refuse_in_bundle
 
 PLACEHOLDER_BYTES_MAX = 4 * MIB
-"""Placeholders keep their sizes up to this total, and are empty beyond it."""
+"""Placeholders are filled with zeros to their real size, unless their total exceeds this. Then all are empty."""
 
 
 class _Candidate(NamedTuple):
-    """Files on which a run may be confirmed. The `placeholders` among them have only a name or a size."""
+    """A candidate set of files for the bundle. The `placeholders` among them have only a name or a size."""
 
     tree: JobTree
     placeholders: frozenset[str] = frozenset()
 
 
 class _Attempt(NamedTuple):
-    """The checks of a run on the files of a candidate."""
+    """The result of checking a run on the files of a candidate."""
 
     run: ProjectRun
     candidate: _Candidate
@@ -109,7 +109,7 @@ class ProjectBundleMaker(BundleMaker):
         self._checker = StepChecker(path.parent, progress)
 
     def extend(self, choices: ProjectChoices) -> ProjectChoices:
-        """Return the choices for a run that is to be published."""
+        """Return the choices, extended with the checks and the excluded files that publishing needs."""
 
         def on_drafted(draft: Draft) -> None:
             refuse_in_bundle(draft.lanes.packing.private if draft.lanes else ())
@@ -133,7 +133,8 @@ class ProjectBundleMaker(BundleMaker):
         require_acceptable_recipe(run)
 
     async def _confirm_early(self, run: ProjectRun, record: ProjectRecord, engine: NativeScripts, folder: str) -> None:
-        """Confirm a step beside its first run, on the last bundle's list of files, which an edit rarely changes."""
+        """Confirm a step in parallel with its first run, guessing that it needs the same files as in the last
+        bundle."""
         view = run.view.tree
         last = record.state.last_bundle
         if last is None or count_slots(run.task.limits.cpu_cores, last.memory_bytes) < 2:
@@ -141,9 +142,9 @@ class ProjectBundleMaker(BundleMaker):
         paths = [*filter(is_users_file, last.inputs), *(path for path in view.files if not is_users_file(path))]
         mounted = view.files.keys() - run.view.drafted
         is_small = all(isinstance(view.files.get(path), bytes) or path in mounted for path in paths)
-        if is_small:  # large files would have to be hashed first
+        if is_small:  # Large files would have to be hashed first.
             files = {path: _strip(path, view.files[path]) for path in paths}
-            with contextlib.suppress(errors.UserError):  # the real confirmation reports it
+            with contextlib.suppress(errors.UserError):  # The regular confirmation reports the error.
                 recipe = self._build_recipe(run, JobTree(files, view.times_ns, frozenset(last.folders)))
                 limits = replace(
                     recipe.recipe.limits,
@@ -164,12 +165,13 @@ class ProjectBundleMaker(BundleMaker):
             for line in checked.notes():
                 self._progress("note", line)
             made, run = self.publish_run(project, first)
-            if out:  # only now, because a result may replace an input
+            if out:  # Save last, because a result may overwrite an input.
                 save_results(project.record, run, project.runner, checked)
         return made
 
     def publish_run(self, project: Project, first: ProjectRun) -> tuple[MadeBundle, ProjectRun]:
-        """Confirm a successful run and write its bundle. Also return the run that it holds, which may be a repetition.
+        """Confirm a successful run and write its bundle. Return the bundle and its run, which may be a repeat of
+        `first`.
 
         Raises a UserError, a JobError or a WorldError.
         """
@@ -226,7 +228,7 @@ class ProjectBundleMaker(BundleMaker):
         ), run
 
     def _confirm_run(self, project: Project, first: ProjectRun) -> _Attempt:
-        """Return the run with the fewest files on which all of its steps give their bytes again."""
+        """Find the fewest files with which all steps reproduce their outputs, and return that confirmed attempt."""
         run = first
         restricted: list[_Candidate] = []
         earlier: Mismatch | None = None
@@ -257,14 +259,14 @@ class ProjectBundleMaker(BundleMaker):
             earlier = mismatch
             restricted = [candidate]
         if earlier and not earlier.has_bytes_of(run.steps[earlier.step_index].result.done):
-            raise describe_difference(earlier.difference)  # equal runs have differed, so the last ones agree by chance
+            raise describe_difference(earlier.difference)  # Identical runs differed, so this match is chance.
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
             said = "the bundle holds a later run, which saw only the published files"
             self._progress("note", ImportantNote(f"{said}; there, {some([*map(quote_difference, differences)], 3)}"))
         return attempt
 
     def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:
-        """Check a run without all the old results that it has written anew. Usually they make no difference."""
+        """Check a run, first without the old results that it has overwritten, as those usually make no difference."""
         old = list_old_results(run)
         results = [step.result for step in run.steps]
         noticed = {path for one in results for path in (*one.read, *one.tested, *one.list_matches(old))}
@@ -273,23 +275,22 @@ class ProjectBundleMaker(BundleMaker):
             attempt = self._try_candidate(project, assumed, next(self._list_candidates(assumed)), is_last=False)
             if attempt.verdict.is_confirmed:
                 return attempt
-        # A file that was read may be data that the step updates, so its probe decides. No other one has given content.
+        # Retry without the old results that were only tested or listed. One that was read may be data: probe it later.
         if unread := (old & noticed) - run.inputs:
             names = some([*map(name_of, sorted(unread))], 3)
             self._progress("again", f"that run differed, so the steps start over without the old results {names}")
-            with contextlib.suppress(errors.RerunDiffers):  # a step that needs them to exist gets placeholders
+            with contextlib.suppress(errors.RerunDiffers):  # A step that needs them to exist gets placeholders.
                 run = self._repeat(project, run, assume_absent(run, old - run.inputs).view.tree)
         return self._try_candidates(project, run, list(self._list_candidates(run)))
 
     def _repeat_as_reader(self, project: Project, run: ProjectRun, candidate: _Candidate) -> ProjectRun:
-        """Run all steps on only the files of the candidate.
+        """Run all steps again on only the files of the candidate, ignoring stored results.
 
-        Addresses and inode numbers move with files that no step reads. A stored result passes for unchanged in spite of
-        that, so none may be used.
+        Even unread files change memory addresses and inode numbers, which the check for unchanged steps cannot detect.
         """
         self._progress("again", "that run differed, so the steps start over with only the files of a reader")
         project.forget_results()
-        self._checker.spare_runs.clear()  # the cause may be a race, which only a further run can show
+        self._checker.spare_runs.clear()  # The cause may be a race, which only a new run can show.
         return self._repeat(project, run, candidate.tree)
 
     def _repeat(self, project: Project, run: ProjectRun, tree: JobTree) -> ProjectRun:
@@ -314,26 +315,26 @@ class ProjectBundleMaker(BundleMaker):
         return next((one for one in reversed(attempts) if not _list_old_outputs(one.candidate.tree)), attempts[-1])
 
     def _try_candidate(self, project: Project, run: ProjectRun, candidate: _Candidate, *, is_last: bool) -> _Attempt:
-        """Check the run on these files, with more memory for as long as that may help."""
+        """Check the run on the candidate's files, and retry with more memory for as long as that may help."""
         recipe = self._build_recipe(run, candidate.tree)
         recipe = recipe.with_limits(choose_limits(recipe.recipe.limits, run.draft.limits, run.ran, run.wall_ms))
         while True:
             verdict = run_blocking(self._checker.check(run, recipe, project.record))
             recipe.require_unchanged_inputs()
             status = verdict.mismatch.done.status if verdict.mismatch and not verdict.reproduced else RunStatus.SUCCESS
-            # A step that fails by itself may lack a placeholder rather than memory, and that is quicker to find out.
+            # Another failure may be due to a missing placeholder, so try the other candidates before adding memory.
             may_lack_memory = status is RunStatus.MEMORY_LIMIT or (is_last and status is not RunStatus.SUCCESS)
             if not (may_lack_memory and (more := self._add_memory(recipe, run.draft.limits.memory_bytes))):
                 return _Attempt(run, candidate, recipe, verdict)
             recipe = more
 
     def _list_candidates(self, run: ProjectRun) -> Iterator[_Candidate]:
-        """Yield the files that were read, and then more: placeholders for tested files, for listed ones, and the
-        stored outputs of notebooks that are no steps."""
+        """Yield ever larger candidates. Start with the files that were read, then add placeholders for tested files,
+        then for listed files, and finally keep the stored outputs of notebooks that are not steps."""
         view = run.view.tree
         results = [step.result for step in run.steps]
         kept = {path for path in view.files if path in run.inputs or not is_users_file(path)}
-        # Without this, a step that only tests for a file which the user has named as an input would lose it.
+        # Keep a file that the user named as an input, even if a step only tests whether it exists.
         kept |= {path for result in results for path in result.tested if path in run.view.named and path in view.files}
         folders = {folder for result in results for folder in result.used}
         tested = {path for result in results for path in result.tested} & view.files.keys()
@@ -353,13 +354,14 @@ class ProjectBundleMaker(BundleMaker):
             earlier = candidate
 
     def _build_recipe(self, run: ProjectRun, tree: JobTree) -> RecipeRun:
-        """Return the recipe of the run on these files. Those that were mounted only to save time go into the zip."""
+        """Return the recipe of the run on these files. Files that were mounted only for speed go into the zip if they
+        fit."""
         mounted = [
             one for path, one in tree.files.items() if isinstance(one, LocalFile) and path not in run.view.drafted
         ]
         inline_bytes = sum(len(content) for content in tree.files.values() if isinstance(content, bytes))
         if inline_bytes + sum(file.size_bytes for file in mounted) <= INLINE_ROOM_BYTES:
-            with contextlib.suppress(OSError):  # the next line names the file
+            with contextlib.suppress(OSError):  # `require_unchanged` below reports the file.
                 tree = tree._replace(
                     files={**tree.files, **{one.path: Path(one.source).read_bytes() for one in mounted}}
                 )

@@ -83,20 +83,20 @@ from quorate.scripts.settings.host_settings import name_own_zone
 from quorate.scripts.steps.named_files import is_code
 
 ALWAYS_MAKE = "QUORATE_ALWAYS_MAKE=1"
-"""With this variable, make inside a script computes also the targets that are merely newer than their sources."""
+"""Makes a `make` that a script starts rebuild all targets, even those that are newer than their sources."""
 _MAKEFILE = re.compile(r"(?i)(.*/)?((gnu)?makefile[^/]*|[^/]*\.mk)")
 PROGRESS_S = 30
 _Outcome = TypeVar("_Outcome")
 _StepEnd = tuple[StepResult, Callable[[LargeFile], Path]]
-"""A result, and the function that returns the place of one of its large files."""
+"""A step's result, and a function that returns the local path of each of its large files."""
 
 
 class ProjectChoices(NamedTuple):
-    """How a project runs.
+    """The options of a project run.
 
     Without `clock_ms`, the clock is that of the project's first run, unless `has_new_clock` is set. `is_forced` runs
-    unchanged steps too. The steps do not see the `excluded` files. The first one runs for each element of `array`.
-    `on_drafted` is called once the request has proved valid.
+    unchanged steps too. The steps do not see the `excluded` files. The first step runs once for each element of
+    `array`. `on_drafted` is called once the request has been validated.
     """
 
     clock_ms: int | None = None
@@ -104,23 +104,24 @@ class ProjectChoices(NamedTuple):
     is_forced: bool = False
     array: StepArray | None = None
     unsent: Sequence[str] = ()
-    """On the host of --on: what its copy of the project lacks. A directory ends with a slash."""
+    """On a remote host (`--on`), the project's files that were not sent to it. A directory ends with a slash."""
     excluded: Sequence[Path] = ()
     on_drafted: Callable[[Draft], None] = lambda draft: None
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
-    """Work that goes on while a step runs. It gets the run so far, the engine, and an empty folder for results."""
+    """A task to run in parallel with each step. It gets the run so far, the record, the engine and a result
+    directory."""
     place: Place = HERE
 
 
 class Project:
-    """The runs of one command. Their large results exist until `close`."""
+    """Runs the steps of one command, possibly several times. The large results exist until `close`."""
 
     def __init__(
         self, request: RunRequest, choices: ProjectChoices, runner: LocalRunner, record: ProjectRecord
     ) -> None:
         self.record = record
         self.runner = runner
-        if choices.array:  # the results of an earlier, larger array must not reach the step that combines them
+        if choices.array:  # The step that combines the results must not see those of an earlier, larger array.
             choices = choices._replace(excluded=(*choices.excluded, Path(ELEMENTS_FOLDER)), beside_step=None)
         self._request = request
         self._used = request
@@ -128,7 +129,7 @@ class Project:
         self._packages = ProjectPackages(record, request, runner.progress)
         self._folders = contextlib.ExitStack()
         self._has_run: set[str] = set()
-        self._shares_sandbox = any(request.inputs)  # the steps read the standard input in turn
+        self._shares_sandbox = any(request.inputs)  # The steps share one standard input.
         self._remakes_all = True
         self._accepts_lack = False
 
@@ -136,14 +137,13 @@ class Project:
         self._folders.close()
 
     def run(self) -> ProjectRun:
-        """Run the steps, and again for as long as they find further files that they need.
-
-        Raises a UserError, a JobError or a WorldError.
-        """
+        """Run the steps, and repeat while they turn out to need more files. Raises a UserError, JobError or
+        WorldError."""
         return self._run_until_complete(self._attempt, is_observed=True)
 
     def send(self, submit: Callable[[ProjectRun], _Outcome], allowance: RunAllowance) -> _Outcome:
-        """Have `submit` run the steps elsewhere, again if it raises RunAgain. It gets a run that has no steps yet."""
+        """Have `submit` run the steps elsewhere, and repeat if it raises RunAgain. It gets a run without step
+        results."""
         outcome = self._run_until_complete(lambda draft: submit(self._prepare(draft)), allowance, is_observed=False)
         self._packages.keep()
         return outcome
@@ -161,7 +161,7 @@ class Project:
             recorded = find_recorded_inputs(self._request)
             old = set(filter(self.record.is_own_file, self.record.state.files)).difference(recorded)
             request = dataclasses.replace(request, recorded=recorded, old_results=old)
-        if array := self._choices.array:  # they are not `named`, because a pattern gives no consent to publish them
+        if array := self._choices.array:  # They are not `view.named`: a pattern gives no consent to publish them.
             request = dataclasses.replace(request, files=(*request.files, *array.inputs))
         draft = self._redraft(request, allowance.budget_micro if allowance else None)
         self._choices.on_drafted(draft)
@@ -178,7 +178,7 @@ class Project:
         return self._draft(self._used, budget_micro)
 
     def _attempt(self, draft: Draft) -> ProjectRun:
-        """Run or skip the steps once. Raises RunAgain if that run does not count."""
+        """Run or skip each step once. Raises RunAgain if the run must be discarded and repeated."""
         self.runner.announce(draft)
         run = self.runner.follow(partial(self._run_steps, self._prepare(draft)))
         if self._choices.unsent and self._request.needed != "skip":
@@ -207,7 +207,8 @@ class Project:
         return run
 
     def offer_outside_files(self, run: ProjectRun, ask: Callable[[str], bool] | None) -> str:
-        """Tell the author of their own files that the run has lacked. Return the directory that has received copies."""
+        """Offer to copy outside files that the run lacked into the project. Return the directory of the copies, or
+        ""."""
         for find_files in (find_figure_files, find_tex_files):
             files = find_files(run, self.runner.progress)
             if offer_copies(files, self.record, self.runner.progress, ask):
@@ -240,7 +241,8 @@ class Project:
             self.runner.progress("clock", f"the steps' clock starts at {moment}; --new-clock sets it to now")
 
     def _prepare(self, usual: Draft) -> ProjectRun:
-        """Return the run before its first step. All that decides its results is fixed here, for every place."""
+        """Return the run before its first step. Everything that determines its results is set here, wherever it
+        runs."""
         assert usual.origin is not None
         draft = with_machine_limits(
             dataclasses.replace(usual, started_ms=Millis(self.record.state.clock_ms)), self.runner.out
@@ -257,7 +259,7 @@ class Project:
             raise ContradictoryOptions(said, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
-        if self._remakes_all:  # the seed of a later step follows from this argument, so the variable cannot replace it
+        if self._remakes_all:  # A later step's seed depends on this argument, so ALWAYS_MAKE cannot replace it.
             steps = (
                 replace(one, arguments=("--always-make", *one.arguments)) if one.kind == "make" else one
                 for one in settings.steps
@@ -268,7 +270,8 @@ class Project:
         return ProjectRun(usual, draft, task, view, (), RanHere((), (), 0), self._choices.place)
 
     def _share_memory(self, usual: Draft, draft: Draft) -> Draft:
-        """Elements divide this machine's memory. Under Slurm, neither this machine nor the allocation may count."""
+        """Divide this machine's memory among an array's parallel elements. Under Slurm, use the default memory
+        limit."""
         memory_bytes = usual.limits.memory_bytes
         if not self._choices.place.cluster:
             if not self._choices.array:
@@ -278,7 +281,7 @@ class Project:
         return dataclasses.replace(draft, limits=replace(draft.limits, memory_bytes=memory_bytes))
 
     async def _run_steps(self, run: ProjectRun, watch: Watch | None) -> ProjectRun:
-        """Run or skip each step in turn, until one fails or has lacked something."""
+        """Run or skip each step in turn, until one fails or turns out to lack a file or a program."""
         draft = run.draft
         view = run.view
         assert draft.origin is not None
@@ -312,7 +315,8 @@ class Project:
     async def _run_together(
         self, engine: NativeScripts, run: ProjectRun, chain: StepChain, due: Sequence[StepInputs], watch: Watch | None
     ) -> dict[StepInputs, _StepEnd]:
-        """Run one step, or elements of an array. An element that fails does not stop the others, whose work is kept."""
+        """Run one step, or an array's elements. If one element fails, the others continue and their results are
+        kept."""
         names = some([*map(name_step, chain.groups[len(run.steps)])])
         if not chain.next_folder:
             if watch and chain.groups[1:]:
@@ -325,7 +329,7 @@ class Project:
         async def run_element(inputs: StepInputs) -> None:
             nonlocal noted_at
             ends[inputs] = await self._run_step(engine, run, chain, inputs, None)
-            if time.monotonic() > noted_at + PROGRESS_S and not self._choices.place.cluster:  # Slurm's queue says more
+            if time.monotonic() > noted_at + PROGRESS_S and not self._choices.place.cluster:  # Slurm reports its own.
                 noted_at = time.monotonic()
                 self.runner.progress("running", f"{len(ends):,} of {len(due):,} elements have ended")
 
@@ -334,7 +338,7 @@ class Project:
 
     @contextlib.asynccontextmanager
     async def _open_engine(self, draft: Draft) -> AsyncIterator[Callable[[], Awaitable[NativeScripts]]]:
-        """Yield a function that returns the engine. It starts at the first call, which a skipped step never makes."""
+        """Yield a function that returns the engine, starting it lazily so that a run of skipped steps needs none."""
         async with contextlib.AsyncExitStack() as stack:
             engines: list[NativeScripts] = []
 
@@ -351,7 +355,7 @@ class Project:
             yield get_engine
 
     def _find_unchanged(self, inputs: StepInputs) -> _StepEnd | None:
-        """Return the step's stored result if it is still right, and its large files are where they were saved."""
+        """Return the step's stored result if it is still valid, and its large files are where they were saved."""
         if self._choices.is_forced and inputs.entry_name not in self._has_run:
             return None
         result = self.record.load(inputs.entry_name, StepResult)
@@ -385,7 +389,7 @@ class Project:
         return result, lambda file: Path(task.result_folder, file.path)
 
     def _must_stop(self, origin: Origin, steps: Sequence[StepRun]) -> bool:
-        """Return whether the later steps would run in vain, because these must run again."""
+        """Return whether to stop before the later steps, because `steps` will have to run again anyway."""
         ends = [step.result.done for step in steps]
         if list_recorded(ends[0], "shared") and not steps[0].folder:
             return True
@@ -400,7 +404,7 @@ class Project:
         for content in list_contents(ran.elements[0].files).values():
             if isinstance(content, LargeContent) and isinstance(content.source, RunFolderSource):
                 final[content.file] = content.source
-                if not places[content.file.path].is_relative_to(folder.path):  # a skipped step has saved it earlier
+                if not places[content.file.path].is_relative_to(folder.path):  # Saved by an earlier run.
                     content.source.note_renamed(content.file, places[content.file.path])
         steps = tuple(step._replace(locate=partial(_locate, final, step)) for step in run.steps)
         for name in {step.name for step in steps}:
@@ -418,7 +422,8 @@ class Project:
             names.clear()
 
     def _change_sandboxes(self, run: ProjectRun) -> str:
-        """Choose another way to run the steps if they need that, and return the reason."""
+        """Switch to a shared sandbox, or stop forcing make, if the run needs that. Return the reason to run again, or
+        ""."""
         step = run.steps[-1]
         done = step.result.done
         if (
@@ -466,7 +471,8 @@ class Project:
         """Tell the user if a failed step has looked for a hidden file, or any step for git's history."""
         done = run.steps[-1].result.done
         sought = {place.lstrip("/") for kind in ("missing", "folders") for place in list_recorded(done, kind)}
-        names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())  # no results
+        # Profiles are not results.
+        names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             said = f"the step did not see the history in {folders[0]}, because that would become public"
             options = Options(dirs=folders[0], disclose=folders[0]).for_command_line()
@@ -487,18 +493,18 @@ def open_project(request: RunRequest, choices: ProjectChoices, runner: LocalRunn
         contextlib.closing(Project(request, choices, runner, record)) as project,
     ):
         yield project
-        tell_differences(record, runner.progress)  # last, so that the steps' output does not bury them
+        tell_differences(record, runner.progress)  # Last, so that the steps' output does not bury them.
 
 
 async def cancel_all(running: Collection[asyncio.Future[Any]]) -> None:
-    """Cancel what has not ended, and wait until it has."""
+    """Cancel the futures, and wait until they have ended."""
     for one in running:
         one.cancel()
     await asyncio.gather(*running, return_exceptions=True)
 
 
 def _may_run_make(draft: Draft, scripts: Collection[str], view: ProjectView) -> bool:
-    """Return whether a script may start make. Other projects should not show their readers its variable."""
+    """Return whether a script may start make. Only then is ALWAYS_MAKE set, because a bundle shows it to readers."""
     has_make = any(one.package == "make" for one in lock_of(draft.module).conda)
     return has_make and {*scripts} != {"make"} and any(map(_MAKEFILE.fullmatch, view.tree.files))
 
@@ -512,7 +518,7 @@ def _has_make_lacked(step: StepRun) -> bool:
 
 
 def _add_variables(task: Task, view: ProjectView, variables: Collection[str]) -> Task:
-    """Return the task with these variables, and those that tell a bundle's readers of files such as `.Rprofile`."""
+    """Return the task with these variables, and those that declare startup files such as `.Rprofile` to readers."""
     drafted = {path: one for path in view.drafted if isinstance(one := view.tree.files.get(path), bytes)}
     given = (*variables, *task.workspace.environment, *list_announcements(drafted))
     entries = {entry.partition("=")[0]: entry for entry in given}
@@ -534,24 +540,24 @@ async def _add_to_chain(chain: StepChain, name: str, inputs: StepInputs, end: _S
 
 
 def _builds_extensions(task: Task, first: Step) -> bool:
-    """The binaries of such a step are no results, so only steps in the same sandbox get them."""
+    """Return whether the first step compiles extensions. They are not results, so later steps need the same sandbox."""
     return first.path == "setup.py" and "build_ext" in task.args
 
 
 def name_step(step: Step) -> str:
-    """Return the script of a step. It is the owner of what the step writes, whatever its arguments are."""
+    """Return the name of a step: its script, or else its kind. Results belong to this name, whatever the arguments."""
     return step.path.removesuffix(LAUNCHER_SUFFIX) or step.kind
 
 
 def _is_within(done: Execution, task: Task) -> bool:
-    """Return whether a stored run would have kept the limits of the task."""
+    """Return whether a stored run stayed within the limits of the task."""
     limits = task.limits
     has_disk = not limits.disk_bytes or done.disk_peak_bytes <= limits.disk_bytes
     return has_disk and done.memory_peak_bytes <= limits.memory_bytes and done.wall_ms <= limits.run_ms
 
 
 def _locate(final: dict[LargeFile, FolderSource], step: StepRun, file: LargeFile) -> Path:
-    """A large file moves when it is saved, unless a later step has replaced it."""
+    """Return the local path of a step's large file. Saving moves the file, unless a later step has replaced it."""
     moved = replace(file, path=move_path(file.path, step.folder))
     return final[moved].locate(moved) if moved in final else step.locate(file)
 

@@ -1,4 +1,4 @@
-"""Says what the result of a step depends on, and whether a stored result is what the step would give now."""
+"""Records what the result of a step depends on, and checks whether a stored result is still valid."""
 
 from __future__ import annotations
 
@@ -24,18 +24,19 @@ from quorate.model.runs.large_files import LargeFile, LocalFile
 from quorate.publishing.project_view import is_users_file, list_parents
 
 RECORDED_PATHS_MAX = 5000
-"""The starter records no more paths of one kind."""
+"""Quorate's launcher in the sandbox records at most this many paths of each kind."""
 _LISTINGS = ("listed", "globbed", "scanned", "files")
 _MODULE = re.compile(r"(.*/)?[A-Za-z_]\w*(\.py|\.[\w.-]*so)")
-"""A new module may hide one that the step has imported from a package, which leaves no trace in the record."""
+"""Matches Python modules. A new one may shadow a module imported from a package, and such imports are not recorded."""
 
 
 class StepResult(msgspec.Struct, frozen=True):
-    """A run of a step, and what it depended on. Files and folders have their paths in the job.
+    """A run of a step, and what it depended on. Files and directories are named by their paths in the job.
 
-    `key` covers all but the user's files. Of those, `read` has a digest of content and time, and `tested` the size and
-    the time. `visible` has all that the step could see, and `used` those of them that it needed to exist. The step
-    could notice that a name appears or disappears if it is in `created`, or matches `listings` or `sought`.
+    `key` is a digest of everything except the user's files. For those, `read` has a digest of content and time, and
+    `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories that it
+    needed. A path that appears or disappears matters if it is in `created`, or matches a pattern in `listings` or
+    `sought`.
     """
 
     key: bytes
@@ -50,7 +51,7 @@ class StepResult(msgspec.Struct, frozen=True):
     failed: tuple[FailedCommand, ...]
 
     def list_matches(self, paths: Collection[str]) -> list[str]:
-        """Return those of the paths that appeared in a listing of the step."""
+        """Return the paths that match a directory listing or glob of the step."""
         return match_patterns(self.listings, paths)
 
 
@@ -58,7 +59,7 @@ class StepRun(NamedTuple):
     """A step of a run: its `task`, the files that it was given, and its result.
 
     `name` is its script. `inputs` has the files that it read and that no earlier step had written. `locate` returns the
-    place of a large output. The results of an element of an array go into its `folder`.
+    local path of a large output. The results of an array's element go into its directory `folder`.
     """
 
     name: str
@@ -71,12 +72,12 @@ class StepRun(NamedTuple):
 
     @property
     def outputs(self) -> dict[str, bytes | LargeFile]:
-        """The files that it adds to the job's result."""
+        """The files that the step adds to the job's result."""
         return move_outputs(list_outputs(self.result.done), self.result.done.output, self.folder)
 
 
 class StepInputs:
-    """What a step is about to be given. `outputs` are the files of the earlier steps."""
+    """The inputs of a step that is about to run. `outputs` are the files that the earlier steps wrote."""
 
     def __init__(self, task: Task, outputs: Mapping[str, bytes | LargeFile]) -> None:
         self.task = task
@@ -92,9 +93,9 @@ class StepInputs:
         return digest("step", msgspec.msgpack.encode((self._settings.steps, self.task.args, self._settings.seed))).hex()
 
     def compute_key(self) -> bytes:
-        """Return the digest of all that the step depends on besides the user's files.
+        """Return the digest of everything that the step depends on except the user's files.
 
-        Patterns and findings only shape the record. The memory is left out, because it varies with the machine's load.
+        Patterns and findings are omitted, as they only affect what is recorded. So is memory, which varies with load.
         """
         settings = replace(self._settings, file_times=(), empty_folders=(), patterns=(), findings=())
         packages = [(path, self._hash(path)) for path in self.tree.files if not is_users_file(path)]
@@ -158,7 +159,8 @@ class StepInputs:
         return digest(purpose, msgspec.msgpack.encode((given, parts)))
 
     def _hash(self, path: str) -> object:
-        """A large file of the user is not read. Any write changes its status."""
+        """Return a value that changes with the file's content. For a user's large file, use size and times, not a
+        hash."""
         content = self.tree.files[path]
         if isinstance(output := self._outputs.get(path), LargeFile):
             return output.sha256
@@ -178,7 +180,7 @@ class StepInputs:
 
 
 def match_patterns(patterns: Collection[str], paths: Collection[str]) -> list[str]:
-    """Return the paths in the job that a recorded pattern matches. It may return more than the step has seen."""
+    """Return the job paths that a recorded pattern matches. This may include more than the step really saw."""
     names = {path: name_of(path) for path in paths}
     found: set[str] = set()
     for pattern in {pattern.lstrip("/") for pattern in patterns} if names else ():
