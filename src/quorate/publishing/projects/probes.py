@@ -179,7 +179,7 @@ def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | lis
         is_clear = done.status is RunStatus.NONZERO_EXIT and kind != "mixed group"
         # Code needs no further check: readers can inspect it, and a tool that lacks some searches many other paths.
         return (
-            "data" if is_clear and (kind == "code" or not _has_gone_another_way(run, probe.step, done)) else "unknown"
+            "data" if is_clear and (kind == "code" or not _has_sought_other_files(run, probe.step, done)) else "unknown"
         )
     if not written:
         return "data" if kind == "code" else _judge_unwritten(probe.step, hidden, done)
@@ -218,29 +218,29 @@ def _judge_idle_folder(run: ProjectRun, step: StepRun, folder: str, done: Execut
     if all(path in step.tree.files and path in run.inputs for path in new):
         return [*require_reproduced(step, new, done), folder]
     name = name_of(folder)
-    said = (
+    message = (
         f"no bundle was written, because {printable(step.name)} writes {some([*map(name_of, new)])} only if the "
         f"directory {printable(name)} is missing"
     )
     fix = errors.Fix("if it is an old result, move it away; if it is an input, add ", errors.Options(dirs=[name]))
-    raise errors.PolicyRefused(said, field="bundle", fix=fix)
+    raise errors.PolicyRefused(message, field="bundle", fix=fix)
 
 
 def require_reproduced(step: StepRun, paths: list[str], done: Execution) -> list[str]:
     """Return `paths`, which the step wrote when they were hidden. Raises PolicyRefused if the user's copies differ."""
     outputs = list_outputs(done)
     if stale := [name_of(path) for path in paths if _hash(outputs[path]) != _hash(step.tree.files[path])]:
-        said = (
+        message = (
             f"no bundle was written, because {printable(step.name)} uses {some(stale)} if it exists, and otherwise "
             "writes it with other bytes"
         )
         options = errors.Options(files=stale[:5])
         fix = errors.Fix("if it is an old result, move it away with all others; if it is an input, add ", options)
-        raise errors.PolicyRefused(said, field="bundle", fix=fix)
+        raise errors.PolicyRefused(message, field="bundle", fix=fix)
     return paths
 
 
-def _has_gone_another_way(run: ProjectRun, step: StepRun, done: Execution) -> bool:
+def _has_sought_other_files(run: ProjectRun, step: StepRun, done: Execution) -> bool:
     """Return whether a failed probe used or looked for files that the first run did not, such as a cache's raw data.
 
     The step may then have tried to compute the hidden file, and failed for another reason.

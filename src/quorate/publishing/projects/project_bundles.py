@@ -143,7 +143,7 @@ class ProjectBundleMaker(BundleMaker):
         mounted = view.files.keys() - run.view.drafted
         is_small = all(isinstance(view.files.get(path), bytes) or path in mounted for path in paths)
         if is_small:  # Large files would have to be hashed first.
-            files = {path: _strip(path, view.files[path]) for path in paths}
+            files = {path: _strip_notebook(path, view.files[path]) for path in paths}
             with contextlib.suppress(errors.UserError):  # The regular confirmation reports the error.
                 recipe = self._build_recipe(run, JobTree(files, view.times_ns, frozenset(last.folders)))
                 limits = replace(
@@ -207,8 +207,8 @@ class ProjectBundleMaker(BundleMaker):
         )
         contents.announce(report, changed, self._progress)
         if name_used_sandbox(run.place) == TRACER:
-            said = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
-            self._progress("note", f"{said}; if you can, rerun it once on a machine with user namespaces")
+            message = "the tracer made this bundle, and it answers a few rare system calls unlike most readers' sandbox"
+            self._progress("note", f"{message}; if you can, rerun it once on a machine with user namespaces")
         replaced_id, signature_count = _read_replaced(self._path)
         additions = FormatAdditions(report, contents.log, contents.output_salts)
         made = self._write(recipe, contents.result, run.draft, additions, run.place)
@@ -261,8 +261,8 @@ class ProjectBundleMaker(BundleMaker):
         if earlier and not earlier.has_bytes_of(run.steps[earlier.step_index].result.done):
             raise describe_difference(earlier.difference)  # Identical runs differed, so this match is chance.
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
-            said = "the bundle holds a later run, which saw only the published files"
-            self._progress("note", ImportantNote(f"{said}; there, {some([*map(quote_difference, differences)], 3)}"))
+            message = "the bundle holds a later run, which saw only the published files"
+            self._progress("note", ImportantNote(f"{message}; there, {some([*map(quote_difference, differences)], 3)}"))
         return attempt
 
     def _try_run(self, project: Project, run: ProjectRun) -> _Attempt:
@@ -296,8 +296,8 @@ class ProjectBundleMaker(BundleMaker):
     def _repeat(self, project: Project, run: ProjectRun, tree: JobTree) -> ProjectRun:
         again = project.repeat(run, tree)
         if not again.ran.elements[0].ok or len(again.steps) < len(run.steps):
-            said = f"no bundle was written, because {some([again.steps[-1].name])} failed in a second run"
-            raise errors.RerunDiffers(said, field="bundle", fix="move the old results away, and run it again")
+            message = f"no bundle was written, because {some([again.steps[-1].name])} failed in a second run"
+            raise errors.RerunDiffers(message, field="bundle", fix="move the old results away, and run it again")
         return again
 
     def _try_candidates(self, project: Project, run: ProjectRun, candidates: Sequence[_Candidate]) -> _Attempt:
@@ -344,7 +344,7 @@ class ProjectBundleMaker(BundleMaker):
         earlier = None
         for further, strips in ((set[str](), True), (tested, True), (tested | listed, True), (tested | listed, False)):
             placeholders = frozenset((further & view.files.keys()) - kept)
-            files = {path: _strip(path, view.files[path]) if strips else view.files[path] for path in kept}
+            files = {path: _strip_notebook(path, view.files[path]) if strips else view.files[path] for path in kept}
             files |= _make_placeholders(view, placeholders, sized=tested)
             empty = ((folders | further) & originals) - list_parents(files)
             times_ns = {path: time_ns for path, time_ns in view.times_ns.items() if path in kept or path in tested}
@@ -382,7 +382,7 @@ def _read_replaced(path: Path) -> tuple[str, int]:
     return "", 0
 
 
-def _strip(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
+def _strip_notebook(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
     if not path.lower().endswith(".ipynb"):
         return content
     return strip_outputs(content if isinstance(content, bytes) else Path(content.source).read_bytes())
@@ -390,7 +390,11 @@ def _strip(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
 
 def _list_old_outputs(tree: JobTree) -> list[str]:
     """Return the notebooks that still have their stored outputs."""
-    return [path for path, content in tree.files.items() if is_users_file(path) and _strip(path, content) != content]
+    return [
+        path
+        for path, content in tree.files.items()
+        if is_users_file(path) and _strip_notebook(path, content) != content
+    ]
 
 
 def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[str]) -> Mapping[str, bytes]:

@@ -255,8 +255,8 @@ class Project:
         is_shared = self._shares_sandbox or _builds_extensions(task, settings.steps[0])
         marks = {ARRAY_FILE: msgspec.json.encode(self._choices.array)} if self._choices.array else {}
         if marks and is_shared:
-            said = "the steps of an array cannot share standard input, links, files in /tmp or a compiled extension"
-            raise ContradictoryOptions(said, field="seeds", fix="let them pass on plain files in the project")
+            message = "the steps of an array cannot share standard input, links, files in /tmp or a compiled extension"
+            raise ContradictoryOptions(message, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
         if self._remakes_all:  # A later step's seed depends on this argument, so ALWAYS_MAKE cannot replace it.
@@ -295,25 +295,30 @@ class Project:
         async with self._open_engine(draft) as get_engine:
             must_stop = False
             while not (chain.is_finished or must_stop):
-                due = [StepInputs(one, chain.outputs) for one in chain.prepare_together()]
+                pending = [StepInputs(one, chain.outputs) for one in chain.prepare_together()]
                 names = [*map(name_step, chain.groups[len(run.steps)])]
-                ends = {inputs: stored for inputs in due if (stored := self._find_unchanged(inputs))}
+                ends = {inputs: stored for inputs in pending if (stored := self._find_unchanged(inputs))}
                 if watch and (count := sum(inputs.entry_name not in self._has_run for inputs in ends)):
                     skipped += [f"{plural(count, 'element')} of {names[0]}"] if chain.next_folder else names
-                if missing := [inputs for inputs in due if inputs not in ends]:
+                if missing := [inputs for inputs in pending if inputs not in ends]:
                     self._report_skipped(skipped)
                     ends |= await self._run_together(await get_engine(), run, chain, missing, watch)
-                for inputs in takewhile(lambda _: not chain.is_finished, due):
+                for inputs in takewhile(lambda _: not chain.is_finished, pending):
                     step = await _add_to_chain(chain, names[0], inputs, ends[inputs], watch)
                     run = run._replace(steps=(*run.steps, step))
                     origin = replace(origin, sent=(*origin.sent, *step.outputs))
-                last = run.steps[-len(due) :]
+                last = run.steps[-len(pending) :]
                 must_stop = not chain.is_finished and self._must_stop(origin, last)
         self._report_skipped(skipped)
         return self._finish(run, chain, folder)
 
     async def _run_together(
-        self, engine: NativeScripts, run: ProjectRun, chain: StepChain, due: Sequence[StepInputs], watch: Watch | None
+        self,
+        engine: NativeScripts,
+        run: ProjectRun,
+        chain: StepChain,
+        pending: Sequence[StepInputs],
+        watch: Watch | None,
     ) -> dict[StepInputs, _StepEnd]:
         """Run one step, or an array's elements. If one element fails, the others continue and their results are
         kept."""
@@ -321,8 +326,8 @@ class Project:
         if not chain.next_folder:
             if watch and chain.groups[1:]:
                 self.runner.progress("running", WaitingNote(names))
-            return {due[0]: await self._run_step(engine, run, chain, due[0], watch)}
-        self.runner.progress("running", f"{plural(len(due), 'element')} of {names}")
+            return {pending[0]: await self._run_step(engine, run, chain, pending[0], watch)}
+        self.runner.progress("running", f"{plural(len(pending), 'element')} of {names}")
         ends: dict[StepInputs, _StepEnd] = {}
         noted_at = time.monotonic()
 
@@ -331,9 +336,9 @@ class Project:
             ends[inputs] = await self._run_step(engine, run, chain, inputs, None)
             if time.monotonic() > noted_at + PROGRESS_S and not self._choices.place.cluster:  # Slurm reports its own.
                 noted_at = time.monotonic()
-                self.runner.progress("running", f"{len(ends):,} of {len(due):,} elements have ended")
+                self.runner.progress("running", f"{len(ends):,} of {len(pending):,} elements have ended")
 
-        await for_each(due, run_element, min(len(due), engine.slots))
+        await for_each(pending, run_element, min(len(pending), engine.slots))
         return ends
 
     @contextlib.asynccontextmanager
@@ -434,7 +439,7 @@ class Project:
         ):
             self._shares_sandbox = True
             return f"{printable(step.name)} leaves links or files in /tmp, so all steps run again in one sandbox"
-        if self._remakes_all and not self._request.fetch and any(map(_has_make_lacked, run.steps)):
+        if self._remakes_all and not self._request.fetch and any(map(_has_make_failed_offline, run.steps)):
             self._remakes_all = False
             return "a rule needs the network or a missing program, so make keeps the targets that are up to date"
         return ""
@@ -474,15 +479,15 @@ class Project:
         # Profiles are not results.
         names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
-            said = f"the step did not see the history in {folders[0]}, because that would become public"
+            message = f"the step did not see the history in {folders[0]}, because that would become public"
             options = Options(dirs=folders[0], disclose=folders[0]).for_command_line()
             fix = f"add {options} before the program's name"
-            self.runner.progress("note", f"{said}; if it needs that, {fix}")
-        elif said := explain_tex_failure(run):
-            self.runner.progress("note", ImportantNote(said))
+            self.runner.progress("note", f"{message}; if it needs that, {fix}")
+        elif message := explain_tex_failure(run):
+            self.runner.progress("note", ImportantNote(message))
         elif done.exit_code and names:
-            said = f"the step did not see {some(names)}, which an earlier run of these steps has written"
-            self.runner.progress("note", f"{said}; if that is an input, pass it with --file")
+            message = f"the step did not see {some(names)}, which an earlier run of these steps has written"
+            self.runner.progress("note", f"{message}; if that is an input, pass it with --file")
 
 
 @contextlib.contextmanager
@@ -509,7 +514,7 @@ def _may_run_make(draft: Draft, scripts: Collection[str], view: ProjectView) -> 
     return has_make and {*scripts} != {"make"} and any(map(_MAKEFILE.fullmatch, view.tree.files))
 
 
-def _has_make_lacked(step: StepRun) -> bool:
+def _has_make_failed_offline(step: StepRun) -> bool:
     """Return whether make has failed, as the step or inside it, in a run that lacked the network or a program."""
     done = step.result.done
     programs = {os.path.basename(command.partition(" ")[0]) for command, _ in step.result.failed}
