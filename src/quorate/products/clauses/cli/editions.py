@@ -1,4 +1,4 @@
-"""Writes `conditions = 2` into a clause or a policy that nobody has signed yet. A signed text stays as it is."""
+"""Adds `conditions = 2`, the edition of the condition language, to clauses and policies that are not yet signed."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _MEANING = "so 3 / 4 is 0.75, and int(3 / 4) is 0"
 
 
 def read_draft(file: Path, data: bytes, unbound: list[str]) -> Clause:
-    """The clause with the meaning that it will have after `clause sign`."""
+    """Parse the clause under the edition that it will have after `clause sign`."""
     if _is_signed(file, data):
         return read_clause(data, str(file), unbound)
     clause = read_clause(data, str(file), unbound, NEWEST_EDITION)
-    # Signing has written the digests of its files. So this is a copy or an edit of a text that divided whole numbers.
+    # File digests or signatures mean that this text derives from a signed one, so its `/` stays integer division.
     was_signed = bool(clause.files) or kept_signatures(file) is not None
     return read_clause(data, str(file), []) if was_signed and _divides(clause) else clause
 
@@ -39,7 +39,7 @@ def clause_with_edition(file: Path, data: bytes) -> bytes:
 def policy_with_edition(file: Path, data: bytes) -> bytes:
     if _is_signed(file, data) or not lacks_edition(data, str(file)):
         return data
-    # An unsigned policy may be in force already, and exact division could turn its no into a yes.
+    # An unsigned policy may already be in force, and exact division could make it allow a job that it denies now.
     if divides(data, str(file)):
         render.note(f"{file} follows edition 1, where 3 / 4 is 0; write `{LINE}` at its top, {_MEANING}")
         return data
@@ -73,5 +73,5 @@ def _lacks_line(clause: Clause, data: bytes) -> bool:
 
 
 def _with_line(data: bytes) -> bytes:
-    """Before the first key: only there is a line sure to be outside every table and string."""
+    """Insert the edition line before the first key, the only place that is always outside tables and strings."""
     return re.sub(rb"\A(?:[ \t]*(?:#.*)?\r?\n)*+", rb"\g<0>%b\n" % LINE.encode(), data, count=1)

@@ -1,4 +1,4 @@
-"""`quorate event`: signs an event, and hands it to the agent or writes it for a sender that posts it."""
+"""`quorate event`: signs an event, and sends it to the agent or writes it to a file to be posted later."""
 
 from __future__ import annotations
 

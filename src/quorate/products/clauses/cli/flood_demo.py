@@ -1,6 +1,6 @@
-"""`quorate demo flood`: types the commands of an office, its authorities and its witnesses, and shows what they print.
+"""`quorate demo flood`: runs the commands of an office, its authorities and its witnesses, and shows their output.
 
-Each command and each witness is a process. All parties share one machine here, and so one folder of keys.
+Each command and each witness is a process. In the demo, all parties share one machine and one key directory.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from quorate.node.listen_addresses import LOOPBACK, kept_or_free
 from quorate.products.clauses.cli.templates import TEMPLATES
 
 REGIONS = ("TG", "TG", "TG", "TG", "GH", "")
-"""What the ministry certifies of provider-1 to provider-6. The last one has no credential."""
+"""The regions that the ministry certifies for provider-1 to provider-6. The last provider gets no credential."""
 WITNESSES = TEMPLATES["flood"].witnesses
 LOSS_MICRO = 412_000
 WITNESS_POLICY = """\
@@ -54,7 +54,7 @@ PAUSE_S, STOP_S = 0.2, 5
 
 @dataclass(frozen=True)
 class FloodPlayed:
-    """The commands with their output, what each witness has printed, and how to check the export."""
+    """The demo's result: each command with its output, each witness's output, and how to verify the export."""
 
     commands: list[dict[str, str]]
     witnesses: dict[str, list[str]]
@@ -111,7 +111,7 @@ def flood(
 
 
 def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
-    """Plays the story on a new network under `home`. Raises WorldError if it does not go as told."""
+    """Run the demo on a new local network under `home`. Raise WorldError if a step has an unexpected result."""
     prompt = Prompt(home, narrator)
     narrator.step(f"A local network with {len(REGIONS)} providers. The office writes a clause")
     address = _free_address()
@@ -138,7 +138,7 @@ def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
 
 
 def _free_address() -> str:
-    """The witnesses come through the TCP listener, as strangers without a token."""
+    """Return a free loopback address for the node's TCP listener, which the witnesses use without a token."""
     return kept_or_free(LOOPBACK, [""])[0]
 
 
@@ -202,7 +202,7 @@ def _diary(prompt: Prompt, name: str) -> Path:
 
 
 def _await_words(prompt: Prompt, name: str, words: tuple[str, ...]) -> list[str]:
-    """All lines of a witness, once one of them begins with one of `words`."""
+    """Wait until a line of the witness's output starts with one of `prefixes`, and return all its lines."""
     until = time.monotonic() + COMMAND_S_MAX
     while True:
         lines = _diary(prompt, name).read_text().splitlines() or ["nothing"]
@@ -233,7 +233,7 @@ def _case(prompt: Prompt) -> str:
 
 
 def _again(prompt: Prompt, case: str) -> int:
-    """What the ledger says that the farmers have."""
+    """Resend the event, check that the farmers were paid only once, and return their balance."""
     prompt.narrator.step("The same event comes again, and starts nothing")
     prompt.show("event send rain.json --as met-office", expect=f"known: case {case}")
     with connect(prompt.home) as client:

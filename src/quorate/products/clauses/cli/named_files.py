@@ -1,4 +1,4 @@
-"""Reads the programs and inputs that a clause names, as the bytes that its signatures bind."""
+"""Reads the programs and inputs that a clause names, in the exact form that its signatures cover."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from quorate.products.clauses.rules.clause import SALT, Clause
 
 
 def named_file(file: Path, clause: Clause, name: str, *, pins_anew: bool = False) -> bytes:
-    """Git and editors change line ends and encodings. That is undone only if it gives the very digest in the clause.
-    Whoever `pins_anew` means the file as it is."""
+    """Read a file of the clause. If Git or an editor changed its line ends or encoding, undo that, but only when the
+    result matches the digest in the clause. With `pins_anew`, ignore that digest, because it is being replaced."""
     data = read_bytes(file.parent / name, name, FILE_BYTES_MAX, "give the clause a smaller file")
     if any(step.kind == "script" and step.program == name for step in clause.all_steps):
         data = python_source(data)

@@ -1,4 +1,4 @@
-"""`quorate policy`: check a policy, try it out, compare it with the past, sign it and let it stand."""
+"""`quorate policy`: checks, tries out, signs and publishes a policy, and compares it with past decisions."""
 
 from __future__ import annotations
 
@@ -176,9 +176,9 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
 
 
 def _to_publish(file: Path, of: str) -> bytes:
-    """A text that stands already keeps its bytes, and so its meaning."""
+    """Return the text to publish. A text that is already in force gets no edition line, so its meaning is kept."""
     data = text_at(file)
-    with suppress(errors.QuorateError):  # publishing reports what is wrong with the node, after the text
+    with suppress(errors.QuorateError):  # publishing reports node errors later, after errors in the text
         if of or has_no_user(home_path()):
             standing = [one.digest for one in foreground.ask(list_policies, None, process=of).texts]
         else:
@@ -222,14 +222,14 @@ def _signed(view: PolicyView) -> str:
 
 
 def _text(file: Path, data: bytes) -> SignedText:
-    """Reads it once, so that an error names the file."""
+    """Return the text with its stored signatures. The text is parsed first, so that an error names the file."""
     read, payload_type = (read_order, ORDER_TYPE) if is_order(data, str(file)) else (read_policy, POLICY_TYPE)
     read(data, str(file))
     return with_signatures(file, payload_type, data)
 
 
 def _completed(file: Path, *, stand_ins: bool) -> bytes:
-    """The text with the DIDs of the keys that it names. With `stand_ins`, an unknown name gets a key of nobody."""
+    """Return the text with its edition and key DIDs added. With `stand_ins`, unknown names get placeholder DIDs."""
     data = policy_with_edition(file, text_to_sign(file))
     if not (unbound := unbound_names(data, str(file))):
         return data

@@ -1,4 +1,4 @@
-"""`quorate clause publish`, `list`, `show` and `withdraw`: the texts that stand at an agent."""
+"""`quorate clause publish`, `list`, `show` and `withdraw`: manage the documents that are in force at an agent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The fields of the templates that a language model can fill: the prompts, the checks of its answer, and the edits.
+"""Lets a language model fill in the fields of clause templates: builds prompts, validates answers and edits files.
 
 The model only quotes from the description. A value is a number or a name made from that quote, so it needs no escaping.
 """
@@ -13,7 +13,7 @@ from decimal import Decimal
 from typing import NamedTuple, TypeAlias
 
 Chat: TypeAlias = Callable[[bytes, tuple[str, ...]], bytes]
-"""Calls a chat function with data and arguments."""
+"""A callable that sends data and arguments to a chat model, and returns the model's output."""
 ANSWER_TOKENS_MAX = 64
 _WHOLE = r"[1-9][0-9]{0,2}(?:,[0-9]{3}){1,3}|[1-9][0-9]{0,11}"
 _NUMBER = rf"((?:0|{_WHOLE})(?:\.[0-9]{{1,2}})?) ?"
@@ -33,7 +33,7 @@ def _minute_and_hour(hour: str, minute: str | None, half: str | None) -> str:
 
 
 class Field(NamedTuple):
-    """`value` takes the groups of `quoted`. In the template's files, `new` with the value replaces `old`."""
+    """A template field. `value` converts the groups of the regex `quoted`, and `new.format(value)` replaces `old`."""
 
     meaning: str
     quoted: str
@@ -85,18 +85,18 @@ _EXAMPLES: dict[str, dict[str, tuple[str, ...]]] = {
     "notice": {"Announce it when the clause fire has paid.": ("fire",)},
 }
 _TOPICS = {"flood": "rain", "warning": "wind", "daily": "inventory", "notice": "announcement"}
-"""A small model tells these words apart better than the names of the templates."""
+"""The topic word for each template. A small model distinguishes these words better than the templates' names."""
 
 
 def proposed_template(chat: Chat, description: str) -> str:
-    """Empty if the model names none."""
+    """Return the name of the template that the model picks for the description, or "" if it picks none."""
     examples = [(next(iter(_EXAMPLES[name])), f"topic: {topic}") for name, topic in _TOPICS.items()]
     answer = _answer(chat, f"Name the topic: {', '.join(_TOPICS.values())}.", examples, description).get("topic")
     return next((name for name, topic in _TOPICS.items() if answer in (name, topic)), "")
 
 
 def proposed_values(chat: Chat, template: str, description: str) -> dict[str, str]:
-    """Only those that stand in the description, with the unit of their field."""
+    """Return the values that the model proposes, if they occur in the description and have their field's unit."""
     fields = FIELDS[template]
     examples = [(text, "\n".join(map("{}: {}".format, fields, quotes))) for text, quotes in _EXAMPLES[template].items()]
     quotes = _answer(chat, "Copy the values from the text.", examples, description)
@@ -109,7 +109,7 @@ def proposed_values(chat: Chat, template: str, description: str) -> dict[str, st
 
 
 def filled(data: bytes, template: str, values: Mapping[str, str]) -> bytes:
-    """A file of the template, with these values."""
+    """Return the content of a template file with the values substituted."""
     for name, value in values.items():
         field = FIELDS[template][name]
         data = data.replace(field.old.encode(), field.new.format(value).encode())
@@ -117,7 +117,7 @@ def filled(data: bytes, template: str, values: Mapping[str, str]) -> bytes:
 
 
 def _answer(chat: Chat, task: str, examples: Sequence[tuple[str, str]], description: str) -> dict[str, str]:
-    """The `name: value` lines that the model writes after these examples."""
+    """Prompt the model with the examples and the description, and parse the `name: value` lines of its answer."""
     messages = [{"role": "system", "content": task}]
     for text, answer in examples:
         messages += [{"role": "user", "content": text}, {"role": "assistant", "content": answer}]
@@ -129,13 +129,13 @@ def _answer(chat: Chat, task: str, examples: Sequence[tuple[str, str]], descript
 
 
 def _folded(text: str) -> str:
-    """In lower case, without accents, and with single spaces."""
+    """Return the text in lower case, without accents, and with single spaces."""
     letters = (one for one in unicodedata.normalize("NFD", text.lower()) if not unicodedata.combining(one))
     return " ".join("".join(letters).split())
 
 
 def _occurs(quote: str, description: str) -> bool:
-    """As a whole: "5 mm" is no part of "9.5 mm", nor "7:15" of "7:15 pm"."""
+    """Return whether the description has the quote as a whole: "5 mm" is not in "9.5 mm", nor "7:15" in "7:15 pm"."""
     words = " ?".join(map(re.escape, quote.split()))
     return bool(
         re.search(rf"(?<![\w-])(?:(?!\d)|(?<!\d[,: ])(?<!\.)){words}(?![\w-]| [ap]\.?m\b)", _folded(description))

@@ -28,7 +28,7 @@ COVER_KEY = ("day", "event.source")
 
 
 class Template(NamedTuple):
-    """`signers` need only a key, `accounts` also an account on the ledger, and `witnesses` also credits."""
+    """A clause template. `signers` need only a key, `accounts` also a ledger account, and `witnesses` also credits."""
 
     folder: str
     purpose: str
@@ -67,7 +67,7 @@ def template_named(name: str) -> Template:
 
 
 def template_files(name: str, names: Mapping[str, str], values: Mapping[str, str] = {}) -> dict[str, bytes]:
-    """The files of a template, the clause first. Its texts get the `values`, and the `names` that they use."""
+    """Return a template's files, the clause first, with `values` substituted and the `names` that they use defined."""
     first = example(template_named(name).folder, f"{name}.toml")
     paths = (first, *sorted(first.parent.iterdir()))
     files = {path.name: filled(path.read_bytes(), name, values) for path in paths if path.is_file()}
@@ -81,7 +81,7 @@ def template_files(name: str, names: Mapping[str, str], values: Mapping[str, str
 
 
 def fitted_to_cover(home: Path, files: Mapping[str, bytes]) -> dict[str, bytes]:
-    """A cover that is there already has its own key or none, and would refuse that of the template."""
+    """Adapt the template's `once_for` line to an existing cover, which would reject any other `once_for` fields."""
     if (fields := covers.key_called(home, COVER)) in (None, COVER_KEY):
         return dict(files)
     line = f"once_for = {json.dumps(fields)}\n".encode() if fields else b""
@@ -89,7 +89,7 @@ def fitted_to_cover(home: Path, files: Mapping[str, bytes]) -> dict[str, bytes]:
 
 
 def known_names(home: Path, keys: Iterable[str], contracts: Iterable[str]) -> dict[str, str]:
-    """What these names stand for on this machine. Unknown ones are left out."""
+    """Return the DID of each named key and the id of each named cover on this machine, omitting unknown names."""
     found = {}
     for name in keys:
         with suppress(MissingKey):
@@ -101,7 +101,7 @@ def known_names(home: Path, keys: Iterable[str], contracts: Iterable[str]) -> di
 
 
 async def furnish(home: Path, template: Template) -> list[str]:
-    """Makes the keys and the cover that are missing, and returns their names. After a failure it can run again."""
+    """Create the template's missing keys and cover, and return their names. It is safe to retry after a failure."""
     known = known_names(home, template.keys, [COVER])
     made = [name for name in template.keys if name not in known]
     async with await aconnect(home) as client:
@@ -114,7 +114,7 @@ async def furnish(home: Path, template: Template) -> list[str]:
         for name in template.witnesses:
             await fund_pseudonym(name, home)
         witnesses = [(await covers.account_called(client, home, name))[:ID_BYTES] for name in template.witnesses]
-        since_ms = (now_ms() // DAY_MS - 2) * DAY_MS  # the template takes events that are two days old
+        since_ms = (now_ms() // DAY_MS - 2) * DAY_MS  # the template accepts events up to two days old
         keyed = KeyedTerms(COVER_KEY, client.parties.requester[:ID_BYTES], since_ms)
         keyed = keyed._replace(period_ms=30 * DAY_MS, period_most_micro=4 * COVER_PAYS_MICRO_MAX)
         keyed = covers.ending(client, keyed, since_ms + 365 * DAY_MS)

@@ -1,4 +1,4 @@
-"""Runs the steps of a clause on this machine, as its agent would have them run. Nothing is sent or paid."""
+"""Runs the steps of a clause locally, with the jobs that its agent would submit. Nothing is sent or paid."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ TrialEnd = Literal["done", "pays", "not met", "failed", "not run"]
 
 
 class TriedCase(msgspec.Struct, frozen=True):
-    """How the case of one event would end, and at which step. `not run` says nothing about the clause: this machine
-    lacks something, such as a runtime or a sealed file."""
+    """The outcome of a trial case, and the step at which it ended. `not run` is not a defect of the clause: it means
+    that this machine lacks something, such as a runtime or a sealed file."""
 
     event: str
     step: str
@@ -38,7 +38,7 @@ class TriedCase(msgspec.Struct, frozen=True):
 
 
 class Trial:
-    """One case. `unwritten` has the lists of wheels that `clause sign` would write."""
+    """A local run of one case. `unwritten` holds the wheel lists that `clause sign` would write."""
 
     def __init__(self, file: Path, clause: Clause, unwritten: Mapping[str, bytes], event: Event) -> None:
         self._file, self._clause, self._unwritten, self._event = file, clause, unwritten, event
@@ -46,7 +46,7 @@ class Trial:
         self._seen: dict[str, Any] = {}
 
     def run(self, paid: dict[bytes, str]) -> TriedCase:
-        """`paid` has the id of the event for each key that a trial has paid. This trial adds its own."""
+        """Run the steps. `paid` maps the payment keys of earlier trials to their event ids, and is updated."""
         for step in self._clause.steps:
             try:
                 end, words = self._payment(step, paid) if step.kind == "pay" else self._job(step)
@@ -74,7 +74,7 @@ class Trial:
         if step.kind == "call":
             self._arguments(step)
             return "not run", "a contract call needs the ledger"
-        # A limit that stayed open would become that of this machine, which the real case does not get.
+        # Fix all limits: an open limit would default to this machine's capacity, which the real case does not get.
         draft = dataclasses.replace(self._draft(step), left_open=frozenset())
         require_providers_sandbox(draft)
         (ran,), (log,), _ = run_here(draft)
@@ -90,7 +90,7 @@ class Trial:
 
     def _draft(self, step: Step) -> Draft:
         program = b"" if step.kind == "function" else self._read(step.program)
-        if step.kind == "proved":  # the same run, without its proof
+        if step.kind == "proved":  # run the same program, but skip the proof
             builder = Builder().bytecode(program, step.function, self._arguments(step), public=True)
             return builder.everyday(AskedLimits(fuel=step.fuel)).build()
         inputs = {each.name: self._input(each) for each in step.inputs}
@@ -110,6 +110,6 @@ class Trial:
 
 
 def _is_lack_of_machine(fault: errors.QuorateError) -> bool:
-    """Any other refusal would meet the agent too."""
+    """Return whether the error is caused by something this machine lacks. Other errors would also hit the agent."""
     lacks = errors.WorldError | errors.UnreadableFile | errors.NoSuchFunction
     return isinstance(fault, lacks) or fault.field in ("here", "wheels")

@@ -25,12 +25,12 @@ def applies(asked: VerifyRequest) -> bool:
 
 
 def _is_zip(path: Path) -> bool:
-    """A pipe is not looked at, because it can be read only once."""
+    """Return whether the file is a zip, by suffix or content. A pipe is not read, because it can be read only once."""
     return path.suffix.lower() == ".zip" or (path.is_file() and read_some(path, 4) == b"PK\x03\x04")
 
 
 def _require_manifest(path: Path) -> None:
-    """Every zip without a bundle ends up here, and most of those were never meant as a case."""
+    """Reject a zip without a case manifest. Any zip that is not a bundle gets here, and most are not cases either."""
     from quorate.bundle.listing import list_files
 
     with suppress(errors.BadBundle, errors.UnreadableFile), list_files(path, allows_links=True) as stored:

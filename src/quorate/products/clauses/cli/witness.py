@@ -58,7 +58,7 @@ app = App(
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class FollowOptions:
-    """What a witness agrees to."""
+    """The options that set which clauses and payments a witness approves."""
 
     log_key: Annotated[str, Parameter(show_default=False)] = ""
     """The public key of the log; required with a URL. Get it from the agent's owner, not through that URL."""
@@ -111,7 +111,8 @@ def follow(
 
 
 def _office(url: str, log_key: str) -> tuple[str, str]:
-    """On a localnet one person plays all parties. Anywhere else, an office's own word for its key proves nothing."""
+    """Return the URL and log key to follow. Only on a localnet, where one person is all parties, is the agent asked for
+    its key."""
     from quorate.products.clauses.cli.audit import with_audits
 
     if url and log_key:
@@ -190,7 +191,7 @@ async def _require_seats(client: Client, witness_policy: WitnessPolicy) -> None:
 
 
 def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
-    """A file may arrive later."""
+    """Read the other witnesses' checkpoints, skipping files that do not exist yet."""
     found = {}
     for path in (path for path in paths if path.is_file()):
         with path.open("rb") as file:

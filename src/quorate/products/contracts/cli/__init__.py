@@ -1,1 +1,1 @@
-"""`quorate contract`. `commands` lists its commands."""
+"""The `quorate contract` command. The module `commands` registers its subcommands."""

@@ -134,15 +134,13 @@ def deploy(
 
 
 def example_of(function: FunctionSignature) -> str:
-    """The function and its arguments, as `quorate contract call` takes them."""
+    """Return example arguments with which `quorate contract call` calls this function."""
     return " ".join((function.name, *(f"--arg {parameter.name}=..." for parameter in function.parameters)))
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class CallOptions:
-    """The options of a call."""
-
     arg: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)] = ()
     """One argument as NAME=VALUE. Repeat it for each parameter. Write bytes as text, or as hexadecimal after 0x."""
     account: tuple[str, ...] = ()
@@ -202,7 +200,7 @@ def call(
 
 
 def try_deployed(contract: str, function: str, options: CallOptions, sender: str) -> tuple[CallOutcome, bytes]:
-    """Run a call on this machine with what the ledger would give it now. Return its outcome, and the program."""
+    """Run a call locally against the contract's current state on the ledger. Return the outcome and the program."""
     accounts = tuple(_account(text, "account") for text in options.account)
 
     async def work(client: Client) -> tuple[CallOutcome, bytes]:
@@ -305,7 +303,7 @@ def plain_proof(proof: Proof) -> dict[str, Any]:
 
 
 def members(proof: Proof) -> str:
-    """Who runs a call. The text completes a sentence."""
+    """Describe the providers that run a call, as a phrase that follows "run by"."""
     if proof.replicas == 1:
         return "one provider, drawn by the ledger, and nobody checks it"
     least = method_of(proof).least
@@ -313,7 +311,7 @@ def members(proof: Proof) -> str:
 
 
 def who_could_own(risk: Risk) -> str:
-    """How many operators could take over the calls, and how likely that is, in one line."""
+    """Describe in one line how many colluding operators could control the calls, and with what probability."""
     together, pool = risk.colluders, risk.operators
     chance = "" if risk.wrong_ppb == PARTS else f" with a chance of {odds(risk.wrong_ppb)} on any one day"
     return f"if {together} of the {pool} operators collude, they control its calls{chance}"
