@@ -33,7 +33,7 @@ def clause_with_edition(file: Path, data: bytes) -> bytes:
         return data
     if _divides(clause):
         render.note(f"{file} gets `{LINE}`, {_MEANING}")
-    return _with_line(data)
+    return _insert_line(data)
 
 
 def policy_with_edition(file: Path, data: bytes) -> bytes:
@@ -43,7 +43,7 @@ def policy_with_edition(file: Path, data: bytes) -> bytes:
     if divides(data, str(file)):
         render.note(f"{file} follows edition 1, where 3 / 4 is 0; write `{LINE}` at its top, {_MEANING}")
         return data
-    return _with_line(data)
+    return _insert_line(data)
 
 
 def edition_notes(clause: Clause, data: bytes) -> list[str]:
@@ -64,14 +64,14 @@ def _divides(clause: Clause) -> bool:
 
 
 def _is_signed(file: Path, data: bytes) -> bool:
-    kept = kept_signatures(file)
-    return kept is not None and kept.payload == data
+    stored = kept_signatures(file)
+    return stored is not None and stored.payload == data
 
 
 def _lacks_line(clause: Clause, data: bytes) -> bool:
     return clause.edition != 1 and bool(clause.expressions) and "conditions" not in read_toml(data, clause.id)
 
 
-def _with_line(data: bytes) -> bytes:
+def _insert_line(data: bytes) -> bytes:
     """Insert the edition line before the first key, the only place that is always outside tables and strings."""
     return re.sub(rb"\A(?:[ \t]*(?:#.*)?\r?\n)*+", rb"\g<0>%b\n" % LINE.encode(), data, count=1)

@@ -54,17 +54,17 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
         Sign under this did:web, whose document names your key.
     """
     envelope = _envelope(file, did)
-    answer = with_agent(agent, lambda clauses: clauses.send_event(envelope))
+    response = with_agent(agent, lambda clauses: clauses.send_event(envelope))
     if output.json:
-        render.say_json(answer)
+        render.say_json(response)
         return 0
-    for effect in answer.effects:
-        under = f" under {effect.clause}" if len(answer.effects) > 1 else ""
+    for effect in response.effects:
+        under = f" under {effect.clause}" if len(response.effects) > 1 else ""
         if effect.outcome == "known":
             render.say(f"known: case {effect.short}{under}")
         else:
             done = f"case {effect.short} started" if effect.case else "no case"
-            render.say(f"{answer.id}: {effect.reading}: {done}{under}")
+            render.say(f"{response.id}: {effect.reading}: {done}{under}")
             if effect.case:
                 say_next(f"quorate case show {effect.short} --watch" + (f" --agent {agent}" if agent else ""))
     return 0

@@ -118,23 +118,23 @@ def play(home: Path, narrator: Narrator, out: Path) -> FloodPlayed:
     net = localnet.up(home, len(REGIONS), switches=Switches(door=TcpListener(address)))
     prompt.show("clause new flood", without=("next: ", "after publishing", "  quorate witness"))
     prompt.show("clause check flood.toml --try events.jsonl", expect="good; ")
-    _credentials(prompt)
-    _texts(prompt)
+    _issue_credentials(prompt)
+    _publish_rules(prompt)
     key = prompt.quietly("audit key").strip()
-    with _witnesses(prompt, f"http://{address}", key):
-        case = _case(prompt)
-        said = {name: _last_words(prompt, name) for name in WITNESSES}
-        paid_micro = _again(prompt, case)
+    with _run_witnesses(prompt, f"http://{address}", key):
+        case = _run_case(prompt)
+        outputs = {name: _report_witness(prompt, name) for name in WITNESSES}
+        paid_micro = _resend_event(prompt, case)
     narrator.step("The office exports the case")
     prompt.show(f"case export {case} -o case.zip --disclose loss.output", without=("quorate verify", "check "))
     stopped = control.down(home)
     narrator.step(f"An auditor checks it. All {len(stopped)} processes are stopped")
-    pins = f"--network-id {net.network.hex()} --log-key {key}"
-    prompt.show(f"verify case.zip {pins}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
+    trust = f"--network-id {net.network.hex()} --log-key {key}"
+    prompt.show(f"verify case.zip {trust}", expect="valid: rain -> flood -> loss -> payment", without=TRUST_LINES)
     narrator.line("it also lists what you still trust: the authorities, the feed, the witnesses, and the sealed input")
     write_whole(out, (prompt.folder / "case.zip").read_bytes(), secret=False, field="out")
-    verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {pins}"
-    return FloodPlayed(prompt.typed, said, paid_micro, str(out), net.network.hex(), key, verify)
+    verify = f"quorate verify {shlex.quote(out.name if out.parent == Path.cwd() else str(out))} {trust}"
+    return FloodPlayed(prompt.typed, outputs, paid_micro, str(out), net.network.hex(), key, verify)
 
 
 def _free_address() -> str:
@@ -142,7 +142,7 @@ def _free_address() -> str:
     return kept_or_free(LOOPBACK, [""])[0]
 
 
-def _credentials(prompt: Prompt) -> None:
+def _issue_credentials(prompt: Prompt) -> None:
     prompt.narrator.step("The ministry certifies where the providers are. Each shows its region, and hides its owner")
     prompt.quietly("credential issuer --web did:web:ministry.example --as ministry")
     for number, region in enumerate(REGIONS, 1):
@@ -157,7 +157,7 @@ def _credentials(prompt: Prompt) -> None:
     )
 
 
-def _texts(prompt: Prompt) -> None:
+def _publish_rules(prompt: Prompt) -> None:
     prompt.narrator.step("Two of three authorities sign the clause and the policy")
     for group, file in (("clause", "flood.toml"), ("policy", "policy.toml")):
         for authority in ("office", "insurer"):
@@ -166,25 +166,25 @@ def _texts(prompt: Prompt) -> None:
 
 
 @contextlib.contextmanager
-def _witnesses(prompt: Prompt, url: str, key: str) -> Iterator[None]:
+def _run_witnesses(prompt: Prompt, url: str, key: str) -> Iterator[None]:
     prompt.narrator.step("Three witnesses follow the log, each with its own key and account")
     (prompt.folder / "witness.toml").write_text(WITNESS_POLICY)
     with contextlib.ExitStack() as running:
         for name in WITNESSES:
             command = f"witness follow {url} --as {name} --clause flood.toml --policy witness.toml"
             prompt.narrator.line(f"$ quorate {command} --log-key KEY &")
-            with _diary(prompt, name).open("wb") as diary:
+            with _log_path(prompt, name).open("wb") as log:
                 child = subprocess.Popen(
                     [*QUORATE, *shlex.split(command), "--log-key", key],
                     cwd=prompt.folder,
                     env=prompt.environment,
                     stdin=subprocess.DEVNULL,
-                    stdout=diary,
-                    stderr=diary,
+                    stdout=log,
+                    stderr=log,
                 )
             running.callback(_stop, child)
         for name in WITNESSES:
-            _await_words(prompt, name, ("cosigned ",))
+            _wait_for_line(prompt, name, ("cosigned ",))
         yield
 
 
@@ -197,18 +197,18 @@ def _stop(child: subprocess.Popen[bytes]) -> None:
         child.wait()
 
 
-def _diary(prompt: Prompt, name: str) -> Path:
+def _log_path(prompt: Prompt, name: str) -> Path:
     return prompt.folder / f"{name}.txt"
 
 
-def _await_words(prompt: Prompt, name: str, words: tuple[str, ...]) -> list[str]:
+def _wait_for_line(prompt: Prompt, name: str, prefixes: tuple[str, ...]) -> list[str]:
     """Wait until a line of the witness's output starts with one of `prefixes`, and return all its lines."""
-    until = time.monotonic() + COMMAND_S_MAX
+    deadline = time.monotonic() + COMMAND_S_MAX
     while True:
-        lines = _diary(prompt, name).read_text().splitlines() or ["nothing"]
-        if any(line.startswith(words) for line in lines):
+        lines = _log_path(prompt, name).read_text().splitlines() or ["nothing"]
+        if any(line.startswith(prefixes) for line in lines):
             return lines
-        if time.monotonic() > until or lines[-1].startswith("quorate: error"):
+        if time.monotonic() > deadline or lines[-1].startswith("quorate: error"):
             raise errors.WorldError(
                 f"the witness {name} failed or timed out; its last line was: {lines[-1]}",
                 field="demo",
@@ -217,14 +217,14 @@ def _await_words(prompt: Prompt, name: str, words: tuple[str, ...]) -> list[str]
         time.sleep(PAUSE_S)
 
 
-def _last_words(prompt: Prompt, name: str) -> list[str]:
-    lines = _await_words(prompt, name, ("cosigned ",))
-    said = next((line for line in lines if line.startswith("approved ")), "was not needed: two had agreed first")
-    prompt.narrator.line(f"{name:<14} {said}")
+def _report_witness(prompt: Prompt, name: str) -> list[str]:
+    lines = _wait_for_line(prompt, name, ("cosigned ",))
+    summary = next((line for line in lines if line.startswith("approved ")), "was not needed: two had agreed first")
+    prompt.narrator.line(f"{name:<14} {summary}")
     return lines
 
 
-def _case(prompt: Prompt) -> str:
+def _run_case(prompt: Prompt) -> str:
     prompt.narrator.step("It rains")
     prompt.show("event send rain.json --as met-office", expect="started")
     case: str = prompt.asked("case list")["cases"][0]["short"]
@@ -232,7 +232,7 @@ def _case(prompt: Prompt) -> str:
     return case
 
 
-def _again(prompt: Prompt, case: str) -> int:
+def _resend_event(prompt: Prompt, case: str) -> int:
     """Resend the event, check that the farmers were paid only once, and return their balance."""
     prompt.narrator.step("The same event comes again, and starts nothing")
     prompt.show("event send rain.json --as met-office", expect=f"known: case {case}")

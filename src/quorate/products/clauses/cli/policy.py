@@ -52,7 +52,7 @@ app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.t
 @app.command(help_epilogue=epilogue("quorate policy check policy.toml", *UNREAD))
 def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     """Test each rule on sample data, and show where an allow rule and a deny rule conflict. Nothing is sent."""
-    if is_order(data := _completed(file, stand_ins=True), str(file)):
+    if is_order(data := _fill_text(file, stand_ins=True), str(file)):
         order = read_order(data, str(file))
         order.require_running(now_ms())
         return output.answer(
@@ -61,7 +61,7 @@ def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     policy = read_policy(data, str(file))
     report = reviewed(policy, str(file))
     lines = [f"good; {policy.id} has {plural(len(policy.rules), 'rule')}; {plural(len(report.conflicts), 'conflict')}"]
-    lines += _some([f"  {one.line}" for one in report.conflicts])
+    lines += _truncate([f"  {one.line}" for one in report.conflicts])
     return output.answer({"policy": policy.id, "report": report}, *lines, *warnings_of(report))
 
 
@@ -79,7 +79,7 @@ def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
     facts
         Facts such as job.purpose=flood, offer.proven.region=TG or reader.tenant=press. Others are empty, false or 1.
     """
-    policy, given = read_policy(_completed(file, stand_ins=True), str(file)), facts_given(facts)
+    policy, given = read_policy(_fill_text(file, stand_ins=True), str(file)), facts_given(facts)
     question = _live_question(policy, given, facts) or supposed(policy, given)
     found = tried(policy, rulebook_in(home_folder()), question, given, now_ms())
     if output.json:
@@ -102,10 +102,12 @@ def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, .
 @app.command(help_epilogue=epilogue("quorate policy compare policy.toml", *UNREAD, *WORLD))
 def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show which decisions in the log would change if this policy had applied instead of its earlier versions."""
-    policy = read_policy(data := _completed(file, stand_ins=True), str(file))
+    policy = read_policy(data := _fill_text(file, stand_ins=True), str(file))
     found = with_agent(agent, lambda clauses: clauses.compare_policy(data))
     lines = [f"{policy.id} would change {found.changed:,} of {plural(found.decisions, 'decision')}"]
-    lines += _some([f"  case {one.case[:8]} {one.step}: was {one.before}; now {one.after}" for one in found.changes])
+    lines += _truncate(
+        [f"  case {one.case[:8]} {one.step}: was {one.before}; now {one.after}" for one in found.changes]
+    )
     if found.without_offers:
         lines.append(f"{found.without_offers:,} were made without any policy, so their offers were not kept")
     if found.gone:
@@ -121,7 +123,7 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     keys that the policy names into the file.
     """
     home = home_folder()
-    text, book = _text(file, _completed(file, stand_ins=False)), rulebook_in(home)
+    text, book = _load_signed(file, _fill_text(file, stand_ins=False)), rulebook_in(home)
     content, identity = content_of(text), keyring_of(home).identity()
     own, earlier = book.asked_to_sign(content)
     me = own_name(identity, (*own.dids, *earlier.dids), TrustStore(home).trust().resolver(now_ms()))
@@ -136,10 +138,10 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
         write_whole(file, text.payload, secret=False, field="file")
     write_whole(signatures_path(file), text.to_bytes(), secret=False, field="file")
     signers = [one.keyid for one in text.signatures if one.keyid in own.dids or not own.dids]
-    said = f"by {len(signers)} of {len(own.dids)} authorities and needs {own.needed}" if own.dids else "by you"
+    signed_by = f"by {len(signers)} of {len(own.dids)} authorities and needs {own.needed}" if own.dids else "by you"
     then = f"publish {file}" if len(signers) >= own.needed else f"sign {file} --as ANOTHER"
     found = {"text": content.id, "digest": text.digest, "signers": signers, "needed": own.needed}
-    return output.answer(found, f"{content.id} is signed {said}; next: quorate policy {then}")
+    return output.answer(found, f"{content.id} is signed {signed_by}; next: quorate policy {then}")
 
 
 @app.command(help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
@@ -155,40 +157,40 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
             field="agent",
             fix="omit --of or --agent",
         )
-    text = _text(file, _to_publish(file, of))
+    text = _load_signed(file, _read_to_publish(file, of))
     content = content_of(text)
     if not text.signatures and (not isinstance(content, Policy) or content.authorities):
-        said = (
+        message = (
             "the file has changed since it was signed" if signatures_path(file).exists() else "the file is not signed"
         )
         raise errors.TooFewSignatures(
-            said, field=str(file), fix=f"run quorate policy sign {quote_word(file)} --as AUTHORITY"
+            message, field=str(file), fix=f"run quorate policy sign {quote_word(file)} --as AUTHORITY"
         )
     warnings = warnings_of(reviewed(content, str(file))) if isinstance(content, Policy) else []
     foreground.on_interruption("interrupted; run the command again: publishing the same document twice does no harm")
     if of or has_no_user(home_path()):
         view = foreground.ask(adopt_policy, text.to_bytes(), process=of)
     else:
-        view = _published_by_user(text, agent)
+        view = _publish_as_user(text, agent)
     mode = " in shadow mode, which enforces nothing" if view.shadow else ""
     raised = [] if isinstance(content, Policy) else [content.line]
-    return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_signed(view)}", *raised]), *warnings)
+    return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_signer_count(view)}", *raised]), *warnings)
 
 
-def _to_publish(file: Path, of: str) -> bytes:
+def _read_to_publish(file: Path, of: str) -> bytes:
     """Return the text to publish. A text that is already in force gets no edition line, so its meaning is kept."""
     data = text_at(file)
     with suppress(errors.QuorateError):  # publishing reports node errors later, after errors in the text
         if of or has_no_user(home_path()):
-            standing = [one.digest for one in foreground.ask(list_policies, None, process=of).texts]
+            in_force = [one.digest for one in foreground.ask(list_policies, None, process=of).texts]
         else:
-            standing = list(rulebook_in(home_folder()).texts)
-        if file_name(data) in standing:
+            in_force = list(rulebook_in(home_folder()).texts)
+        if file_name(data) in in_force:
             return data
     return policy_with_edition(file, data)
 
 
-def _published_by_user(text: SignedText, agent: str) -> PolicyView:
+def _publish_as_user(text: SignedText, agent: str) -> PolicyView:
     if is_of_tenant(str(home := home_folder())):
         return foreground.with_client(lambda client: client.policies.adopt(text))
     start_if_needed(agent)
@@ -212,31 +214,34 @@ def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
     modes = (
         f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views
     )
-    rows = ((f"{one.name}@{one.version}", one.kind, mode, _signed(one)) for one, mode in zip(views, modes, strict=True))
+    rows = (
+        (f"{one.name}@{one.version}", one.kind, mode, _signer_count(one))
+        for one, mode in zip(views, modes, strict=True)
+    )
     render.say_table(("name", "kind", "state", "signed"), rows)
     return 0
 
 
-def _signed(view: PolicyView) -> str:
+def _signer_count(view: PolicyView) -> str:
     return f"{len(view.signers)} of {len(view.authorities)} authorities signed" if view.authorities else "your own"
 
 
-def _text(file: Path, data: bytes) -> SignedText:
+def _load_signed(file: Path, data: bytes) -> SignedText:
     """Return the text with its stored signatures. The text is parsed first, so that an error names the file."""
     read, payload_type = (read_order, ORDER_TYPE) if is_order(data, str(file)) else (read_policy, POLICY_TYPE)
     read(data, str(file))
     return with_signatures(file, payload_type, data)
 
 
-def _completed(file: Path, *, stand_ins: bool) -> bytes:
+def _fill_text(file: Path, *, stand_ins: bool) -> bytes:
     """Return the text with its edition and key DIDs added. With `stand_ins`, unknown names get placeholder DIDs."""
     data = policy_with_edition(file, text_to_sign(file))
     if not (unbound := unbound_names(data, str(file))):
         return data
-    nobody = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
-    return pinned(data, nobody | known_names(home_folder(), unbound, ()), {}, str(file))
+    placeholders = {word: DID + file_name(word.encode()) for word in unbound if stand_ins}
+    return pinned(data, placeholders | known_names(home_folder(), unbound, ()), {}, str(file))
 
 
-def _some(lines: list[str]) -> list[str]:
+def _truncate(lines: list[str]) -> list[str]:
     more = len(lines) - SHOWN_MAX
     return lines if more <= 0 else [*lines[:SHOWN_MAX], f"  and {more:,} more; --json shows them"]

@@ -22,12 +22,18 @@ KindWord = Annotated[TextKind, Parameter(help="The kind of document.")]
 
 
 def add_commands(app: App) -> None:
-    refusals = (errors.UnreadableFile, errors.BadText, errors.BadScript, errors.TooFewSignatures, errors.StaleText)
-    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *refusals, *WORLD))
+    publish_errors = (
+        errors.UnreadableFile,
+        errors.BadText,
+        errors.BadScript,
+        errors.TooFewSignatures,
+        errors.StaleText,
+    )
+    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *publish_errors, *WORLD))
     app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *WORLD))
     app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *WORLD))
-    refusals_too = (errors.UnknownClause, errors.StaleText)
-    app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *refusals_too, *WORLD))
+    withdraw_errors = (errors.UnknownClause, errors.StaleText)
+    app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *withdraw_errors, *WORLD))
 
 
 def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -64,7 +70,7 @@ def listing(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show the newest version of each clause, policy and order."""
     views = with_agent(agent, lambda clauses: clauses.texts())
     titles = ("name", "kind", "state", "signed", "waits for")
-    rows = ((f"{one.name}@{one.version}", one.kind, one.state, _signed(one), one.waits_for) for one in views)
+    rows = ((f"{one.name}@{one.version}", one.kind, one.state, _signer_count(one), one.waits_for) for one in views)
     return output.table({"texts": views}, titles, rows, "nothing is published: quorate clause publish FILE")
 
 
@@ -87,8 +93,8 @@ def say_text(view: TextView, output: OutputOptions) -> int:
     if view.state != "stands":
         return output.answer(view, f"{view.name}@{view.version} is {view.state}")
     waits = f"; it waits for {view.waits_for}" if view.waits_for else ""
-    return output.answer(view, f"{view.name}@{view.version} stands: {_signed(view)} authorities signed{waits}")
+    return output.answer(view, f"{view.name}@{view.version} stands: {_signer_count(view)} authorities signed{waits}")
 
 
-def _signed(view: TextView) -> str:
+def _signer_count(view: TextView) -> str:
     return f"{len(view.signers)} of {len(view.authorities)}"

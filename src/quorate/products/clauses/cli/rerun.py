@@ -21,8 +21,8 @@ from quorate.products.clauses.cli.audit import with_audits
 
 def add_commands(app: App) -> None:
     example = "quorate case rerun 7c1e --step flood\nquorate case rerun case.zip"
-    faults = (errors.RerunDiffers, errors.Gone, errors.UnknownCase, errors.InvalidField, errors.BadExport)
-    app.command(rerun, help_epilogue=epilogue(example, *faults, *WORLD))
+    rerun_errors = (errors.RerunDiffers, errors.Gone, errors.UnknownCase, errors.InvalidField, errors.BadExport)
+    app.command(rerun, help_epilogue=epilogue(example, *rerun_errors, *WORLD))
 
 
 def rerun(

@@ -91,7 +91,7 @@ _TOPICS = {"flood": "rain", "warning": "wind", "daily": "inventory", "notice": "
 def proposed_template(chat: Chat, description: str) -> str:
     """Return the name of the template that the model picks for the description, or "" if it picks none."""
     examples = [(next(iter(_EXAMPLES[name])), f"topic: {topic}") for name, topic in _TOPICS.items()]
-    answer = _answer(chat, f"Name the topic: {', '.join(_TOPICS.values())}.", examples, description).get("topic")
+    answer = _query_model(chat, f"Name the topic: {', '.join(_TOPICS.values())}.", examples, description).get("topic")
     return next((name for name, topic in _TOPICS.items() if answer in (name, topic)), "")
 
 
@@ -99,7 +99,7 @@ def proposed_values(chat: Chat, template: str, description: str) -> dict[str, st
     """Return the values that the model proposes, if they occur in the description and have their field's unit."""
     fields = FIELDS[template]
     examples = [(text, "\n".join(map("{}: {}".format, fields, quotes))) for text, quotes in _EXAMPLES[template].items()]
-    quotes = _answer(chat, "Copy the values from the text.", examples, description)
+    quotes = _query_model(chat, "Copy the values from the text.", examples, description)
     values = {}
     for name, field in fields.items():
         quote = quotes.get(name, "none")
@@ -116,7 +116,7 @@ def filled(data: bytes, template: str, values: Mapping[str, str]) -> bytes:
     return data
 
 
-def _answer(chat: Chat, task: str, examples: Sequence[tuple[str, str]], description: str) -> dict[str, str]:
+def _query_model(chat: Chat, task: str, examples: Sequence[tuple[str, str]], description: str) -> dict[str, str]:
     """Prompt the model with the examples and the description, and parse the `name: value` lines of its answer."""
     messages = [{"role": "system", "content": task}]
     for text, answer in examples:
@@ -124,11 +124,11 @@ def _answer(chat: Chat, task: str, examples: Sequence[tuple[str, str]], descript
     messages.append({"role": "user", "content": description})
     request = {"messages": messages, "start": examples[0][1].split()[0], "stop": ["\n\n"]}
     output = chat(json.dumps(request).encode(), (f"max_tokens={ANSWER_TOKENS_MAX}",))
-    lines = (_folded(line).partition(":") for line in output.decode(errors="replace").splitlines())
+    lines = (_fold_text(line).partition(":") for line in output.decode(errors="replace").splitlines())
     return {name: value.strip(' ."') for name, _, value in lines}
 
 
-def _folded(text: str) -> str:
+def _fold_text(text: str) -> str:
     """Return the text in lower case, without accents, and with single spaces."""
     letters = (one for one in unicodedata.normalize("NFD", text.lower()) if not unicodedata.combining(one))
     return " ".join("".join(letters).split())
@@ -138,5 +138,5 @@ def _occurs(quote: str, description: str) -> bool:
     """Return whether the description has the quote as a whole: "5 mm" is not in "9.5 mm", nor "7:15" in "7:15 pm"."""
     words = " ?".join(map(re.escape, quote.split()))
     return bool(
-        re.search(rf"(?<![\w-])(?:(?!\d)|(?<!\d[,: ])(?<!\.)){words}(?![\w-]| [ap]\.?m\b)", _folded(description))
+        re.search(rf"(?<![\w-])(?:(?!\d)|(?<!\d[,: ])(?<!\.)){words}(?![\w-]| [ap]\.?m\b)", _fold_text(description))
     )

@@ -49,17 +49,17 @@ class Trial:
         """Run the steps. `paid` maps the payment keys of earlier trials to their event ids, and is updated."""
         for step in self._clause.steps:
             try:
-                end, words = self._payment(step, paid) if step.kind == "pay" else self._job(step)
-            except (errors.JobError, errors.WrongArguments) as fault:
-                end, words = "failed", fault.message
-            except (errors.UserError, errors.WorldError) as fault:
-                cause = str(errors.QuorateError(fault.message, field=fault.field, limit=fault.limit))
-                end, words = ("not run", str(fault)) if _is_lack_of_machine(fault) else ("failed", cause)
+                end, message = self._try_payment(step, paid) if step.kind == "pay" else self._try_job(step)
+            except (errors.JobError, errors.WrongArguments) as error:
+                end, message = "failed", error.message
+            except (errors.UserError, errors.WorldError) as error:
+                cause = str(errors.QuorateError(error.message, field=error.field, limit=error.limit))
+                end, message = ("not run", str(error)) if _is_local_problem(error) else ("failed", cause)
             if end != "done":
                 break
-        return TriedCase(self._event.id, step.name, end, printable(words))
+        return TriedCase(self._event.id, step.name, end, printable(message))
 
-    def _payment(self, step: Step, paid: dict[bytes, str]) -> tuple[TrialEnd, str]:
+    def _try_payment(self, step: Step, paid: dict[bytes, str]) -> tuple[TrialEnd, str]:
         amount = conditions.amount_of(step, self._event, self._seen)
         if isinstance(amount, Fault):
             return "failed", conditions.amount_fault_words(amount, is_private=False)
@@ -70,7 +70,7 @@ class Trial:
         paid[key] = self._event.id
         return "pays", f"{in_credits(amount)} to {self._clause.name_of(step.to)}"
 
-    def _job(self, step: Step) -> tuple[TrialEnd, str]:
+    def _try_job(self, step: Step) -> tuple[TrialEnd, str]:
         if step.kind == "call":
             self._arguments(step)
             return "not run", "a contract call needs the ledger"
@@ -109,7 +109,7 @@ class Trial:
         return self._unwritten.get(name) or named_file(self._file, self._clause, name)
 
 
-def _is_lack_of_machine(fault: errors.QuorateError) -> bool:
+def _is_local_problem(error: errors.QuorateError) -> bool:
     """Return whether the error is caused by something this machine lacks. Other errors would also hit the agent."""
     lacks = errors.WorldError | errors.UnreadableFile | errors.NoSuchFunction
-    return isinstance(fault, lacks) or fault.field in ("here", "wheels")
+    return isinstance(error, lacks) or error.field in ("here", "wheels")

@@ -101,7 +101,7 @@ def follow(
         The agent's node: https://HOST:PORT, or unix:PATH on this machine. On a localnet, omit it to follow
         your own agent.
     """
-    url, log_key = _office(url, options.log_key)
+    url, log_key = _resolve_log(url, options.log_key)
     witness_policy = _witness_policy(options, log_key)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     foreground.on_interruption("the witness has stopped; it continues from here when you start it again")
@@ -110,7 +110,7 @@ def follow(
     )
 
 
-def _office(url: str, log_key: str) -> tuple[str, str]:
+def _resolve_log(url: str, log_key: str) -> tuple[str, str]:
     """Return the URL and log key to follow. Only on a localnet, where one person is all parties, is the agent asked for
     its key."""
     from quorate.products.clauses.cli.audit import with_audits
@@ -161,22 +161,27 @@ async def _follow(
     pem = read_text(options.authority, "authority", AUTHORITY_BYTES_MAX) if options.authority else ""
     api = ApiClient(DoorAddress(url, authority=pem))
     since_ms = time_ms(options.since, "since", errors.InvalidField) if options.since else None
-    await _require_seats(client, witness_policy)
+    await _check_covers(client, witness_policy)
     witness_policy = dataclasses.replace(witness_policy, trust=client.policies.trust)
     if not output.json:
         render.note(f"your checkpoint and any evidence are kept in {witness_folder(client, witness_policy.log_key)}")
     members = await client.members()
     for clause in witness_policy.clauses.values():
         if warning := warning_of_operators(clause, members):
-            _say(Deed("warning", "", warning), output)
+            _show(Deed("warning", "", warning), output)
     async with api:
         await run_witness(
-            client, api, witness_policy, lambda deed: _say(deed, output), lambda: _peers(options.compare), since_ms
+            client,
+            api,
+            witness_policy,
+            lambda deed: _show(deed, output),
+            lambda: _read_peers(options.compare),
+            since_ms,
         )
     return 0
 
 
-async def _require_seats(client: Client, witness_policy: WitnessPolicy) -> None:
+async def _check_covers(client: Client, witness_policy: WitnessPolicy) -> None:
     from quorate.products.clauses.client.covers import read_cover
 
     for clause in witness_policy.clauses.values():
@@ -186,11 +191,11 @@ async def _require_seats(client: Client, witness_policy: WitnessPolicy) -> None:
                 mismatch, field=clause.id, fix="ask for a version of the clause that matches its cover"
             )
         if cover.terms.seat_of(client.parties.requester) is None:
-            said = f"the cover of {clause.id} does not list your key as a witness"
-            raise errors.NotAllowed(said, field="as", fix="pass --as NAME with a key that the cover lists")
+            message = f"the cover of {clause.id} does not list your key as a witness"
+            raise errors.NotAllowed(message, field="as", fix="pass --as NAME with a key that the cover lists")
 
 
-def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
+def _read_peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
     """Read the other witnesses' checkpoints, skipping files that do not exist yet."""
     found = {}
     for path in (path for path in paths if path.is_file()):
@@ -199,8 +204,8 @@ def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
     return found
 
 
-def _say(deed: Deed, output: OutputOptions) -> None:
+def _show(action: Deed, output: OutputOptions) -> None:
     if output.json:
-        render.say_json_line(deed)
+        render.say_json_line(action)
     else:
-        render.say(f"{deed.kind:<9} " + (f"case {deed.case[:8]}: " if deed.case else "") + deed.text)
+        render.say(f"{action.kind:<9} " + (f"case {action.case[:8]}: " if action.case else "") + action.text)

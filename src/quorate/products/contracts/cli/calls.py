@@ -107,14 +107,14 @@ def deploy(
     from quorate.products.contracts.client.deployment import chosen_proof
 
     program, _ = read_program(file)
-    born = read_file(state, "state") if state else EMPTY_STATE
+    initial_state = read_file(state, "state") if state else EMPTY_STATE
     declared = contract_of(program)
-    check_born_with(declared, born)
+    check_born_with(declared, initial_state)
     chosen = chosen_proof(proof, replication, threshold)
 
     async def work(client: Client) -> int:
         rule = method_of(chosen or await client.usual_proof(declared)).agreed(client.genesis)
-        contract = await client.deploy(program, born, rule, name=file.stem)
+        contract = await client.deploy(program, initial_state, rule, name=file.stem)
         quoted = await client.deployment_quote(declared, rule)
         risk, price = quoted.calls.risk, quoted.storage_micro
         if output.json:
@@ -172,7 +172,7 @@ def call(
     function
         An exported function.
     """
-    accounts = tuple(_account(text, "account") for text in options.account)
+    accounts = tuple(_parse_account(text, "account") for text in options.account)
 
     async def work(client: Client) -> int:
         head = await client.contract(contract, *accounts)
@@ -186,7 +186,7 @@ def call(
             render.note(f"job {job}")
         result = await client.wait(job)
         outcome = result.call()
-        reason = await _reason(client, head, outcome.code)
+        reason = await _fetch_abort_text(client, head, outcome.code)
         if output.json:
             render.say_json(
                 {"job": job, "contract": contract, "paid_micro": result.paid_micro, **as_data(outcome, reason)}
@@ -201,23 +201,23 @@ def call(
 
 def try_deployed(contract: str, function: str, options: CallOptions, sender: str) -> tuple[CallOutcome, bytes]:
     """Run a call locally against the contract's current state on the ledger. Return the outcome and the program."""
-    accounts = tuple(_account(text, "account") for text in options.account)
+    accounts = tuple(_parse_account(text, "account") for text in options.account)
 
     async def work(client: Client) -> tuple[CallOutcome, bytes]:
-        answer = await client.contract(contract, *accounts)
-        assert answer.head is not None
-        declared = answer.head.deployment.contract
+        response = await client.contract(contract, *accounts)
+        assert response.head is not None
+        declared = response.head.deployment.contract
         arguments = arguments_of(function_named(declared.functions, function), options.arg)
-        caller = client.parties.requester[:ID_BYTES] if sender == NO_ONE else _account(sender, "sender")
-        asked = Call(function, arguments, options.cycles)
-        outcome = await client.try_call(answer, asked, sender=caller, deposit_micro=options.deposit)
-        render.note(f"tried as 0x{caller.hex()} on version {answer.head.version}; nothing was committed or paid")
+        caller = client.parties.requester[:ID_BYTES] if sender == NO_ONE else _parse_account(sender, "sender")
+        request = Call(function, arguments, options.cycles)
+        outcome = await client.try_call(response, request, sender=caller, deposit_micro=options.deposit)
+        render.note(f"tried as 0x{caller.hex()} on version {response.head.version}; nothing was committed or paid")
         return outcome, await client.api.get(declared.program)
 
     return with_client(work)
 
 
-async def _reason(client: Client, head: ContractHead, code: int) -> str:
+async def _fetch_abort_text(client: Client, head: ContractHead, code: int) -> str:
     if head.head is None or not abort_texts.may_have_text(code):
         return ""
     return abort_texts.text_of(await client.api.get(head.head.deployment.contract.program), code)
@@ -239,7 +239,7 @@ def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
     return builder.build()
 
 
-def _account(text: str, field: str) -> bytes:
+def _parse_account(text: str, field: str) -> bytes:
     try:
         account = bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
@@ -267,27 +267,27 @@ def state(contract: ContractId, *, output: OutputOptions = PLAIN) -> int:
         head = await client.contract(contract)
         entries = await client.contract_state(contract)
         if output.json:
-            render.say_json(_standing(head, entries))
+            render.say_json(_state_as_json(head, entries))
         else:
-            _show_standing(head, entries)
+            _show_state(head, entries)
         return error_codes.OK
 
     return with_client(work)
 
 
-def _standing(answer: ContractHead, entries: dict[bytes, bytes]) -> dict[str, Any]:
-    assert answer.head is not None
-    contract = answer.head.deployment.contract
+def _state_as_json(response: ContractHead, entries: dict[bytes, bytes]) -> dict[str, Any]:
+    assert response.head is not None
+    contract = response.head.deployment.contract
     return {
-        "contract": answer.contract.hex(),
+        "contract": response.contract.hex(),
         "program": contract.program.hex(),
-        "deployer": answer.head.deployment.deployer.hex(),
-        "version": answer.head.version,
-        "epoch": answer.epoch,
-        "balance_micro": answer.head.balance_micro,
-        "state_key": answer.head.state.hex(),
-        "proof": plain_proof(answer.head.deployment.proof),
-        "members": [member.hex() for member in answer.head.panel.members],
+        "deployer": response.head.deployment.deployer.hex(),
+        "version": response.head.version,
+        "epoch": response.epoch,
+        "balance_micro": response.head.balance_micro,
+        "state_key": response.head.state.hex(),
+        "proof": plain_proof(response.head.deployment.proof),
+        "members": [member.hex() for member in response.head.panel.members],
         "max_cycles": contract.max_cycles,
         "max_state_bytes": contract.max_state_bytes,
         "functions": {
@@ -312,16 +312,16 @@ def members(proof: Proof) -> str:
 
 def who_could_own(risk: Risk) -> str:
     """Describe in one line how many colluding operators could control the calls, and with what probability."""
-    together, pool = risk.colluders, risk.operators
+    colluders, pool = risk.colluders, risk.operators
     chance = "" if risk.wrong_ppb == PARTS else f" with a chance of {odds(risk.wrong_ppb)} on any one day"
-    return f"if {together} of the {pool} operators collude, they control its calls{chance}"
+    return f"if {colluders} of the {pool} operators collude, they control its calls{chance}"
 
 
-def _show_standing(answer: ContractHead, entries: dict[bytes, bytes]) -> None:
-    assert answer.head is not None
-    head, contract = answer.head, answer.head.deployment.contract
-    render.say(f"contract  {answer.contract.hex()}")
-    render.say(f"version   {head.version}, at epoch {answer.epoch}")
+def _show_state(response: ContractHead, entries: dict[bytes, bytes]) -> None:
+    assert response.head is not None
+    head, contract = response.head, response.head.deployment.contract
+    render.say(f"contract  {response.contract.hex()}")
+    render.say(f"version   {head.version}, at epoch {response.epoch}")
     render.say(f"balance   {render.money(head.balance_micro)}")
     render.say(f"calls     run by {members(head.deployment.proof)}")
     for function in contract.functions:
