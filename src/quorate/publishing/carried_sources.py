@@ -65,7 +65,7 @@ async def carry_sources(run: RecipeRun, withheld: Mapping[str, bytes], progress:
 
 
 def restore_sources(path: Path) -> None:
-    """Put the sources of the bundle at `path`, if there is one, into the cache. It may have their last copies."""
+    """Copy the sources of the bundle at `path`, if it exists, into the cache. They may be the last copies."""
     files = NativeStore().files
     with contextlib.suppress(QuorateError), open_bundle(path) as bundle:
         paths = {build.source.sha256: build.carried_path for build in bundle.recipe.carried_builds}
@@ -89,7 +89,7 @@ class _SourceReview:
             self.obstacles[source] = obstacle
 
     async def _try_carrying(self, source: SourceArchive) -> str:
-        """Add the source to `carried`, or else return the reason against that."""
+        """Add the source to `carried` and return "", or else return the reason why it cannot be included."""
         if source.size_bytes > self._room_bytes:
             return f"a bundle carries at most {SOURCES_BYTES_MAX // MIB} MiB of sources"
         try:
@@ -144,7 +144,7 @@ async def _may_be_private(source: SourceArchive) -> bool:
 
 
 def _has_conda_login(address: str) -> bool:
-    """R's sources are downloaded by rattler, which also sends the logins of this file."""
+    """Return whether rattler, which downloads R's sources, has a stored login for the address."""
     path = Path(os.environ.get("RATTLER_AUTH_FILE") or os.path.expanduser("~/.rattler/credentials.json"))
     host = urlsplit(address).hostname or ""
     with contextlib.suppress(OSError, msgspec.MsgspecError):

@@ -1,4 +1,4 @@
-"""Says what each column of a private table would reveal in another file.
+"""Classifies the columns of a private table by what they would reveal in another file.
 
 A result by country, by date or by gene repeats those labels, and is harmless. So labels are not searched for.
 """
@@ -45,7 +45,7 @@ _KNOWN_LABELS = frozenset(
         *("tp53", "actb", "gapdh", "egfr", "brca1", "myc", "a1bg", "a2m", "aaas"),
     }
 )
-"""A column with several of these lists places or genes, whatever its header says."""
+"""A column with several of these values lists places or genes, whatever its header is."""
 
 
 class PrivateTable(NamedTuple):
@@ -126,7 +126,7 @@ class ColumnSample:
 
     @cached_property
     def is_measurement(self) -> bool:
-        """Whether the numbers are no labels, which mostly ascend or descend, or repeat one cycle."""
+        """Whether the numbers are measurements. Numeric labels mostly ascend, descend or repeat one cycle."""
         if not self.is_numeric or self.is_label:
             return False
         changes = [(one, other) for one, other in pairwise(self.numbers) if one != other]
@@ -136,7 +136,7 @@ class ColumnSample:
 
     @cached_property
     def bits(self) -> list[float]:
-        """How surprising each of the `numbers` is. One that continues the last step may be part of a counter."""
+        """The information in each of the `numbers`, in bits. It is 0 for a repeat or an even step, as in a counter."""
         counts = Counter(self.numbers)
         steps = [math.nan, math.nan, *(round(other - one, 9) for one, other in pairwise(self.numbers))]
         return [

@@ -20,7 +20,7 @@ from quorate.publishing.leaks.values import Leak, ValueIndex, count_searched_col
 PLAIN_CELLS_MAX = 5_000_000
 """Without the reader of `quorate.tables`, each cell is a Python object. Only so many of a file are then read."""
 NamedContent: TypeAlias = tuple[str, bytes | Path]
-"""An input and the output that replaces it have the same name."""
+"""A file's name and content. These pairs are no dict, because an input and the output that replaces it share a name."""
 
 
 class Findings(NamedTuple):
@@ -31,7 +31,7 @@ class Findings(NamedTuple):
 
 
 class LeakSearch:
-    """The search for some withheld files, which are given by name. `unread` has those in which no table was found."""
+    """Searches for the data of the `withheld` files. `unread` names those in which no table was found."""
 
     def __init__(self, withheld: Mapping[str, bytes]) -> None:
         self._withheld = withheld
@@ -42,7 +42,7 @@ class LeakSearch:
         self._values = ValueIndex(tables)
 
     def search(self, files: Sequence[NamedContent], derived: Collection[str]) -> Findings:
-        """Search the files. Those that are not `derived` from the withheld ones may share their keys."""
+        """Search the files. Those that are not `derived` from the withheld ones may contain the same identifiers."""
         leaks = dict(self._find_rows(files))
         incomplete = []
         for name, content in files:
@@ -88,8 +88,7 @@ def _open(content: bytes | Path) -> BinaryIO:
 def _read_tables(name: str, content: bytes, width: int) -> Iterator[PrivateTable]:
     """Yield the tables of a withheld file, with the cells of their first `width` columns.
 
-    `quorate.tables` needs an extra, reads no JSON, and refuses what is ambiguous. A guard must work all the same, so it
-    then takes the rows as the search for rows splits them.
+    `quorate.tables` is optional, reads no JSON, and rejects ambiguous input. The fallback is then `split_table`.
     """
     content = texts.unpack(content)
     if is_text(content) and not content[:100].lstrip().startswith((b"{", b"[", b"<")):

@@ -54,7 +54,7 @@ def read_texts(content: bytes) -> Iterator[str]:
 
 
 def unpack(content: bytes) -> bytes:
-    """Return the beginning of what gzip, bzip2 or xz has compressed. Any other content is returned as it is."""
+    """Return the decompressed beginning of gzip, bzip2 or xz content. Any other content is returned unchanged."""
     opener = next((opener for start, opener in _UNPACKERS.items() if content.startswith(start)), None)
     if opener is None:
         return content
@@ -67,7 +67,7 @@ def unpack(content: bytes) -> bytes:
 
 
 def _convert_tables(content: bytes) -> Iterator[bytes]:
-    """Yield each table of a binary file as text with tabs. The readers of workbooks and Parquet are an extra."""
+    """Yield each table of a binary file as text with tabs. The readers of workbooks and Parquet are optional."""
     try:
         if content.startswith(_SQLITE_MAGIC):
             yield from _convert_database(content)
@@ -163,7 +163,7 @@ def _flatten_markup(text: str) -> str:
         text = html.unescape(re.sub(r"</?[a-zA-Z][^<>\n]*+>", "\t", text))
     if "\\u" in text:
         text = re.sub(r"\\u([0-9a-f]{4})", lambda escape: chr(int(escape[1], 16)), text)
-        text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # JSON escapes an emoji in halves
+        text = text.encode("utf-16", "surrogatepass").decode("utf-16", "replace")  # join surrogate pairs
     if "{" in text or "[" in text:
         text = _RECORD.sub(lambda record: f"\n{_join(_KEY.sub('', record[0][1:-1]))}\n", text).replace("\\/", "/")
     return text
@@ -174,5 +174,5 @@ def _join(lines: str) -> str:
 
 
 def split_lines(text: str) -> Iterator[str]:
-    """Yield the lines that can have two cells, without a copy of the whole text."""
+    """Yield the lines that are long enough for two cells, without copying the whole text."""
     return (line[0] for line in re.finditer(rf"[^\r\n]{{3,{_LINE_LETTERS_MAX}}}", text))

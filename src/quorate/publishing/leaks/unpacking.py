@@ -59,7 +59,7 @@ def is_text(block: bytes) -> bool:
 
 
 class Unpacker:
-    """Reads one file. Afterwards, `is_cut` says whether a limit has kept a part of it from being read."""
+    """Reads one file. Afterwards, `is_cut` is True if a limit has prevented a part of it from being read."""
 
     def __init__(self, file: BinaryIO) -> None:
         self._file = file
@@ -98,7 +98,7 @@ class Unpacker:
             yield from self._decompress(file, _DECOMPRESSORS[magic]())
 
     def _decompress(self, file: BinaryIO, decompressor: Any) -> Iterator[bytes]:
-        """Yield the stream at the file's position in pieces, up to its end or its first fault."""
+        """Yield the stream at the file's position in pieces, up to its end or its first error."""
         piece = io.BytesIO()
         has_more_output = False
         while not decompressor.eof:

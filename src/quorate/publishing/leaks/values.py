@@ -47,14 +47,14 @@ _NUMBER = re.compile(rb"-?\d++(?:\.\d++)?(?:e[-+]?\d++)?")
 
 
 class Leak(NamedTuple):
-    """A file has `what` of the private file `source`. That names columns, and quotes no value."""
+    """A leak from the private file `source`. `what` describes it by column names, and quotes no value."""
 
     source: str
     what: str
 
 
 class SearchResult(NamedTuple):
-    """`is_complete` is set only for text, because a binary format may encode values in a way that is not known here."""
+    """A search's outcome. Only text can be `is_complete`, because a binary format may use an unknown encoding."""
 
     leak: Leak | None
     is_complete: bool
@@ -105,7 +105,7 @@ class _Identifiers(_Probe):
         self._needed = 3 if is_distinctive else max(10, len(found) // 2)
         self._are_numbers = sample.is_numeric
         self._matches_per_byte = 8 * len(found) * sum(_estimate_chance(text) for text, _ in first) / max(1, len(first))
-        """So many matches are put down to chance, with a margin."""
+        """The number of matches per byte that is expected by chance, with a margin."""
         if self._are_numbers:  # at worst, the file is a list of other numbers from the same range
             self._matches_per_byte = 2 * len(found) / (max(sample.numbers) - min(sample.numbers)) / (cell_bytes + 1)
         for text, row in first:
@@ -119,7 +119,7 @@ class _Identifiers(_Probe):
         return iter(self._patterns)
 
     def accepts(self, pattern: int, block: bytes, start: int) -> bool:
-        """A number does not count as a part of a longer one."""
+        """Return whether the match counts. A number that is part of a longer number does not."""
         has_wide_characters = b"\0" in self._patterns[pattern]
         if not self._are_numbers or has_wide_characters:
             return True
@@ -127,7 +127,7 @@ class _Identifiers(_Probe):
         return whole is not None and whole[0] == self._patterns[pattern]
 
     def proves_alone(self, pattern: int, block: bytes, start: int) -> bool:
-        """One identifier counts if most of its row stands beside it, as when a program prints that row downwards."""
+        """Return whether most cells of the identifier's row are near it, as when a program prints that row."""
         columns = (cells for index, cells in enumerate(self._table.columns[:20]) if index != self._index)
         others = {cells[self._rows[pattern]].strip().encode() for cells in columns}
         others = {cell for cell in others if 2 <= len(cell) <= 100}
@@ -165,7 +165,8 @@ class _Sequence(_Probe):
         return (seed for seed, _, _ in self._seeds)
 
     def proves_alone(self, pattern: int, block: bytes, start: int) -> bool:
-        """Follow the column from the seed on. A script may have filtered it, so skipping rows only costs evidence."""
+        """Return whether enough of the column follows the seed. Skipped rows, as after a filter, weaken the
+        evidence."""
         _, row, form = self._seeds[pattern]
         missing_bits = EVIDENCE_BITS + math.log2(len(block) * self.count)
         for value in _decode(block, start, form):
@@ -246,7 +247,7 @@ def _probe_rare_numbers(source: str, sample: ColumnSample) -> Iterator[_Probe]:
 
 
 def _probe_matrices(source: str, samples: Sequence[ColumnSample]) -> Iterator[_Probe]:
-    """Yield probes for the numbers that stand side by side where a matrix is stored row by row."""
+    """Yield probes for the numbers that are adjacent when a matrix is stored row by row."""
     richest = sorted(samples, key=lambda sample: -len(set(sample.numbers)))[:6]
     groups: list[Sequence[ColumnSample]] = [*permutations(richest, 2)]
     for width in {3, 5, max(3, min(10, len(samples)))}:

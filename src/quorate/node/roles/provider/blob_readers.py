@@ -1,6 +1,6 @@
-"""The rows that say who may read which blob of a provider. The key of a row is its reader and the blob's digest.
+"""Stores who may read which blob of a provider. A row's key is the reader's id followed by the blob's digest.
 
-The rows cause no save of their own. They expire with the leases that name them, and so with the blobs.
+Writing a row triggers no database commit. Rows expire with the leases that name them, and so with the blobs.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ def list_outputs(state: LeaseState) -> list[Digest]:
 
 
 def list_reader_rows(state: LeaseState) -> list[Thing]:
-    """Return the rows that a lease grants. It grants none before its run, because only a run shows that the requester's
-    node had the bytes."""
+    """Return the rows that a lease grants: none before its run, which proves that the requester had the bytes."""
     if not state.runs:
         return []
     job = state.job
@@ -47,8 +46,10 @@ def list_reader_rows(state: LeaseState) -> list[Thing]:
 
 
 def _is_open_to_disputes(state: LeaseState) -> bool:
-    """Return whether anybody may dispute the job. An accuser needs its files before the ledger knows of the dispute,
-    so a provider cannot tell it from any other member."""
+    """Return whether anybody may dispute the job, and so may read its files.
+
+    An accuser needs them before the dispute is on the ledger, so a provider cannot distinguish it from other members.
+    """
     core = state.job.core
     if state.body is None or state.terms.channel or tier_of(core).wraps_keys:
         return False

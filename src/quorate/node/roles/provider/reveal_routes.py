@@ -1,6 +1,6 @@
-"""Sends a member's reveal through the requester's node to the fellow members that are not its peers.
+"""Relays a member's reveal through the requester's node to the other members that are not its direct peers.
 
-Behind hubs, a message to a stranger costs two key exchanges. Behind NAT, it does not arrive.
+Behind hubs, a direct message to such a node costs two key exchanges. Behind NAT, it does not arrive.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
 DIRECT_AFTER_MS = 15_000
-"""A working requester has ended the vote by then. Otherwise the members count it without the requester."""
+"""By this time a working requester has ended the vote. Otherwise the members exchange reveals directly and count."""
 _ALARM = "relayed reveals"
 
 
 class RevealRoutes:
-    """`strangers` has, for each lease that awaits its vote, the members that got its reveal only by relay."""
+    """Routes reveals. `strangers` has, for each lease that awaits its vote, the members reached only by relay."""
 
     def __init__(self, node: Node, leases: Mapping[bytes, LeaseState]) -> None:
         self._node = node

@@ -16,7 +16,7 @@ NO_STORAGE = "other jobs hold the storage that its data sets need; fix: try agai
 
 
 class StorageQueue:
-    """A job gets the room for all of its sets at once. Two jobs that each had a part would wait for each other."""
+    """Reserves storage for all data sets of a job at once, because two partial reservations could deadlock."""
 
     def __init__(self, node: Node) -> None:
         self._store = node.data

@@ -1,7 +1,7 @@
-"""Records the jobs that the ledger has settled for this node, but of which its restored store knows nothing.
+"""Records the jobs that the ledger has settled for this node, but that are missing from its restored store.
 
-The ledger tells the node about each job that ends while it recovers. Of earlier jobs, it knows only those among the
-last movements of an account. A job whose copy comes back from a provider is no longer lost.
+The ledger notifies the node of each job that ends during the recovery. Earlier jobs are found only among the last
+movements of an account. A job whose copy comes back from a provider is no longer lost.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _FIX = "run it again, unless it comes back within a few minutes from a provider 
 
 
 class LostJob(msgspec.Struct, frozen=True):
-    """All that the ledger says about a job."""
+    """The facts that the ledger has about a lost job."""
 
     job: bytes
     requester: NodeId
@@ -80,7 +80,7 @@ class LostJob(msgspec.Struct, frozen=True):
 
 
 class LostJobs:
-    """`knows` says whether the node has a job's state. `name_tenant` is empty for a key that is in no tenant."""
+    """Tracks lost jobs. `knows` returns whether the node has a job's state, and `name_tenant` a key's tenant or ""."""
 
     def __init__(self, node: Node, knows: Callable[[bytes], bool], name_tenant: Callable[[NodeId], str]) -> None:
         self._node = node
@@ -123,7 +123,7 @@ class LostJobs:
         if not self._is_restored or not payers:
             return
         payer = payers[0]
-        # A node that is also a provider is told about the settlements of other nodes' jobs too.
+        # A node that is also a provider receives the settlements of other nodes' jobs too.
         if settlement.agreement in self._cancelled or payer in self._list_users() or self._name_tenant(payer):
             self._record(LostJob(settlement.job, payer, settlement.paid_micro, settlement.time_ms), turn)
 
@@ -141,7 +141,7 @@ class LostJobs:
         """Read the movements of the node's own users until the recovery is over, and once more after that."""
         while True:
             is_last = not self._node.drain.is_recovering
-            with contextlib.suppress(QuorateError):  # The ledger may be away.
+            with contextlib.suppress(QuorateError):  # The ledger may be unreachable.
                 for user in self._list_users():
                     await self._read_movements(user)
                 if is_last:

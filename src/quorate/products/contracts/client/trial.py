@@ -28,7 +28,7 @@ def run_contract(program: bytes, call: Call, state: ContractState, context: Cont
     """
     balances = {context.self_id: 0, DEPOSIT_ID: 0} | dict(context.balances)
     deposit = balances[DEPOSIT_ID]
-    if DEPOSIT_ID not in program:  # a node shows the deposit by the same rule
+    if DEPOSIT_ID not in program:  # a node also passes the deposit only to programs that contain this id
         del balances[DEPOSIT_ID]
     head = ContractCall(
         contract=Digest(context.self_id.ljust(DIGEST_BYTES, b"\0")),

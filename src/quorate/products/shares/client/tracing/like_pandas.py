@@ -1,8 +1,8 @@
-"""Finds the operations at which pandas would answer differently, and says what to write instead.
+"""Detects operations whose result would differ in pandas, and suggests what to write instead.
 
-A secret always has numpy's meaning. But a column of a table looks like a Series, and several look like a DataFrame. So
-a secret carries the labels that pandas would give it, through each operation that keeps them in pandas. The labels
-decide only warnings, and never a step of the plan.
+Operations on secrets always follow numpy. But a column of a table looks like a Series, and several look like a
+DataFrame. So a secret carries the labels that pandas would give it, through each operation that keeps them in pandas.
+The labels affect only warnings, and never the computation.
 """
 
 from __future__ import annotations
@@ -208,7 +208,7 @@ def _compare_product(call: Call) -> str:
     (_, left), (_, right) = call.operands[:2]
     if not left or not right or _are_same(left[-1], right[0]):
         return ""
-    # With other labels altogether, pandas has no answer that the user could expect.
+    # With entirely different labels, pandas has no result that the user could expect.
     return _BY_POSITION if set(map(str, left[-1])) == set(map(str, right[0])) else ""
 
 
@@ -229,7 +229,7 @@ def _compare_selection(labels: tuple[Any, ...], key: Any) -> str:
 
 
 def _divides_integers_by_zero(dividend: Any, divisor: Any) -> bool:
-    """Only a public divisor is known here. A list that contains secrets has been stacked into one before."""
+    """Return whether integers are divided by a public zero. A list with secrets is already one secret array here."""
     if not isinstance(divisor, int | list | np.ndarray) or dividend.dtype.kind == "f":
         return False
     return np.asarray(divisor).dtype.kind in "biu" and not np.all(divisor)
