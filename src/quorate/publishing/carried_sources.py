@@ -51,12 +51,12 @@ async def carry_sources(run: RecipeRun, withheld: Mapping[str, bytes], progress:
     for source in sorted(list_sources(run.recipe), key=lambda one: one.size_bytes):
         await review.add(source)
     if review.obstacles:
-        said = f"the bundle has only the hashes of these sources: {list_by_cause(review.obstacles)}"
+        message = f"the bundle has only the hashes of these sources: {list_by_cause(review.obstacles)}"
         fix = "a rerun depends on their servers, so keep a copy with quorate rerun BUNDLE --save-packages DIR"
-        progress("note", ImportantNote(f"{said}; {fix}"))
+        progress("note", ImportantNote(f"{message}; {fix}"))
     if review.partly_searched:
-        said = f"the sources of {some(review.partly_searched)} could not be searched completely for withheld rows"
-        progress("note", ImportantNote(f"{said}; look at them yourself if you have written these packages"))
+        message = f"the sources of {some(review.partly_searched)} could not be searched completely for withheld rows"
+        progress("note", ImportantNote(f"{message}; look at them yourself if you have written these packages"))
     builds = tuple(
         msgspec.structs.replace(build, carried=True) if build.source.sha256 in review.carried else build
         for build in runtime.builds
@@ -96,8 +96,8 @@ class _SourceReview:
             if await _may_be_private(source):
                 return f"the server may be private; if not, add the package to {VARIABLE}"
             path = await NativeStore().files.fetch(source)
-        except WorldError as fault:
-            return fault.message
+        except WorldError as error:
+            return error.message
         content = path.read_bytes()
         try:
             members = read_archive(io.BytesIO(content) if source.reference.endswith(".zip") else path)

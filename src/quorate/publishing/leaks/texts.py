@@ -47,8 +47,8 @@ def read_texts(content: bytes) -> Iterator[str]:
             raise BadTable("the file is not a text or a table")
         try:
             text = data.decode()
-        except UnicodeDecodeError as fault:
-            is_cut = fault.start > len(data) - 4
+        except UnicodeDecodeError as error:
+            is_cut = error.start > len(data) - 4
             text = data.decode("utf-8" if is_cut else "cp1252", errors="replace")
         yield _flatten(text).encode(errors="replace").decode()
 
@@ -79,8 +79,8 @@ def _convert_tables(content: bytes) -> Iterator[bytes]:
             yield from _convert_workbook(content)
         else:
             yield plain_bytes(content[:SEARCHED_BYTES_MAX])
-    except (ImportError, QuorateError, sqlite3.Error) as fault:
-        raise BadTable("the table cannot be read") from fault
+    except (ImportError, QuorateError, sqlite3.Error) as error:
+        raise BadTable("the table cannot be read") from error
 
 
 def _convert_workbook(content: bytes) -> Iterator[bytes]:

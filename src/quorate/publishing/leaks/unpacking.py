@@ -48,7 +48,7 @@ _DECOMPRESSORS: dict[bytes, Callable[[], Any]] = {
     b"\x28\xb5\x2f\xfd": zstd.ZstdDecompressor,
     b"\x04\x22\x4d\x18": lz4.frame.LZ4FrameDecompressor,
 }
-_FAULTS = (zlib.error, lzma.LZMAError, zstd.ZstdError, OSError, RuntimeError)
+_DECOMPRESS_ERRORS = (zlib.error, lzma.LZMAError, zstd.ZstdError, OSError, RuntimeError)
 _MAGIC_NUMBERS = BytesAhoCorasick(_DECOMPRESSORS)
 _BASE64 = [re.compile(start + rb"([A-Za-z0-9+/]{24,}+)") for start in (b'"', b"base64,")]
 _IMAGES = (b"\x89PNG", b"\xff\xd8\xff")
@@ -112,7 +112,7 @@ class Unpacker:
             self._bytes_left -= _READ_BYTES  # so that countless false starts also reach the limit
             try:
                 written_bytes = piece.write(decompressor.decompress(data, BLOCK_BYTES))
-            except _FAULTS:
+            except _DECOMPRESS_ERRORS:
                 break
             self._bytes_left -= written_bytes
             has_more_output = written_bytes == BLOCK_BYTES
