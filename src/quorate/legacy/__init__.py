@@ -1,1 +1,1 @@
-"""Reads what release 0.1.0 stored: checks its receipts, and carries its home over. Loaded only when one is met."""
+"""Reads data of release 0.1.0: checks its receipts and migrates its home. Imported only when such data is found."""

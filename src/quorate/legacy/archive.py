@@ -1,6 +1,6 @@
-"""The jobs of release 0.1.0 in a home of today: a copy of the old node's folder, with a list of its jobs.
+"""A read-only archive of the jobs of release 0.1.0: a copy of the old node's directory, with an index of its jobs.
 
-Their ids are digests of values that today's node does not read, so they stay as they are. Nothing writes here again.
+The jobs are not converted, because their ids are digests of values that the current node cannot read.
 """
 
 from __future__ import annotations
@@ -38,13 +38,16 @@ _PAID = "paid_unheard"
 
 
 def place_of(submitted_ms: int, job: bytes) -> bytes:
-    """The cursor behind a job, as today's node makes it. The newest job has the least."""
+    """Return a job's pagination cursor, as the current node builds it. The newest job has the smallest cursor."""
     return (submitted_ms.to_bytes(6) + job[:8]).translate(_BACKWARDS)
 
 
 def make_list(folder: Path, books: Books) -> int:
-    """Adds the list to a copied store, and what was paid for jobs that it has as unsettled. Counts the jobs.
-    Raises WorldError if the node has heard of a settlement that the ledger lacks, such as an older copy of it."""
+    """Index the jobs of a copied store, add the payments for jobs that it has as unsettled, and return the job count.
+
+    Raises WorldError if the store has a settlement that the ledger lacks, for example because the ledger is an old
+    copy.
+    """
     decoder, unsettled = msgspec.msgpack.Decoder(JobOutline), []
 
     def listed(database: sqlite3.Connection) -> Iterator[tuple[bytes, bytes, str]]:
@@ -72,14 +75,14 @@ class JobArchive:
         self._store.close()
 
     def beginning(self, text: str) -> list[bytes]:
-        """Up to two ids that begin with these hexadecimal digits."""
+        """Return up to two job ids that begin with these hexadecimal digits."""
         ask = "SELECT key FROM rows WHERE kind = 'job' AND key BETWEEN ? AND ? LIMIT 2"
         with reading(self._folder / STORE):
             ends = [bytes.fromhex(text.ljust(64, digit)) for digit in "0f"]
             return [key for (key,) in self._store.database.execute(ask, ends)]
 
     def listed(self, wanted: JobFilter, after: bytes, limit: int) -> list[bytes]:
-        """The ids that follow the place `after`, newest first."""
+        """Return the ids of the matching jobs after the cursor `after`, newest first."""
         ask = "SELECT job, state FROM listed WHERE place > ? AND place <= ? ORDER BY place"
         with reading(self._folder / STORE):
             rows = self._store.database.execute(
@@ -104,7 +107,8 @@ class JobArchive:
         return value
 
     def receipt(self, row: JobRow) -> Receipt:
-        """The receipt, as release 0.1.0 wrote it. Its node signed its own statements again each time."""
+        """Return the job's receipt as release 0.1.0 built it. Like that release, sign the node's own statements
+        anew."""
         if not (row.agreement_signed and row.roster and row.escrow and row.terms and row.ended_ms):
             said = "a receipt exists only if the job has ended, and if money was reserved for it"
             raise NotFinished(said, field="job", fix="run the job again")

@@ -1,6 +1,6 @@
 """Takes the script and the data of a rerun from a checkout instead of the bundle.
 
-The bundle may be a stranger's, and it names the files. So nothing outside of the checkout is read.
+The file names come from the untrusted bundle, so nothing outside the checkout is read.
 """
 
 from __future__ import annotations
@@ -40,10 +40,7 @@ SECOND_NS = 10**9
 
 
 class Checkout(NamedTuple):
-    """The user's directory from which a rerun takes its files.
-
-    `folder` stands for the working folder of the run. `top` is the top of its git repository, or the same folder.
-    """
+    """A checkout. `folder` is the run's working directory in it, and `top` its git root, or else the same directory."""
 
     folder: Path
     top: Path
@@ -57,12 +54,12 @@ class Checkout(NamedTuple):
         real = folder.resolve()
         tops = (above for above in (real, *real.parents) if os.path.lexists(above / ".git"))
         top = next(tops, real)
-        return cls(real, real if top == Path.home().resolve() else top)  # a repository of dot files is no project
+        return cls(real, real if top == Path.home().resolve() else top)  # A dotfiles repository is not a project.
 
     def enter_working_folder(self, recipe: Recipe) -> Checkout:
-        """Return the checkout with `folder` moved to the subfolder that has the recipe's steps, if there is one.
+        """Return the checkout with `folder` moved to the subdirectory that has the recipe's steps, if there is one.
 
-        A run in `repository/notebooks` is also found from the top of the repository, by its recorded folder.
+        So a run that was recorded in `repository/notebooks` is also found from the top of the repository.
         """
         start = read_start(recipe)
         names = start.folder.split("/")[1:]
@@ -75,10 +72,7 @@ class Checkout(NamedTuple):
 
 
 class CheckoutFiles(NamedTuple):
-    """The inputs that were read from a checkout.
-
-    `kept` names the carried packages that the checkout does not have, and that stay as they are in the bundle.
-    """
+    """The inputs read from a checkout. `kept` names the bundled packages that it lacks, which come from the bundle."""
 
     files: dict[str, bytes]
     kept: list[str]
@@ -91,7 +85,7 @@ def read_checkout(checkout: Checkout, run: RecipeRun, paths: Collection[str]) ->
     kept = []
     carried = [path for path in paths if path.startswith(PACKAGES) and not path.startswith(GUEST_PACKAGE)]
     for top in dict.fromkeys(path.split("/")[1] for path in carried):
-        # The project's own package travels as files below .packages, and an edit of it must count too.
+        # The project's own package is stored as files below .packages. Edits to it must take effect too.
         own = [path for path in carried if path.split("/")[1] == top]
         if top.endswith((".dist-info", ".egg-info", ".data")):
             continue
@@ -104,7 +98,7 @@ def read_checkout(checkout: Checkout, run: RecipeRun, paths: Collection[str]) ->
 
 
 def find_large_input(checkout: Checkout, path: str) -> StampedFile | None:
-    """Return the checkout's version of a large input. Such files are often not committed, so it may have none."""
+    """Return the checkout's version of a large input, or None. Such files are often not committed."""
     source = checkout.folder / name_of(path)
     if path.startswith((PACKAGES, f"{SENT_DOWNLOADS}/")) or not source.is_file():
         return None
@@ -118,9 +112,10 @@ def matches_placeholder(checkout: Checkout, placeholder: InputFile) -> bool:
 
 
 def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]:
-    """Return the Python modules that only the checkout has, from each folder where the run has or looks for some.
+    """Return the Python modules that only the checkout has, in each directory from which the run may import.
 
-    One of them may hide a module that the run has imported, and an import that succeeds leaves no record."""
+    Such a module may shadow one that the run has imported, and successful imports are not recorded.
+    """
     sources = (path for path in run.files if path.endswith((".py", ".ipynb")) and not path.startswith(PACKAGES))
     folders = {*map(os.path.dirname, sources), *read_start(run.recipe).import_folders}
     found: dict[str, bytes] = {}
@@ -137,7 +132,7 @@ def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]
 
 
 def _find_package(checkout: Checkout, member: str) -> Path | None:
-    """Return the folder of the checkout in which a carried package lies. `member` is the path of one of its files."""
+    """Return the checkout's directory that contains a bundled package. `member` is the path of one of its files."""
     top = member.partition("/")[0]
     homes = []
     for folder, folders, files in os.walk(checkout.top):
@@ -157,7 +152,7 @@ def _find_package(checkout: Checkout, member: str) -> Path | None:
 
 def _read_input(checkout: Checkout, run: RecipeRun, path: str) -> bytes:
     source = checkout.folder / name_of(path)
-    if not source.is_file() and path.endswith(".py"):  # a job gets the project's modules from the folders above too
+    if not source.is_file() and path.endswith(".py"):  # Jobs also get modules from parent directories.
         above = (folder / name_of(path) for folder in checkout.folder.parents if folder.is_relative_to(checkout.top))
         source = next(filter(Path.is_file, above), source)
     if not source.is_file():
@@ -172,7 +167,7 @@ def _read_input(checkout: Checkout, run: RecipeRun, path: str) -> bytes:
         return content
     if path.lower().endswith(".ipynb") and strip_outputs(content) == run.files.get(path):
         return run.files[path]
-    # A job gets its scripts without what editors on Windows add, so such a script may be unchanged after all.
+    # A job's scripts are cleaned of what Windows editors add, so compare the cleaned content too.
     cleaned = list(_clean_source(content))
     if run.files.get(path) in cleaned:
         return run.files[path]
@@ -204,11 +199,7 @@ def _resolve_inside(checkout: Checkout, source: Path, path: str) -> Path:
 
 
 def replace_files(run: RecipeRun, files: Mapping[str, bytes], changed: Collection[str]) -> RecipeRun:
-    """Return the run with these files added or replaced.
-
-    The `changed` ones get the newest modification time, because `make` would otherwise keep what came from the old
-    content.
-    """
+    """Return the run with these files added or replaced. `changed` files get the newest time, so `make` rebuilds."""
     run = replace(run, files={**run.files, **files})
     runtime = run.recipe.runtime
     if not (changed and isinstance(runtime, NativeRuntime) and runtime.settings.file_times):
@@ -219,11 +210,10 @@ def replace_files(run: RecipeRun, files: Mapping[str, bytes], changed: Collectio
 
 
 def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, published: Collection[Path]) -> list[str]:
-    """Raise UnsentFiles if the script has looked for a file that only the checkout has.
+    """Raise UnsentFiles if the script has looked for a file that only the checkout has, such as a new table.
 
-    An example is a new table in a folder that it lists. The `published` results and the bundle do not count, because
-    they may be committed too. Otherwise return the credentials and tool folders that such a listing would have shown,
-    and that no job gets unasked.
+    The `published` results and bundle do not count, because they may be committed too. Return the credentials and tool
+    directories that the script's listings did not show, because a job gets those only on request.
     """
     record = RunRecord(_describe_origin(checkout, run), [result])
     unsent = record.unsent()
@@ -242,10 +232,10 @@ def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, publish
 
 
 def check_network_attempts(recipe: Recipe, published: Element, again: Element, *, is_changed: bool) -> list[str]:
-    """Raise UnsentFiles if a rerun that the reader has changed tried to reach the network, and the author has not
-    accepted that. Otherwise return a note about any attempts.
+    """Return a note about the rerun's attempts to reach the network, if it made any.
 
-    An unchanged rerun repeats the author's attempts, so the comparison of its results decides.
+    Raises UnsentFiles if the reader changed the run (`is_changed`) and it made attempts that the author has not
+    accepted. An unchanged rerun repeats the author's attempts, so comparing its results is enough.
     """
     origin = Origin(folder=b"", sent=(), read_ns=0)
     accepted, attempts = (RunRecord(origin, [result]).unreached() for result in (published, again))
@@ -255,7 +245,7 @@ def check_network_attempts(recipe: Recipe, published: Element, again: Element, *
     said = f"the script {describe_attempts(attempts)}"
     if not is_changed:
         return [said]
-    # Only a bundle with a receipt has the record of its run. Any other has the option, but not the addresses.
+    # Only a bundle with a receipt records the addresses. Other bundles record only whether --skip-missing was set.
     if not published.record and _read_surroundings(recipe)[2]:
         return [f"{said}; the author has accepted failed connections with --skip-missing"]
     raise unreached_error("the script", new, "create a new bundle with quorate run --fetch --bundle FILE")

@@ -35,7 +35,7 @@ REDRAW_S = 0.25
 
 
 class _ArrivingFiles(PackageFiles):
-    """Hands out a file of the lock only when `prepare_packages` has checked where it comes from."""
+    """A package store that returns a package's file only after `prepare_packages` has checked its origin."""
 
     def __init__(self, folder: Path, lock: EnvironmentLock) -> None:
         super().__init__(folder)
@@ -76,7 +76,7 @@ async def _prepare(run: RecipeRun, lock: EnvironmentLock | None, archive: Path |
     async def unpack() -> None:
         await prepare_runtime(run.recipe, archive, note, network_is_free.set)
         network_is_free.set()
-        # A build runs the code of packages, so the run starts it, when the sources of all have been checked.
+        # A source build runs package code, so leave it to the run, which starts after all origins are checked.
         if not isinstance(lock, SourceLock):
             with JailSupervisors(is_own=True) as supervisors:
                 async with store.environment(lock, supervisors):
@@ -91,20 +91,20 @@ async def _prepare(run: RecipeRun, lock: EnvironmentLock | None, archive: Path |
 
 
 def _find_local_lock(run: RecipeRun) -> EnvironmentLock | None:
-    """Return the lock if this machine's store gets its environment. A virtual machine has a store of its own."""
+    """Return the package lock if the environment goes into this machine's store. A virtual machine has its own."""
     runtime = run.recipe.runtime
     return build_lock(runtime) if isinstance(runtime, NativeRuntime) and choose_own_backend().name != MACHINE else None
 
 
 async def _show_status(store: NativeStore, lock: EnvironmentLock, progress: Progress) -> None:
-    """Report what the cache has, until cancelled. So the line also shows the work of another command that shares it."""
+    """Report progress until cancelled. It is read from the cache, so it includes the work of concurrent commands."""
     wanted = {one.file_name: one for one in (*(() if store.has_root() else required_packages()), *lock.packages)}
     total = file_size(sum(one.size_bytes for one in wanted.values()))
     unpacked_here = () if isinstance(lock, SourceLock) else lock.packages
     trees = [store.root, *(store.folder / name_tree(lock, one) for one in unpacked_here)]
     while True:
         await asyncio.sleep(REDRAW_S)
-        with contextlib.suppress(OSError):  # a draft may have been renamed meanwhile
+        with contextlib.suppress(OSError):  # A partial download may have been renamed meanwhile.
             sizes = {path.name: path.stat().st_size for path in store.folder.glob(f"*{DRAFT}/*") if path.name in wanted}
             sizes |= {name: one.size_bytes for name, one in wanted.items() if store.files.path(one.sha256).exists()}
             unpacked = f"{sum(map(Path.exists, trees))} of {len(trees)} unpacked"

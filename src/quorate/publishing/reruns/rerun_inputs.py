@@ -33,7 +33,7 @@ from quorate.scripts.languages.table import COMMAND_TYPES
 
 
 class ReaderInputs(NamedTuple):
-    """What a rerun gets from elsewhere than the bundle. `quorate.rerun_bundle` explains each field."""
+    """The inputs of a rerun that do not come from the bundle. `quorate.rerun_bundle` explains each field."""
 
     checkout: Path | None = None
     seed: int | None = None
@@ -45,8 +45,8 @@ class ReaderInputs(NamedTuple):
 class GivenInputs(NamedTuple):
     """The run with the reader's inputs applied, and how those differ from the bundle's.
 
-    `changed` has the paths of the inputs that differ from those of the bundle. `kept` names the carried packages that
-    the `checkout` does not have, and `kept_large` the large inputs. `withheld_outputs` has the digests and their salts.
+    `changed` has the paths of the inputs that differ. `kept` and `kept_large` name the packages and large inputs that
+    come from the bundle because the `checkout` lacks them. `withheld_outputs` has salts and digests by path.
     """
 
     run: RecipeRun
@@ -110,7 +110,7 @@ def gather_inputs(run: RecipeRun, outcome: RunOutcome, options: ReaderInputs, la
 
 
 def _is_launcher(path: str, run: RecipeRun) -> bool:
-    """Return whether Quorate has written this input to start a step, so that no checkout has it."""
+    """Return whether this input is a launcher that Quorate generated to start a step, and so is in no checkout."""
     content = run.files.get(path, b"")
     program = content[-4096:].removesuffix(b' "$@"\n').rpartition(b"\n")[2].decode(errors="replace")
     if write_command_launcher(program.strip("'")) == RunFile(path, content):
@@ -121,7 +121,7 @@ def _is_launcher(path: str, run: RecipeRun) -> bool:
 
 
 def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str, bytes], dict[str, StampedFile]]:
-    """Return the contents of the named files, and apart from them those that stand for large inputs."""
+    """Read the files passed with `--file`. Return the small inputs' contents and the large inputs, each by job path."""
     known = {file.path for file in run.recipe.inputs}
     large_paths = {file.path for file in run.recipe.large_inputs}
     files: dict[str, bytes] = {}
@@ -129,7 +129,7 @@ def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str,
     for named in names:
         name, source = placed(named)
         paths = [find_job_path(run.recipe, name)]
-        if Path(expanded(named)) == source:  # `../data/x.csv` is called so in the run too
+        if Path(expanded(named)) == source:  # First try the path as typed, such as `../data/x.csv`.
             paths.insert(0, find_job_path(run.recipe, expanded(named)))
         path = next((path for path in paths if any(f"{one}/".startswith(f"{path}/") for one in known)), paths[-1])
         renamed = [f"{path}={source}"]

@@ -1,4 +1,4 @@
-"""Writes the page of `rerun --report`, which a data editor attaches to a decision. `rerun_report.html` lays it out.
+"""Writes the HTML page of `rerun --report`, for a journal's data editor. Its template is `rerun_report.html`.
 
 The page is passed on to others, so it names no path, user or host of the reader, and quotes no output.
 """
@@ -47,11 +47,11 @@ _FIELD_TITLES = {
     "unread": "Unread files",
     "signer": "Signer",
 }
-"""The lines of `quorate verify` that the page repeats. Others name directories of the reader."""
+"""The lines of `quorate verify` that the page repeats. The other lines may name the reader's directories."""
 
 
 class RerunFacts(NamedTuple):
-    """What the page says. `RerunResult` explains most fields. Without a `result`, `stop` says why there is none."""
+    """The data for the page. `RerunResult` explains most fields. If there is no `result`, `stop` gives the reason."""
 
     bundle: BundleCheck
     started_ms: int
@@ -113,15 +113,14 @@ def require_report_place(place: Path, bundle_id: str, bundle: Path | None = None
 
 
 def save_report(place: Path, bundle_id: str, page: bytes) -> None:
-    """Write the page. Raises InvalidField if another file has taken its place during the run, or OSError."""
+    """Write the page. Raises InvalidField if another file has appeared at `place` during the run, or OSError."""
     require_report_place(place, bundle_id)
     with open_replacement(place) as file:
         file.write(page)
 
 
 def render_report(facts: RerunFacts) -> bytes:
-    """Return the page as HTML."""
-    import jinja2  # a rerun without a report should not wait for this
+    import jinja2  # Imported late, so that a rerun without a report starts faster.
 
     templates = jinja2.Environment(
         loader=jinja2.FileSystemLoader(Path(__file__).parent),
@@ -153,11 +152,11 @@ def render_report(facts: RerunFacts) -> bytes:
 
 
 def _decide_verdict(facts: RerunFacts) -> tuple[str, str, str]:
-    """Return the page's tone, its headline and the reason. Only a complete rerun without changes is good or bad."""
+    """Return the page's tone, headline and reason. The tone is "open" if the rerun neither confirms nor refutes."""
     if facts.result is None:
         return "open", "No verdict", f"Nothing was compared, because {facts.stop}."
     if facts.inconclusive:
-        doubt = re.sub(r"/.*", "...", facts.inconclusive)  # an error of this machine may name its paths
+        doubt = re.sub(r"/.*", "...", facts.inconclusive)  # A local error message may contain paths.
         return "open", "Inconclusive", f"The results differ, but {doubt}."
     if not facts.result.ok:
         verdict = "The run failed"
@@ -214,7 +213,7 @@ def _list_outputs(facts: RerunFacts) -> list[_Row]:
     differing = {one.path: one for one in facts.differences if one.path or one.summary.startswith(STANDARD_OUTPUT)}
     tops = tuple(f"{folder}/" for folder in facts.sample) or ("",)
     written = {"", WITHHELD_STDOUT, *(facts.result.files if facts.result else ())}
-    is_private = facts.withholds or bool(facts.changed)  # the reader's own files may be confidential too
+    is_private = facts.withholds or bool(facts.changed)  # The reader's own files may be confidential too.
     rows = []
     for path, name in names.items():
         if path not in differing:

@@ -61,7 +61,7 @@ DISCLOSED_KEY = (
     "them from your node, until you remove them: quorate data list"
 )
 _OWN_ENDS = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT)
-"""Any other end comes from a limit, which says nothing about the published result."""
+"""The statuses of a script that exited by itself. Any other means that a limit stopped it, which proves nothing."""
 
 _DOUBT_OF_TRACER = (
     f"the tracer answers a few rare system calls unlike the usual sandbox. "
@@ -82,10 +82,10 @@ class RerunEnd(NamedTuple):
 
 
 class RerunChoices(NamedTuple):
-    """Where the recipe runs, where its packages come from, and what is kept.
+    """The options of a rerun: where the recipe runs, where its packages come from, and what is kept.
 
-    `network` has providers run a recipe. `keep_signature` gets the signature, which is then not added.
-    `report` is the path of a page about the rerun. `quorate.rerun_bundle` explains the other fields.
+    `network` is a function that runs a recipe on providers. If `keep_signature` is set, it receives the signature
+    instead of the bundle. `report` is the path for the report page. `quorate.rerun_bundle` explains the other fields.
     """
 
     sign: bool = False
@@ -183,7 +183,8 @@ class _Published(NamedTuple):
 
 @contextlib.contextmanager
 def take_bundle(path: Path, progress: Progress, *, sign: bool, network: bool) -> Iterator[Path]:
-    """Yield the bundle that `path` is or contains. Raises a UserError if evidence would go to a temporary copy."""
+    """Yield the bundle that `path` is or contains. Raises a UserError if `sign` or `network` would change only a
+    copy."""
     with find_bundle(path) as found:
         is_copy = bool(found.inner) and not path.is_dir()
         if is_copy and (sign or network):
@@ -195,7 +196,7 @@ def take_bundle(path: Path, progress: Progress, *, sign: bool, network: bool) ->
         try:
             yield found.path
         except errors.QuorateError as fault:
-            if is_copy:  # the reader does not know the temporary directory
+            if is_copy:  # Name the archive in the error, not the temporary directory.
                 top = str(found.path).removesuffix(found.inner)
                 fault.field, fault.message, fault.fix = (
                     text.replace(top, f"{path}/") for text in (fault.field, fault.message, fault.fix)
@@ -290,9 +291,9 @@ def _run_and_compare(
 def _run_to_own_end(
     published: _Published, given: GivenInputs, options: RerunChoices, facts: RerunFacts, progress: Progress
 ) -> tuple[RerunEnd, tuple[str, ...] | None, RerunFacts]:
-    """Run the recipe, and return its end, the checkout's files that it did not see, and the facts with its duration.
+    """Run the recipe, and return its result, the checkout's files that it did not see, and the updated `facts`.
 
-    Raises if the run cannot be compared. The report then says why, but not in the error's words, which may name paths.
+    Raises if the run cannot be compared. The report then gives a generic reason, because the error may name paths.
     """
     started_s = time.monotonic()
     stop = "the job ended without a result"
@@ -317,14 +318,15 @@ def _run_to_own_end(
 def _write_report(facts: RerunFacts, options: RerunChoices, progress: Progress) -> None:
     if options.report:
         save_report(options.report, facts.bundle.bundle, render_report(facts))
-        if not options.keep_signature:  # on a host, the page is not yet in the reader's place
+        if not options.keep_signature:  # On a remote host, the page is not yet at the reader's path.
             progress("report", printable(str(options.report)))
 
 
 def _restrict_to_sample(
     published: _Published, given: GivenInputs, count: int
 ) -> tuple[_Published, GivenInputs, tuple[str, ...]]:
-    """Return the results and the inputs of some elements, and their folders."""
+    """Restrict the results and the inputs to `count` random elements, and return both with those elements'
+    directories."""
     run, folders = draw_sample(given.run, count)
     tops = tuple(f"{folder}/" for folder in folders)
     files = {path: one for path, one in list_contents(published.result.files).items() if path.startswith(tops)}
@@ -334,7 +336,7 @@ def _restrict_to_sample(
 
 
 def _announce_sandbox(options: RerunChoices, progress: Progress) -> None:
-    """Name an unusual back end. Raises PolicyRefused if it needs the reader's consent."""
+    """Report the use of an unusual sandbox. Raises PolicyRefused if it needs the reader's consent and lacks it."""
     backend = choose_own_backend()
     if backend.is_unconfined and "weak-sandbox" not in options.allow:
         said = f"nothing was run: {backend.reason}, and without Landlock a malicious script could reach your files"
@@ -387,14 +389,14 @@ def _refuse_contradictions(options: RerunChoices, inputs: ReaderInputs) -> None:
 
 
 def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Published:
-    """Check and read the bundle. Raise now for whatever would stop the rerun only after its run."""
+    """Check and read the bundle. Raise now for any problem that would otherwise show only after the run."""
     with open_bundle(path) as bundle:
         report = check_bundle(bundle)
         require_known_edition(bundle.recipe, report.signers)
         if options.network:
             require_room_on_providers(bundle.recipe, bundle.outcome)
         else:
-            # A job on a network had all the memory of its providers, which says nothing about its need.
+            # An exported job's limit is its providers' whole memory, not what it needed, so only warn.
             is_exported = any(signer.action == "exported" for signer in report.signers)
             may_try = is_exported or "less-memory" in options.allow
             if not options.place.cluster and (warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try)):
@@ -432,13 +434,13 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
 def _gather_inputs(
     published: _Published, options: RerunChoices, inputs: ReaderInputs, progress: Progress
 ) -> GivenInputs:
-    """Return the run with the reader's own files. A run with other inputs may not confirm the bundle."""
+    """Return the run with the reader's own files. Raises if changed inputs are combined with --sign or --network."""
     given = gather_inputs(published.run, published.outcome, inputs, locate_large_folder(published.path))
     for what, kept in (("large inputs", given.kept_large), ("packages", given.kept)):
         if kept:
             progress("note", f"these {what} are not in the checkout, and come from the bundle: {some(kept)}")
     if checkout := given.checkout:
-        # The report says only that the author's code did not read them, in the author's directory.
+        # A placeholder shows only that the author's run did not read the file. A run of the checkout may need it.
         kept_files = (file for file in published.report.placeholders if file.path not in given.changed)
         if names := [
             name_of(one.path) for one in kept_files if given.changed or not matches_placeholder(checkout, one)
@@ -498,11 +500,11 @@ def _require_own_end(result: Element, options: RerunChoices, *, is_other_run: bo
 def _check_checkout(
     published: _Published, given: GivenInputs, result: Element, options: RerunChoices, progress: Progress
 ) -> tuple[str, ...] | None:
-    """Raise if the run has looked for a file that only the checkout has. Return the files that it was not shown."""
+    """Raise if the run has looked for a file that only the checkout has. Return the files hidden from its listings."""
     if not (given.checkout and result.ok):
         return None
     results = [given.checkout.folder / name_of(file.path) for file in published.outcome.files]
-    results += [given.checkout.folder / name for name in (SAVED_COMMAND_FILE, LOCK_FILE)]  # no step sees these
+    results += [given.checkout.folder / name for name in (SAVED_COMMAND_FILE, LOCK_FILE)]  # No step sees these.
     own = (published.path, locate_large_folder(published.path), *results, *filter(None, [options.report]))
     unseen = check_new_files(given.checkout, given.run, result, [Path(os.path.realpath(path)) for path in own])
     if unseen:
@@ -530,14 +532,14 @@ def _add_evidence(
     if not options.sign:
         return ""
     if (published.run.recipe.withheld or published.outcome.withheld) and not is_same:
-        # A statement has the names and digests of the outputs, and nobody has checked what those reveal.
+        # The signed statement would list the names and digests of the outputs, which nobody has checked for leaks.
         said = "nothing is signed, because a statement about your outputs could reveal withheld data"
         progress("note", ImportantNote(said))
         return ""
     key = load_signing_key()
     if any((one.did, one.action, one.agrees) == (did_of_key(key), "reran", True) for one in report.signers) and is_same:
         return ""
-    # The published outcome has only salted digests of the withheld outputs.
+    # If the results match, reuse the published outcome, which has only salted digests of the withheld outputs.
     outcome = published.outcome if is_same else describe_outcome(again.result)
     stored = published.outcome_sha256 if is_same else ""
     signing = prepare_signing(key, "reran", is_on_cluster=bool(options.place.cluster))
@@ -556,9 +558,9 @@ def find_array(run: RecipeRun) -> StepArray | None:
 
 
 def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]:
-    """Return the run of `count` elements, and their folders. Raises InvalidField.
+    """Return a run of `count` random elements of the array, and their directories. Raises InvalidField.
 
-    The author must not be able to foresee the draw. An element is given nothing that depends on the others.
+    The author must not be able to predict the sample. No element's input depends on the other elements.
     """
     array = find_array(run)
     if array is None or not isinstance(run.recipe.runtime, NativeRuntime):

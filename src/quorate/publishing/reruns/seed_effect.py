@@ -1,7 +1,7 @@
-"""Says what a rerun with another seed shows, from the draws that the run has recorded.
+"""Determines what a rerun with another seed shows, from the random draws that the run has recorded.
 
-The starter watches the generators of Python, numpy and R. It cannot see one inside a compiled library, and it does not
-record whether a script without such draws has set its own seed.
+Quorate's launcher monitors the random generators of Python, numpy and R. It cannot see one inside a compiled library,
+and it does not record whether a script without such draws has set its own seed.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from quorate.publishing.recipe_runs import RecipeRun
 
 
 class SeedEffect(msgspec.Struct, frozen=True):
-    """What became of the reader's seed.
+    """The effect of the reader's seed.
 
     `use` is "original" for the bundle's own seed, "drawn" if the run was seen to draw from it, and otherwise "unseen".
-    `caution` says what the reader must not conclude, or is empty.
+    `caution` warns against a wrong conclusion, or is empty.
     """
 
     value: int
@@ -27,7 +27,7 @@ class SeedEffect(msgspec.Struct, frozen=True):
 
 
 def judge_seed(seed: int, published: RecipeRun, again: Element, *, is_same: bool) -> SeedEffect:
-    """Return the effect of `seed` on the run `again`. `is_same` says whether that has the published results."""
+    """Return the effect of `seed` on the rerun `again`. `is_same` is whether the rerun gave the published results."""
     if published.with_seed(seed).recipe == published.recipe:
         return SeedEffect(seed, "original", f"{seed} is the bundle's own seed, so chance was not varied")
     if {b"random", b"secret"} & set(again.record.split(b"\0")[::2]):
