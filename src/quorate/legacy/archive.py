@@ -76,17 +76,17 @@ class JobArchive:
 
     def beginning(self, text: str) -> list[bytes]:
         """Return up to two job ids that begin with these hexadecimal digits."""
-        ask = "SELECT key FROM rows WHERE kind = 'job' AND key BETWEEN ? AND ? LIMIT 2"
+        query = "SELECT key FROM rows WHERE kind = 'job' AND key BETWEEN ? AND ? LIMIT 2"
         with reading(self._folder / STORE):
             ends = [bytes.fromhex(text.ljust(64, digit)) for digit in "0f"]
-            return [key for (key,) in self._store.database.execute(ask, ends)]
+            return [key for (key,) in self._store.database.execute(query, ends)]
 
     def listed(self, wanted: JobFilter, after: bytes, limit: int) -> list[bytes]:
         """Return the ids of the matching jobs after the cursor `after`, newest first."""
-        ask = "SELECT job, state FROM listed WHERE place > ? AND place <= ? ORDER BY place"
+        query = "SELECT job, state FROM listed WHERE place > ? AND place <= ? ORDER BY place"
         with reading(self._folder / STORE):
             rows = self._store.database.execute(
-                ask, (after, place_of(min(max(wanted.since_ms, 0), 2**48 - 1), bytes(8)))
+                query, (after, place_of(min(max(wanted.since_ms, 0), 2**48 - 1), bytes(8)))
             )
             return list(islice((job for job, state in rows if wanted.admits(state, "", job)), limit))
 
@@ -110,11 +110,11 @@ class JobArchive:
         """Return the job's receipt as release 0.1.0 built it. Like that release, sign the node's own statements
         anew."""
         if not (row.agreement_signed and row.roster and row.escrow and row.terms and row.ended_ms):
-            said = "a receipt exists only if the job has ended, and if money was reserved for it"
-            raise NotFinished(said, field="job", fix="run the job again")
+            text = "a receipt exists only if the job has ended, and if money was reserved for it"
+            raise NotFinished(text, field="job", fix="run the job again")
         with reading(self._folder / STORE):
             genesis = decode((self._folder / "network.cbor").read_bytes(), Genesis)
-            own, stamps = self._signed_again(row, value_digest(genesis))
+            own, stamps = self._sign_own_statements(row, value_digest(genesis))
             named = {entry.provider: entry.offer for entry in row.roster.entries}
             offers = [self._kept("offer", named[one]) for one in drawn_members(row.terms, row.roster, row.beacon)]
             draft = Receipt(
@@ -126,7 +126,7 @@ class JobArchive:
                 roster=row.roster,
                 agreement=row.agreement_signed,
                 escrow=row.escrow,
-                rounds=tuple(_record(row, past, own) for past in row.rounds),
+                rounds=tuple(_build_round_record(row, past, own) for past in row.rounds),
                 delivery=next((signed for signed in own.values() if signed.noun == "delivery_ack"), None),
                 verdict=verdict_of(row.terms, row.agreement_id, (), None, reexecuted=False),
                 outcome=self._agreed_output(row) if row.value.core.call else b"",
@@ -137,18 +137,18 @@ class JobArchive:
             draft = self._with_keys(replace(draft, verdict=Case(draft).ruling.verdict), stamps)
         return replace(draft, trust=trust_list(draft), simulated=simulated_list(draft))
 
-    def _signed_again(self, row: JobRow, network: Digest) -> tuple[dict[Value, Signed], dict[Digest, Stamp]]:
-        said: list[Value] = [
-            one for past in row.rounds for one in (*_assignments(row, past), past.close, past.abort) if one
+    def _sign_own_statements(self, row: JobRow, network: Digest) -> tuple[dict[Value, Signed], dict[Digest, Stamp]]:
+        statements: list[Value] = [
+            one for past in row.rounds for one in (*_build_assignments(row, past), past.close, past.abort) if one
         ]
         if row.result_digest:
-            said.append(DeliveryAck(network, row.agreement_id, row.rounds[-1].number, Digest(row.result_digest)))
-        if not said:
+            statements.append(DeliveryAck(network, row.agreement_id, row.rounds[-1].number, Digest(row.result_digest)))
+        if not statements:
             return {}, {}
-        bodies = [(type_tag(one), value_digest(one), encode(one)) for one in said]
-        signed, stamp = sign_bodies(identity_in(self._folder), network, bodies, draw_salts(os.urandom, len(said)))
+        bodies = [(type_tag(one), value_digest(one), encode(one)) for one in statements]
+        signed, stamp = sign_bodies(identity_in(self._folder), network, bodies, draw_salts(os.urandom, len(statements)))
         old = (Signed(it.noun, it.body, it.signer, it.stamp, it.index, it.salt, it.path) for it in signed)
-        return dict(zip(said, old, strict=True)), {value_digest(stamp): stamp}
+        return dict(zip(statements, old, strict=True)), {value_digest(stamp): stamp}
 
     def _agreed_output(self, row: JobRow) -> bytes:
         vote = row.verdict.vote if row.verdict else None
@@ -165,18 +165,18 @@ class JobArchive:
         )
 
 
-def _assignments(row: JobRow, past: Round) -> list[Assignment]:
+def _build_assignments(row: JobRow, past: Round) -> list[Assignment]:
     salt, wraps = digest("cohort-salt", row.secret, past.number.to_bytes(4)), {it.member: it.sealed for it in row.wraps}
     cohort = digest("cohort", salt, *(slot.member for slot in past.slots[: past.drawn]))
     place = row.value.core.network, row.agreement_id, past.number
     return [Assignment(*place, slot.member, cohort, wraps.get(slot.member, b"")) for slot in past.slots]
 
 
-def _record(row: JobRow, past: Round, own: dict[Value, Signed]) -> RoundRecord:
+def _build_round_record(row: JobRow, past: Round, own: dict[Value, Signed]) -> RoundRecord:
     opened = {slot.member: slot.opening for slot in past.slots if slot.opening}
     return RoundRecord(
         round=past.number,
-        assignments=tuple(own[one] for one in _assignments(row, past)),
+        assignments=tuple(own[one] for one in _build_assignments(row, past)),
         acks=tuple(slot.ack for slot in past.slots if slot.ack),
         commits=tuple(slot.commit for slot in past.slots if slot.commit),
         close=own[past.close] if past.close else None,

@@ -145,8 +145,8 @@ def _find_package(checkout: Checkout, member: str) -> Path | None:
     homes = [home for home in homes if os.path.lexists(home / member)] or homes
     usual = [base / inner for base in checkout for inner in ("src", "") if base / inner in homes]
     if homes[1:] and not usual:
-        said = f"the package {printable(top)} exists in several places: {some([str(home) for home in homes], 3)}"
-        raise InvalidField(said, field="from", fix=f"choose one with --file {quote_word(PACKAGES + top)}=PATH")
+        text = f"the package {printable(top)} exists in several places: {some([str(home) for home in homes], 3)}"
+        raise InvalidField(text, field="from", fix=f"choose one with --file {quote_word(PACKAGES + top)}=PATH")
     return next(iter(usual or homes), None)
 
 
@@ -158,10 +158,10 @@ def _read_input(checkout: Checkout, run: RecipeRun, path: str) -> bytes:
     if not source.is_file():
         name = printable(name_of(path))
         made_in = printable(read_start(run.recipe).folder)
-        said = f"nothing was run, because {printable(str(checkout.folder))} does not contain {name}"
+        text = f"nothing was run, because {printable(str(checkout.folder))} does not contain {name}"
         fix = f"restore it, or add --file {quote_word(name_of(path))}=PATH"
         fix += "" if made_in == str(checkout.folder) else f", or pass the directory that corresponds to {made_in}"
-        raise UnreadableFile(said, field="from", fix=fix)
+        raise UnreadableFile(text, field="from", fix=fix)
     content = _read_inside(checkout, source, path)
     if content == run.files.get(path) or not (is_code(path, content) or path in list_step_paths(run.recipe)):
         return content
@@ -225,9 +225,9 @@ def check_new_files(checkout: Checkout, run: RecipeRun, result: Element, publish
         and not any(other.is_relative_to(place) or place.is_relative_to(other) for other in published)
     ]
     if new:
-        said = f"the script looks for {some(new)}, which the checkout has and the bundle's run did not"
+        text = f"the script looks for {some(new)}, which the checkout has and the bundle's run did not"
         fix = f"create a new bundle, or compare with --file {quote_word(new[0])}"
-        raise UnsentFiles(said, field="from", fix=fix)
+        raise UnsentFiles(text, field="from", fix=fix)
     return record.unlisted()
 
 
@@ -242,12 +242,12 @@ def check_network_attempts(recipe: Recipe, published: Element, again: Element, *
     new = [attempt for attempt in attempts if attempt not in accepted]
     if not new:
         return [f"like the published run, it {describe_attempts(attempts)}"] if attempts else []
-    said = f"the script {describe_attempts(attempts)}"
+    text = f"the script {describe_attempts(attempts)}"
     if not is_changed:
-        return [said]
+        return [text]
     # Only a bundle with a receipt records the addresses. Other bundles record only whether --skip-missing was set.
     if not published.record and _read_surroundings(recipe)[2]:
-        return [f"{said}; the author has accepted failed connections with --skip-missing"]
+        return [f"{text}; the author has accepted failed connections with --skip-missing"]
     raise unreached_error("the script", new, "create a new bundle with quorate run --fetch --bundle FILE")
 
 

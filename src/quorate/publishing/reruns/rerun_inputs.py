@@ -78,9 +78,9 @@ def gather_inputs(run: RecipeRun, outcome: RunOutcome, options: ReaderInputs, la
         files |= taken.files
         kept = taken.kept
     elif unknown := sorted(files.keys() - {file.path for file in recipe.inputs}):
-        said = f"the bundle has no input {printable(name_of(unknown[0]))}, so the script would not read it"
+        text = f"the bundle has no input {printable(name_of(unknown[0]))}, so the script would not read it"
         raise errors.InvalidField(
-            said, field="file", fix="pass --file NAME=PATH, with a name that quorate verify lists"
+            text, field="file", fix="pass --file NAME=PATH, with a name that quorate verify lists"
         )
     withheld_outputs = _open_withheld_files(run, outcome, files, options.opening)
     withheld = {file.path for file in recipe.withheld}
@@ -94,8 +94,8 @@ def gather_inputs(run: RecipeRun, outcome: RunOutcome, options: ReaderInputs, la
     changed.sort()
     run = replace_files(run, (read_further_modules(checkout, run) if checkout else {}) | files, changed)
     if checkout and run.stdin and options.stdin is None:
-        said = "nothing was run, because the bundle does not record which file its standard input came from"
-        raise errors.InvalidField(said, field="from", fix="pass that file with --input")
+        text = "nothing was run, because the bundle does not record which file its standard input came from"
+        raise errors.InvalidField(text, field="from", fix="pass that file with --input")
     if options.stdin and (stdin := content_of(options.stdin, "input", INPUT_BYTES_MAX)) != run.stdin:
         run = dataclasses.replace(run, stdin=stdin)
         changed.append("the standard input")
@@ -137,16 +137,16 @@ def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str,
         large |= {file.path: stamp_file(file.source) for file in found if file.path in large_paths}
         small = [file for file in found if file.path not in large_paths]
         if (size_bytes := sum(file.size_bytes for file in small)) > INPUT_BYTES_MAX:
-            said = printable(
+            text = printable(
                 f"{source} has {size_bytes:,} bytes in files that the bundle stores as small inputs, which is too much"
             )
             raise errors.TooLarge(
-                said, field="file", limit=f"{INPUT_BYTES_MAX:,} bytes", fix="create a new bundle with these files"
+                text, field="file", limit=f"{INPUT_BYTES_MAX:,} bytes", fix="create a new bundle with these files"
             )
         files |= {file.path: content_of(file.source, "file", INPUT_BYTES_MAX) for file in small}
         if lacking := sorted(one for one in known - files.keys() - large.keys() if one.startswith(f"{path}/")):
-            said = printable(f"{source} has no file for {name_of(lacking[0])}, an input of the bundle")
-            raise errors.UnreadableFile(said, field="file", fix="add that file, or pass each file with its own --file")
+            text = printable(f"{source} has no file for {name_of(lacking[0])}, an input of the bundle")
+            raise errors.UnreadableFile(text, field="file", fix="add that file, or pass each file with its own --file")
     if reserved := next((path for path in files.keys() - known if path.startswith(PACKAGES)), ""):
         raise errors.InvalidField(
             f"the path {printable(reserved)} is reserved for the packages of the run",
@@ -159,10 +159,10 @@ def _read_named_files(run: RecipeRun, names: tuple[str, ...]) -> tuple[dict[str,
 def _require_large_inputs(run: RecipeRun, large_folder: Path) -> None:
     if missing := [file for file in run.recipe.large_inputs if file.path not in run.large]:
         names = [name_of(file.path) for file in missing]
-        said = printable(f"nothing was run, because these large inputs are not in {large_folder}: {some(names)}")
+        text = printable(f"nothing was run, because these large inputs are not in {large_folder}: {some(names)}")
         wanted = large_folder / name_large_file(missing[0])
         fix = f"get {wanted} from the author, or add --file {quote_word(names[0])}=PATH"
-        raise errors.UnreadableFile(said, field="file", fix=printable(fix))
+        raise errors.UnreadableFile(text, field="file", fix=printable(fix))
 
 
 def _open_withheld_files(
@@ -182,15 +182,15 @@ def _open_withheld_files(
             f"nothing was run, because the bundle withholds {some(missing)}", field="file", fix=fix
         )
     if opening is None:
-        said = (
+        text = (
             "nothing was run, because the withheld files cannot be checked without the salts in the author's opening "
             "file"
         )
-        raise errors.MissingKey(said, field="opening", fix="ask the author for that file, then add --opening FILE")
+        raise errors.MissingKey(text, field="opening", fix="ask the author for that file, then add --opening FILE")
     salts = read_salts(opening)
     for file in withheld:
         require_withheld_file(file, files[file.path], salts)
     if unsalted := [name_of(file.path) for file in outcome.withheld if file.path not in salts]:
-        said = f"nothing was run, because the opening file has no salt for these withheld outputs: {some(unsalted)}"
-        raise errors.WrongKey(said, field="opening", fix="pass --opening the author's file for this bundle")
+        text = f"nothing was run, because the opening file has no salt for these withheld outputs: {some(unsalted)}"
+        raise errors.WrongKey(text, field="opening", fix="pass --opening the author's file for this bundle")
     return {file.path: SaltedDigest(salts[file.path], file.sha256) for file in outcome.withheld}

@@ -93,23 +93,25 @@ class _Row(NamedTuple):
 def require_report_place(place: Path, bundle_id: str, bundle: Path | None = None) -> None:
     """Raise InvalidField unless a report can be written there. It may replace only a report on the same bundle."""
     head = _HEAD.format(bundle_id).encode()
-    fault = ""
+    problem = ""
     try:
         if place.suffix.lower() not in (".html", ".htm"):
-            fault = "is not the name of a web page"
+            problem = "is not the name of a web page"
         elif not (place.parent.is_dir() and os.access(place.parent, os.W_OK)):
-            fault = "is not in a writable directory"
+            problem = "is not in a writable directory"
         elif bundle and place.parent.resolve().is_relative_to(bundle.resolve()):
-            fault = "is inside the bundle, which a further file makes invalid"
+            problem = "is inside the bundle, which a further file makes invalid"
         elif place.is_symlink() or (place.exists() and not place.is_file()):
-            fault = "exists, and is not a plain file"
+            problem = "exists, and is not a plain file"
         elif place.exists():
             with place.open("rb") as file:
-                fault = "" if file.read(len(head)) == head else "exists, and is not a report on this bundle"
+                problem = "" if file.read(len(head)) == head else "exists, and is not a report on this bundle"
     except OSError as error:
-        fault = f"cannot be used: {error.strerror}"
-    if fault:
-        raise InvalidField(printable(f"{place} {fault}"), field="report", fix="choose another path that ends in .html")
+        problem = f"cannot be used: {error.strerror}"
+    if problem:
+        raise InvalidField(
+            printable(f"{place} {problem}"), field="report", fix="choose another path that ends in .html"
+        )
 
 
 def save_report(place: Path, bundle_id: str, page: bytes) -> None:

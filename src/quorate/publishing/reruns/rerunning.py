@@ -60,7 +60,7 @@ DISCLOSED_KEY = (
     "the receipt discloses the key of the large inputs, so with the zip alone a member of your network can fetch "
     "them from your node, until you remove them: quorate data list"
 )
-_OWN_ENDS = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT)
+_NORMAL_EXITS = (RunStatus.SUCCESS, RunStatus.NONZERO_EXIT)
 """The statuses of a script that exited by itself. Any other means that a limit stopped it, which proves nothing."""
 
 _DOUBT_OF_TRACER = (
@@ -195,11 +195,11 @@ def take_bundle(path: Path, progress: Progress, *, sign: bool, network: bool) ->
             progress("note", ImportantNote(printable(f"only the bundle {found.inner} in {path} is rerun")))
         try:
             yield found.path
-        except errors.QuorateError as fault:
+        except errors.QuorateError as error:
             if is_copy:  # Name the archive in the error, not the temporary directory.
                 top = str(found.path).removesuffix(found.inner)
-                fault.field, fault.message, fault.fix = (
-                    text.replace(top, f"{path}/") for text in (fault.field, fault.message, fault.fix)
+                error.field, error.message, error.fix = (
+                    text.replace(top, f"{path}/") for text in (error.field, error.message, error.fix)
                 )
             raise
 
@@ -249,7 +249,7 @@ def _run_and_compare(
         is_on_cluster=bool(options.place.cluster),
         unconfirmed_sources=tuple(one.package for one in packages.list_unconfirmed_sources(given.run)),
     )
-    again, unseen, facts = _run_to_own_end(published, given, options, facts, progress)
+    again, unseen, facts = _run_to_exit(published, given, options, facts, progress)
     differences = tuple(find_differences(published.result, again.result, withheld=given.withheld_outputs))
     is_same = not differences
     may_doubt = differences and _runs_natively_here(published, options) and not facts.is_other_run
@@ -288,7 +288,7 @@ def _run_and_compare(
     )
 
 
-def _run_to_own_end(
+def _run_to_exit(
     published: _Published, given: GivenInputs, options: RerunChoices, facts: RerunFacts, progress: Progress
 ) -> tuple[RerunEnd, tuple[str, ...] | None, RerunFacts]:
     """Run the recipe, and return its result, the checkout's files that it did not see, and the updated `facts`.
@@ -302,7 +302,7 @@ def _run_to_own_end(
         sandbox = name_used_sandbox(options.place) if _runs_natively_here(published, options) else ""
         facts = facts._replace(elapsed_s=time.monotonic() - started_s, sandbox=sandbox, job=again.job, log=again.log)
         stop = f"the run ended with {again.result.status.replace('_', ' ')}"
-        _require_own_end(again.result, options, is_other_run=facts.is_other_run)
+        _require_normal_exit(again.result, options, is_other_run=facts.is_other_run)
         stop = "the script looked for a file or a network address that the bundle does not provide"
         unseen = _check_checkout(published, given, again.result, options, progress)
         if again.result.ok:
@@ -339,9 +339,9 @@ def _announce_sandbox(options: RerunChoices, progress: Progress) -> None:
     """Report the use of an unusual sandbox. Raises PolicyRefused if it needs the reader's consent and lacks it."""
     backend = choose_own_backend()
     if backend.is_unconfined and "weak-sandbox" not in options.allow:
-        said = f"nothing was run: {backend.reason}, and without Landlock a malicious script could reach your files"
+        text = f"nothing was run: {backend.reason}, and without Landlock a malicious script could reach your files"
         fix = f"read its code, and add --allow weak-sandbox; or set {VARIABLE}={MACHINE}"
-        raise errors.PolicyRefused(said, field="sandbox", fix=fix)
+        raise errors.PolicyRefused(text, field="sandbox", fix=fix)
     if backend.reason:
         progress("sandbox", ImportantNote(backend.describe()))
 
@@ -351,8 +351,8 @@ def _find_doubt(published: _Published, place: Place) -> str:
     recorded = report.instructions if report else None
     try:
         own = run_blocking(measure_instructions(place))
-    except errors.WorldError as fault:
-        return fault.message
+    except errors.WorldError as error:
+        return error.message
     doubt = describe_doubt(own, recorded or None, published.report.signers, place)
     return doubt or (_DOUBT_OF_TRACER if name_used_sandbox(place) == TRACER else "")
 
@@ -405,12 +405,12 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
         bundle.require_size_of_job()
         if (wheels := bundle.recipe.carried_wheels) and "carried-wheels" not in options.allow:
             names = printable(", ".join(wheel.file_name for wheel in wheels))
-            said = f"nothing was run, because the bundle contains wheels that are in no package index: {names}"
+            text = f"nothing was run, because the bundle contains wheels that are in no package index: {names}"
             fix = "read their code in wheels/, because it runs before the script; then add --allow carried-wheels"
-            raise errors.PolicyRefused(said, field="bundle", fix=fix)
+            raise errors.PolicyRefused(text, field="bundle", fix=fix)
         if options.network and (bundle.recipe.withheld or bundle.outcome.withheld):
-            said = "the bundle withholds files, and with --network the providers would read them"
-            raise errors.ContradictoryOptions(said, field="network", fix="rerun it on this machine, with --sign")
+            text = "the bundle withholds files, and with --network the providers would read them"
+            raise errors.ContradictoryOptions(text, field="network", fix="rerun it on this machine, with --sign")
         if options.sign or options.network:
             folder = layout.SIGNATURES if options.sign else layout.RECEIPTS
             require_room(len(bundle.signatures if options.sign else bundle.receipts), folder)
@@ -445,13 +445,13 @@ def _gather_inputs(
         if names := [
             name_of(one.path) for one in kept_files if given.changed or not matches_placeholder(checkout, one)
         ]:
-            said = f"these placeholders come from the bundle, and have no content: {some(names)}"
-            progress("note", ImportantNote(f"{said}; if the script needs one of your files, add --file NAME=PATH"))
+            text = f"these placeholders come from the bundle, and have no content: {some(names)}"
+            progress("note", ImportantNote(f"{text}; if the script needs one of your files, add --file NAME=PATH"))
     if given.changed and (options.sign or options.network):
         name = printable(name_of(given.changed[0]))
-        said = f"{name} differs from the file in the bundle, so this run cannot confirm the bundle"
+        text = f"{name} differs from the file in the bundle, so this run cannot confirm the bundle"
         raise errors.ContradictoryOptions(
-            said, field="sign" if options.sign else "network", fix="omit --sign and --network"
+            text, field="sign" if options.sign else "network", fix="omit --sign and --network"
         )
     return given
 
@@ -483,9 +483,9 @@ def _run_here(run: RecipeRun, options: RerunChoices, progress: Progress) -> Reru
     return RerunEnd(ran.elements[0], ran.logs[0])
 
 
-def _require_own_end(result: Element, options: RerunChoices, *, is_other_run: bool) -> None:
+def _require_normal_exit(result: Element, options: RerunChoices, *, is_other_run: bool) -> None:
     """Raise JobFailed if a limit has ended the run."""
-    if result.status in _OWN_ENDS:
+    if result.status in _NORMAL_EXITS:
         return
     if options.network:
         fix = "rerun it without --network; providers count the files that a script writes as memory"
@@ -493,8 +493,8 @@ def _require_own_end(result: Element, options: RerunChoices, *, is_other_run: bo
         fix = "create a new bundle with higher limits; a rerun keeps the limits of the bundle"
     else:
         fix = "try it on a machine with more memory and disk space"
-    said = f"nothing was compared, because the run ended with {result.status.replace('_', ' ')}"
-    raise errors.JobFailed(said, field="rerun", fix=fix)
+    text = f"nothing was compared, because the run ended with {result.status.replace('_', ' ')}"
+    raise errors.JobFailed(text, field="rerun", fix=fix)
 
 
 def _check_checkout(
@@ -508,8 +508,8 @@ def _check_checkout(
     own = (published.path, locate_large_folder(published.path), *results, *filter(None, [options.report]))
     unseen = check_new_files(given.checkout, given.run, result, [Path(os.path.realpath(path)) for path in own])
     if unseen:
-        said = f"the run did not see {some(unseen)} in a directory that it listed"
-        progress("note", f"{said}; --file supplies keys and credentials")
+        text = f"the run did not see {some(unseen)} in a directory that it listed"
+        progress("note", f"{text}; --file supplies keys and credentials")
     return tuple(unseen)
 
 
@@ -522,9 +522,9 @@ def _add_evidence(
     if options.network and is_same:
         try:
             add_evidence(path, report.bundle, layout.RECEIPTS, again.receipt_file)
-        except errors.QuorateError as fault:
-            fault.message = f"the providers got the same bytes, but their receipt was not added: {fault.message}"
-            fault.extend_fix(f"run quorate receipt {again.job[:12]} --bundle FILE to save the paid run")
+        except errors.QuorateError as error:
+            error.message = f"the providers got the same bytes, but their receipt was not added: {error.message}"
+            error.extend_fix(f"run quorate receipt {again.job[:12]} --bundle FILE to save the paid run")
             raise
         if published.run.recipe.large_inputs:
             progress("note", ImportantNote(DISCLOSED_KEY))
@@ -533,8 +533,8 @@ def _add_evidence(
         return ""
     if (published.run.recipe.withheld or published.outcome.withheld) and not is_same:
         # The signed statement would list the names and digests of the outputs, which nobody has checked for leaks.
-        said = "nothing is signed, because a statement about your outputs could reveal withheld data"
-        progress("note", ImportantNote(said))
+        text = "nothing is signed, because a statement about your outputs could reveal withheld data"
+        progress("note", ImportantNote(text))
         return ""
     key = load_signing_key()
     if any((one.did, one.action, one.agrees) == (did_of_key(key), "reran", True) for one in report.signers) and is_same:

@@ -31,13 +31,13 @@ def judge_seed(seed: int, published: RecipeRun, again: Element, *, is_same: bool
     if published.with_seed(seed).recipe == published.recipe:
         return SeedEffect(seed, "original", f"{seed} is the bundle's own seed, so chance was not varied")
     if {b"random", b"secret"} & set(again.record.split(b"\0")[::2]):
-        said = f"{seed} changed no output, although the script drew from it; a seed that the script sets is not varied"
-        return SeedEffect(seed, "drawn", said if is_same else "")
+        text = f"{seed} changed no output, although the script drew from it; a seed that the script sets is not varied"
+        return SeedEffect(seed, "drawn", text if is_same else "")
     if is_same:
-        said = (
+        text = (
             f"{seed} had NO EFFECT, so the result may still depend on chance: no draw from it was seen, as when a "
             "script sets its own seed or draws nothing"
         )
     else:
-        said = f"{seed} may or may not be the cause: no draw from it was seen, but only Python and R are watched"
-    return SeedEffect(seed, "unseen", said if again.ok else "")
+        text = f"{seed} may or may not be the cause: no draw from it was seen, but only Python and R are watched"
+    return SeedEffect(seed, "unseen", text if again.ok else "")
