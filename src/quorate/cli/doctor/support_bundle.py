@@ -30,11 +30,11 @@ LOG_BYTES = 64 << 10
 ANSWER_S = 20
 CUT = "[cut]"
 SHOWN_SETTINGS = ("roles", "name", "links", "region", "device_class", "contract_engine")
-"""Of all other texts in a configuration, the bundle says only whether they are set."""
+"""The settings whose values are reported. Other settings, except integers, appear only as set or unset."""
 _LIBRARIES = ("wasmtime", "eclipse-zenoh", "cryptography", "msgspec", "uvicorn", "uvloop")
 _SOURCE = re.compile(r'File "[^"]*?/(\w+/\w+\.py)"')
 _SUSPECT = re.compile(
-    r"""(?<!\w)b?(['"]).*\1"""  # from the first quotation of a line to its last
+    r"""(?<!\w)b?(['"]).*\1"""  # from the first quotation mark of a line to the last
     r"|\bq[a-z]1_\S+|(?<=Bearer )\S+|(?<=://)\S+(?=@)"  # tokens, and the user and password of a URL
     r"|[\w+/=-]{40,}|(?=[\w+/=-]*\d)[\w+/=-]{20,}"  # keys, digests and invitations
 )
@@ -43,7 +43,7 @@ _SUSPECT = re.compile(
 def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
     """Return the support report as JSON: versions, the doctor's findings (`found`), and the data of each process."""
     folders = sorted(path.parent for path in home.glob("*/config.json"))
-    # The user chooses the key of a bucket, so it may look like any word.
+    # The user chooses a bucket's key, so no pattern would match it. It has to be removed by its exact value.
     known = [line.strip() for folder in folders for line in _tail(folder / BUCKET_KEY) if line.strip()]
 
     def clean(item: Any) -> Any:
@@ -92,10 +92,7 @@ async def _process(folder: Path) -> dict[str, Any]:
 
 
 def _tail(path: Path) -> list[str]:
-    """Return the last whole lines of a file, or none if it is unreadable.
-
-    A symbolic link is not followed, because it might lead to a key.
-    """
+    """Return the last whole lines of a file, or [] on error. Do not follow a symlink, which might lead to a key."""
     try:
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:
             start = file.seek(max(0, file.seek(0, os.SEEK_END) - LOG_BYTES))

@@ -1,13 +1,12 @@
-"""Answers the requests about one detached run on its host: `python -m quorate.cli.hosts.agent RUN`.
+"""Serves the requests for one detached run on its host: `python -m quorate.cli.hosts.agent RUN`.
 
-The run's directory has:
-
-    tree/            the files; `sent` lists those that the user has sent, and `seen` remembers their digests
-    order, key       the command, and the digest of command and files
-    lock, alive      the driver holds the lock; it also touches `alive`, for login nodes that share no locks
-    stdout, stderr   what the driver prints; `exit` gets its exit code
-    cancel           asks the driver to stop
-    spool/           the jobs of Slurm
+The driver (`cli/host_driver.py`) is the process that executes the run. The run's directory contains:
+    tree/            the project's files; `sent` lists the uploaded ones, and `seen` caches the digests
+    order, key       the command, and the digest of the command and files
+    lock, alive      the driver holds `lock`; it also touches `alive`, for login nodes that do not share locks
+    stdout, stderr   the driver's output; its exit code goes to `exit`
+    cancel           a flag file that makes the driver stop
+    spool/           the files of Slurm jobs
 """
 
 from __future__ import annotations
@@ -41,7 +40,8 @@ CANCEL_S = 120
 
 
 class HostedRun:
-    """The public methods are the requests, and what the driver needs."""
+    """The directory of one run. Each public method serves a request, except `record_results`, which the driver
+    calls."""
 
     def __init__(self, name: str) -> None:
         self.folder = Path(os.path.expanduser(os.environ.get(VARIABLE) or "~/quorate-runs"), name).absolute()
@@ -50,10 +50,10 @@ class HostedRun:
         self._wanted = Listing()
 
     def status(self, offsets: tuple[int, int] | None = None, waits: bool = False) -> Status:
-        """Return the state, and the output from these offsets on. With `waits`, wait a while for news."""
+        """Return the state and the output from `offsets` on. With `waits`, wait up to `WAIT_S` for a change."""
         deadline = time.monotonic() + WAIT_S * waits
         while True:
-            state = self._find_state()  # first, so that the output of a run that has ended is complete
+            state = self._find_state()  # Read the state first, so that a finished run's output is complete.
             new = [self._read(*one) for one in zip(("stdout", "stderr"), offsets or (), strict=False)]
             if any(new) or state != "running" or time.monotonic() >= deadline:
                 break
@@ -64,9 +64,9 @@ class HostedRun:
         return Status(state, self._read("key").decode(), code, max(0, int(elapsed_s)), line, *new)
 
     def begin(self, listing: bytes) -> Listing:
-        """Remove what the listing lacks from the tree, and return the files that must be sent."""
+        """Begin an upload: delete the files that are not in `listing`, and return those that must be sent."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # An agent whose connection is dead may live on, so the newest one wins. Writing in place needs no free space.
+        # An agent may outlive its connection, so only the newest may upload. Writing in place needs no free space.
         with open(os.open(self.folder / "sender", os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             file.write(self._token)
         self._require_turn()
@@ -90,13 +90,13 @@ class HostedRun:
         return Listing()
 
     def start(self, order: bytes, key: str) -> Listing:
-        """Check the tree, and start the driver in a session of its own."""
+        """Verify the uploaded files, and start the driver in a new session."""
         self._complete_tree()
         self._require_turn()
         with contextlib.ExitStack() as stack:
             lock = stack.enter_context((self.folder / "lock").open("a"))
             fcntl.flock(lock, fcntl.LOCK_EX)
-            # The exit code is written in place, which also works when the quota is used up.
+            # Reserve space in `exit`, so that the driver can write its exit code even if the disk quota is used up.
             for name, content in (("order", order), ("sent", msgspec.msgpack.encode(self._wanted)), ("exit", b"   ")):
                 self._write(name, content)
             stdout, stderr = (stack.enter_context((self.folder / name).open("wb")) for name in ("stdout", "stderr"))
@@ -114,7 +114,7 @@ class HostedRun:
         return Listing()
 
     def results(self) -> Listing:
-        """Return the files that the run has saved, as the driver has listed them."""
+        """Return the list of result files that the driver recorded at the end of the run."""
         return msgspec.msgpack.decode((self.folder / "results").read_bytes(), type=Listing)
 
     def get(self, pieces: bytes) -> Pieces:
@@ -134,10 +134,10 @@ class HostedRun:
         return self.status()
 
     def record_results(self, saved: Iterable[Path]) -> None:
-        """Store the list of results when the run ends, so that the later removal of one is noticed."""
+        """Store the list of results when the run ends, so that a result that is deleted later is noticed."""
         sent = msgspec.msgpack.decode((self.folder / "sent").read_bytes(), type=Listing)
         files = self._scan()
-        paths = {os.path.relpath(place, self._tree.resolve()) for place in saved}  # some may be as they were sent
+        paths = {os.path.relpath(place, self._tree.resolve()) for place in saved}  # may equal the uploaded files
         results = messages.list_changed(files, sent.files) | {path: files[path] for path in files.keys() & paths}
         self._write("results", msgspec.msgpack.encode(Listing(results)))
 
@@ -149,7 +149,7 @@ class HostedRun:
         for path, entry in self._wanted.files.items():
             status = (place := self._tree / path).stat()
             mode = 0o755 if entry.is_executable else 0o644
-            # Any change of the status makes the steps that read a large file run again.
+            # Touch the file only if needed: changed metadata makes the steps that read a large file run again.
             if (int(status.st_mtime), bool(status.st_mode & 0o100)) != (
                 entry.modified_ns // 10**9,
                 entry.is_executable,
@@ -194,7 +194,7 @@ class HostedRun:
         return 0
 
     def _read(self, name: str, offset: int = 0) -> bytes:
-        """A negative offset counts from the end."""
+        """Return up to `PIECE_BYTES` of a file, or b"" if it is missing. A negative offset counts from the end."""
         with contextlib.suppress(FileNotFoundError), (self.folder / name).open("rb") as file:
             file.seek(offset if offset >= 0 else max(0, file.seek(0, os.SEEK_END) + offset))
             return file.read(PIECE_BYTES)
@@ -218,7 +218,7 @@ def main(name: str) -> None:
             fix = f"set {VARIABLE} there to another directory"
             if fault.errno in DISK_FULL_CODES:
                 raise StepFailed(said, f"free some space, or {fix}", "DiskFull") from None
-            if isinstance(fault, FileNotFoundError):  # the run can no longer be collected, so it must not be in the way
+            if isinstance(fault, FileNotFoundError):  # The run cannot be collected, so let a new one replace it.
                 (run.folder / "key").unlink(missing_ok=True)
                 fix = "if a cleaner has removed it, repeat the command that started the run"
             raise StepFailed(said, fix) from None

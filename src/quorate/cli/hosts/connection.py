@@ -1,4 +1,4 @@
-"""The connection to the agent of a run. One command logs in once, so a second factor is asked for once."""
+"""The connection to the agent that manages a run on its host. Each command logs in once, so 2FA prompts only once."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from quorate.files.file_formatting import file_size, plural
 
 AGENT = "quorate.cli.hosts.agent"
 INSTALLATION = "~/.cache/quorate/installed"
-"""It is apart from the releases of a node, which an upgrade deletes."""
+"""Where Quorate is installed on the host. This is separate from a node's releases, which an upgrade deletes."""
 RESPONSE_BYTES_MAX = 64 * 2**20
 PROGRESS_S = 10
 
@@ -39,7 +39,7 @@ class Connection:
         return self._session.request("cancel", {"has_slurm": ticket.has_slurm, "clusters": ticket.clusters}, Status)
 
     def cancel_replaced(self, earlier: Ticket, later: Ticket) -> None:
-        """Cancel the jobs of an earlier command. A misspelt cluster must not block the command that corrects it."""
+        """Cancel an earlier command's jobs. If its cluster was another, perhaps misspelt, only warn on failure."""
         try:
             self.cancel(earlier)
         except WorldError as fault:
@@ -51,7 +51,7 @@ class Connection:
         return self._session.request("results", {}, Listing).files
 
     def send(self, listing: Listing, places: Mapping[str, Path]) -> None:
-        """Make the host's tree equal to the listing."""
+        """Upload the changed files, so that the host's copy matches `listing`."""
         lacking = self._session.request("begin", {}, Listing, [msgspec.msgpack.encode(listing)]).files
         for batch in self._split({path: one for path, one in listing.files.items() if path in lacking}, "sending"):
             pieces = Pieces([messages.read_piece(places[piece.path], piece) for piece in batch])
@@ -61,7 +61,7 @@ class Connection:
         self._session.request("start", {"key": key}, Listing, [msgspec.msgpack.encode(order)])
 
     def fetch(self, files: Mapping[str, FileEntry], folder: Path) -> None:
-        """Download the files into `folder`, and check them."""
+        """Download the files into `folder`, and verify their digests."""
         for batch in self._split(files, "fetching"):
             answer = self._session.request("get", {}, Pieces, [msgspec.msgpack.encode(Pieces(batch))])
             for asked, piece in zip(batch, answer.pieces, strict=False):
@@ -94,7 +94,8 @@ class Connection:
 
 @contextlib.contextmanager
 def connect(ticket: Ticket, *, is_quiet: bool) -> Iterator[Connection]:
-    """Reach the agent of the run, and install this release on its host if that lacks it. Raises a QuorateError."""
+    """Connect to the run's agent, first installing this release on the host if needed. Raise QuorateError on
+    failure."""
     try:
         if not ticket.host:
             with open_local_session([sys.executable, "-P", "-m", AGENT, ticket.id]) as session:

@@ -1,6 +1,6 @@
-"""What the two sides of a detached run exchange. Both have the same release, so none of this is a stored format.
+"""Messages between the user's side and the host of a detached run. Both run one release, so the format may change.
 
-A path names a file of the run's tree on the host, and begins with one of the four folders below.
+Each `path` is relative to the run's file tree on the host, and begins with one of the four directories below.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import msgspec
 from quorate.execute.slurm.commands import Options
 
 PROJECT, GIVEN, MADE, OUT = "project", "given", "made", "out"
-"""The copy of the project; other inputs; what the user's side must still sign or merge; the --out of a rerun."""
+"""The directories for: the project's copy, other inputs, outputs for the user to sign or merge, and a rerun's --out."""
 BUNDLE, SIGNATURE, OWN_FILES = f"{MADE}/bundle.zip", f"{MADE}/signature", f"{MADE}/own-files"
 REPORT = f"{MADE}/report.html"
 PIECE_BYTES = 2**21
@@ -32,7 +32,7 @@ class FileEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
-    """A command to run in the tree's `folder`. `options` has the fields of its two groups of options."""
+    """A `run` or `rerun` command to execute in `folder` on the host. `options` holds its two option groups as dicts."""
 
     is_rerun: bool
     folder: str
@@ -63,7 +63,8 @@ class Pieces(msgspec.Struct, frozen=True):
 
 
 class Status(msgspec.Struct, frozen=True):
-    """`key` is the digest of the run's command and files. `stdout` and `stderr` have what was asked for."""
+    """A run's state. `key` is the digest of its command and files. `stdout` and `stderr` start at the requested
+    offsets."""
 
     state: State
     key: str = ""
@@ -75,7 +76,7 @@ class Status(msgspec.Struct, frozen=True):
 
 
 def describe_files(places: Mapping[str, Path], known: Mapping[str, FileEntry]) -> dict[str, FileEntry]:
-    """Return the entry of each file. Only one whose status is not the `known` one is read. Raises OSError."""
+    """Return an entry for each file. Hash only files whose metadata differs from `known`. May raise OSError."""
     entries = {}
     for path, place in places.items():
         status = os.stat(place)
@@ -89,7 +90,7 @@ def describe_files(places: Mapping[str, Path], known: Mapping[str, FileEntry]) -
 
 
 def list_changed(files: Mapping[str, FileEntry], others: Mapping[str, FileEntry]) -> dict[str, FileEntry]:
-    """Return the `files` that the `others` lack, or have with another content."""
+    """Return the `files` that are missing from `others` or have different content there."""
     return {path: one for path, one in files.items() if path not in others or others[path].sha256 != one.sha256}
 
 
@@ -100,7 +101,7 @@ def read_piece(place: Path, piece: Piece) -> Piece:
 
 
 def write_piece(place: Path, piece: Piece) -> None:
-    """Write the next piece of a file, which only its owner can read."""
+    """Append a piece to a file, or overwrite the file at offset 0. A new file is readable only by its owner."""
     place.parent.mkdir(parents=True, exist_ok=True)
     with open(place, "ab" if piece.offset else "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
         file.write(piece.content)

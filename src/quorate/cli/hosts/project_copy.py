@@ -1,4 +1,4 @@
-"""Chooses the files that a host gets. Only a run shows which ones are read, so that is the whole project."""
+"""Selects the files to send to a host: the whole project, because only running it shows which files it reads."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NEIGHBOURS_MAX = 1000
 
 
 class HostFiles:
-    """The `places` of the files of a run's tree by their paths, and its `folders`. The run starts in `folder`."""
+    """The files to upload. `places` maps each path on the host to a local file. The run starts in `folder`."""
 
     def __init__(self) -> None:
         self.places: dict[str, Path] = {}
@@ -32,7 +32,7 @@ class HostFiles:
         self._named: set[Path] = set()
 
     def add_project(self, excluded: Collection[Path]) -> Path:
-        """Add the current directory, or the repository that tracks it, and return that. Raises a UserError."""
+        """Add the current directory, or the Git repository that tracks it, and return its root. May raise UserError."""
         *_, top = folders_above(Path.cwd()) if list_tracked() else [Path.cwd()]
         if Path.home().resolve().is_relative_to(top):
             fix = "run the command in a directory that holds only the project"
@@ -41,14 +41,14 @@ class HostFiles:
         self.folder = Path(PROJECT, Path.cwd().relative_to(top)).as_posix()
         self._walk(top, PROJECT, {*(path.resolve() for path in excluded), top / ".git"}, top)
         self.folders.append(self.folder)
-        if (top / ".git").is_dir():  # enough to mark the project's root and its tracked files, without the history
+        if (top / ".git").is_dir():  # Send enough of .git to mark the root and the tracked files, but no history.
             self.folders += [f"{PROJECT}/.git/objects", f"{PROJECT}/.git/refs"]
             for name in filter(lambda name: (top / name).is_file(), (".git/HEAD", ".git/index")):
                 self.places[f"{PROJECT}/{name}"] = top / name
         return top
 
     def add(self, place: Path, path: str) -> str:
-        """Add a file or a directory that the user has named, and return how the run reaches it."""
+        """Add a file or directory that the user named. Return its host path, relative to the working directory."""
         self._named.add(place)
         if place.is_dir():
             self._walk(place, path, (), place if path.startswith(PROJECT) else None)
@@ -65,12 +65,12 @@ class HostFiles:
         return os.path.relpath(path, self.folder)
 
     def list_unsent(self) -> list[str]:
-        """Return the names of what was left out. Those of directories end with a slash."""
+        """Return the paths that are not uploaded. Directory paths end with a slash."""
         places = {*map(Path, self.sieve.left_out)} - self._named
         return sorted(os.path.relpath(place) + "/" * place.is_dir() for place in places)
 
     def require_sent(self, names: Iterable[str], option: str, purpose: str) -> None:
-        """Raise UnsentFiles if the host would lack one of these files, or a part of one of these directories."""
+        """Raise UnsentFiles if any of these files, or any part of these directories, would not be uploaded."""
         unsent = {Path(os.path.abspath(name)): name for name in self.list_unsent() if not is_of_tool(Path(name))}
         sent = set(self.places.values())
         for place in sorted({Path(os.path.abspath(name)) for name in names} - sent):
@@ -80,7 +80,7 @@ class HostFiles:
                     raise UnsentFiles(f"the host would not get {name}, but needs it {purpose}", field=option, fix=fix)
 
     def list_neighbours(self) -> Iterator[str]:
-        """Yield the names that a script would find here with one or two `..` beyond the project."""
+        """Yield the relative paths of the entries in the two directories above the project's root."""
         for folder in self._top.parents[:2] if self._top else ():
             above = os.path.relpath(folder)
             with contextlib.suppress(OSError):
@@ -91,7 +91,7 @@ class HostFiles:
                 )
 
     def _walk(self, folder: Path, path: str, excluded: Collection[Path], top: Path | None) -> None:
-        """Without a `top`, keys and the directories of tools are added too, and so are the files behind links."""
+        """Add a directory recursively. If `top` is None, also add keys, tool directories and symlinked files."""
         self.folders.append(path)
         for place in sorted(folder.iterdir()):
             is_folder = place.is_dir()
@@ -101,7 +101,7 @@ class HostFiles:
             if top and not self.sieve.passes(place, top, is_folder=is_folder):
                 continue
             is_link = place.is_symlink() and bool(top or is_folder)
-            # A link must stay one, or --withhold would not recognise the file behind it.
+            # Keep a symlink as a symlink, or --withhold would not recognise its target.
             if is_link and self._top and (real := place.resolve()).is_relative_to(self._top):
                 self.links[inner] = os.path.relpath(Path(PROJECT, real.relative_to(self._top)), path)
             elif is_link or path_fault(inner) or not os.access(place, os.R_OK):
@@ -116,7 +116,8 @@ class HostFiles:
 
 
 def _is_own_output(place: Path) -> bool:
-    """Return whether this command prints to the file, as to nohup.out. It changes, but the project does not."""
+    """Return whether this command's output is redirected to the file (such as nohup.out), which is no project
+    change."""
     with contextlib.suppress(OSError):
         return any(os.path.samestat(place.stat(), os.fstat(stream)) for stream in (1, 2))
     return False

@@ -1,4 +1,4 @@
-"""Starts `run` or `rerun` on a host, or attaches to the run that the same command has started."""
+"""Starts `run` or `rerun` on a host, or attaches to the run if the same command has already started it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def start_run(
     clock_ms: int | None,
     on_checked: Callable[[], None],
 ) -> int:
-    """Run the project's steps on the host, and return the exit code. `options` are those of a run on this machine."""
+    """Run the project's steps on the host, and return the exit code. `options` are the same as for a local run."""
     slurm = None if wanted.slurm is None else parse_options(wanted.slurm)
     steps = [os.fspath(request.program), *(split_command(command)[0] for command in options.then)]
     files = HostFiles()
@@ -97,7 +97,8 @@ def start_run(
 
 
 def start_rerun(bundle: Path, named: Path, options: RerunOptions, inputs: InputOptions, output: OutputOptions) -> int:
-    """Rerun the bundle on the host, and return the exit code. The user has `named` it, or the archive that has it."""
+    """Rerun `bundle` on the host, and return the exit code. `named` is the user's argument: the bundle or its
+    archive."""
     from quorate.bundle.large_folder import locate_large_folder
     from quorate.bundle.reader import open_bundle
     from quorate.publishing.reruns.rerun_report import require_report_place
@@ -139,7 +140,7 @@ def start_rerun(bundle: Path, named: Path, options: RerunOptions, inputs: InputO
 
 
 def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, complete: Callable[[], Order]) -> int:
-    """`complete` adds what may differ when the same command is repeated."""
+    """Start or attach to the run, and follow it. `complete` adds the order's fields that may vary between repeats."""
     ticket.sent = messages.describe_files(files.places, earlier.sent)
     contents = sorted((path, one.sha256) for path, one in ticket.sent.items() if "/.git/" not in path)
     ticket.key = hashlib.sha256(
@@ -164,7 +165,7 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
         else:
             if unsent := files.list_unsent():
                 render.note_field("note", f"not sent: {some(unsent, 8)}; --file and --dir send them")
-            if earlier.has_slurm and status.key != ticket.key:  # otherwise this run takes those jobs over
+            if earlier.has_slurm and status.key != ticket.key:  # An identical run adopts those Slurm jobs instead.
                 connection.cancel_replaced(earlier, ticket)
             connection.send(Listing(ticket.sent, files.folders, files.links), files.places)
             ticket.save()
@@ -180,11 +181,11 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
 
 
 def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_clock: bool) -> Order:
-    """Return the order with the project's clock, what its earlier runs have written, and what the host lacks."""
+    """Return the order with the project's clock, the record of earlier runs' outputs, and the list of unsent files."""
     record = ProjectRecord()
     record.state.clock_ms = clock_ms or (now_ms() // 1000 * 1000 if has_new_clock else record.state.clock_ms)
     record.save()
-    if os.path.lexists(SAVED_COMMAND_FILE):  # the host has no lock in a project's first run
+    if os.path.lexists(SAVED_COMMAND_FILE):  # On a project's first run, the host has no lock file with the time zone.
         record.state.time_zone = choose_time_zone(record)
     unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_of_tool(Path(name))]
     options = (order.options[0], order.options[1] | {"unsent": unsent})
@@ -192,8 +193,8 @@ def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_cl
 
 
 def _prepare_bundle(bundle: Path, files: HostFiles) -> list[Path]:
-    """Check the bundle's place, and add its salts. Return its files, which are no part of the project."""
-    from quorate.bundle.large_folder import locate_large_folder  # a plain run should not wait for these
+    """Check the bundle's destination, and add its salt file. Return the bundle's files, to exclude from the project."""
+    from quorate.bundle.large_folder import locate_large_folder  # Lazy imports keep a plain run fast.
     from quorate.publishing.private_data.withholding import opening_beside
     from quorate.publishing.signing_key import load_signing_key
     from quorate.publishing.writing import require_free_place
@@ -205,13 +206,13 @@ def _prepare_bundle(bundle: Path, files: HostFiles) -> list[Path]:
 
 
 def _relate(name: str, top: Path) -> str:
-    """Return a path inside the project as a relative one. Any other path means a file of the host."""
+    """Make a path inside the project relative. Return any other path unchanged, since it refers to the host's files."""
     place = Path(os.path.abspath(os.path.expanduser(name)))
     return next((os.path.relpath(one) for one in (place, place.resolve()) if one.is_relative_to(top)), name)
 
 
 def _add_named(name: str, files: HostFiles, top: Path) -> str:
-    """Add a file or directory of the command, and return its spelling for the host."""
+    """Add a file or directory that the command names, and return the argument to use for it on the host."""
     path, source = placed(name)
     if not source.exists():
         return name
@@ -232,6 +233,6 @@ def _relate_out(out: Path, top: Path) -> Path:
 
 
 def _list_fields(options: object) -> dict[str, object]:
-    """Return the options as the host gets them. It must not pass the run on."""
+    """Return the options as a dict for the host, without `save` and those that would make it forward the run again."""
     fields: dict[str, object] = msgspec.to_builtins(options, enc_hook=os.fspath)
     return {name: value for name, value in fields.items() if name not in ("on", "slurm", "save")}

@@ -1,4 +1,4 @@
-"""Remembers the user's detached runs. A directory has one for each host, and so has each bundle that is rerun."""
+"""Local records ("tickets") of the user's detached runs: one per host for each project directory or rerun bundle."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ from quorate.files.private import lock_folder, replace_file
 from quorate.home.paths import home_path
 
 PREFIX = "on-"
-"""The id of a network's job is hexadecimal, so it never begins like this."""
+"""The prefix of run ids. Job ids are hexadecimal, so the two cannot be confused."""
 
 
 class Ticket(msgspec.Struct, kw_only=True):
-    """A run on `host`, which is empty for this machine. It was started in `directory`, with the files that were `sent`.
+    """The record of a run that was started in `directory` with the files `sent`. An empty `host` means this machine.
 
-    `places` has the local directory for each folder of the tree that may get results. `named` are the files that the
-    command names, and `disclosed` those of `--disclose`. `bundle` is to be written, or signed if it has a `bundle_id`.
-    `report` is the place of a rerun's page. `clusters` is the value of Slurm's -M.
+    `places` maps each host directory that may receive results to a local one. `named` lists the files on the command
+    line, and `disclosed` those of `--disclose`. `bundle` is the path of the bundle to write, or to sign if `bundle_id`
+    is set. `report` is the path for a rerun's HTML report. `clusters` is the value of Slurm's -M.
     """
 
     id: str
@@ -54,7 +54,7 @@ class Ticket(msgspec.Struct, kw_only=True):
         return bool(self.bundle and not self.bundle_id)
 
     def read_bundle_time(self) -> int:
-        """Return when the file in the bundle's place was modified, or 0 if there is none."""
+        """Return the modification time of the file at `bundle`, or 0 if there is none."""
         return os.stat(self.bundle).st_mtime_ns if os.path.exists(self.bundle) else 0
 
     def write_command(self, command: str) -> str:
@@ -67,7 +67,7 @@ class Ticket(msgspec.Struct, kw_only=True):
 
 
 def open_ticket(host: str, subject: Path) -> Ticket:
-    """Return the ticket of a directory or a bundle. The id also differs between two laptops with the same paths."""
+    """Load or create the ticket of a directory or bundle. A salt keeps ids distinct on machines with the same paths."""
     folder = _find_folder()
     with lock_folder(folder, is_required=False):
         if not (folder / "salt").exists():
@@ -77,9 +77,9 @@ def open_ticket(host: str, subject: Path) -> Ticket:
 
 
 def find_ticket(job: str | None, privacy: str | None) -> Ticket | None:
-    """Return the run that a command means, or None for a job on a network. Raises InvalidField.
+    """Return the run that a command refers to, or None for a network job. Raise InvalidField if unknown or ambiguous.
 
-    Without an id and without a network, that is the current directory's unfinished run, or else its newest.
+    Without an id and a network, choose the current directory's uncollected run, or else its newest.
     """
     if privacy:
         return None
@@ -104,7 +104,7 @@ def _has_network() -> bool:
 
 
 def _find_folder() -> Path:
-    """It is beside the home directory, which must be empty when a network is founded."""
+    """Return the tickets' directory. It is outside the home, which must be empty when a network is founded."""
     return Path(f"{os.path.abspath(home_path())}-runs")
 
 

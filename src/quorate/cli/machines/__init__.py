@@ -1,1 +1,1 @@
-"""The commands of a network that spans machines. `groups` lists them; each subject has a file."""
+"""The commands that set up and operate a network of several machines. `command_groups` registers most of them."""

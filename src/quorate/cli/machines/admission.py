@@ -115,7 +115,7 @@ def _has_separate_operators(view: InvitationView) -> bool:
 
 
 def _note_votes(made: NewInvitation) -> None:
-    """Say how many votes an invitation for providers gives, and whether the network can vote once it is used."""
+    """Warn if a provider invitation gives one holder several votes, or leaves too few operators for a vote."""
     if "provider" not in made.roles:
         return
     is_separate = _has_separate_operators(made)
@@ -263,7 +263,7 @@ def remove(
         return remove_operator(operator, keep_invitation=keep_invitation, output=output)
     foreground.on_interruption("interrupted; the removal may still take effect: see quorate network members")
     view = foreground.ask(admission.remove_member, RemovalOrder(node, keep_invitation))
-    with contextlib.suppress(errors.QuorateError):  # the removal is done, whatever happens here
+    with contextlib.suppress(errors.QuorateError):  # The removal has succeeded even if these checks fail.
         warn_without_desk(foreground.ask(governance.governors, None))
         _note_what_stays(view.id, foreground.ask(admission.members, None))
     if output.json:
@@ -300,8 +300,7 @@ class OfferSummary(NamedTuple):
 
 
 def fetch_offers() -> dict[str, OfferSummary] | None:
-    """Return the valid offers by member id, or None if the node does not follow offers or the caller may not read
-    them."""
+    """Return the valid offers by member id, or None if the node does not track offers or access is denied."""
     try:
         providers = foreground.ask(monitoring.providers, None).providers
     except errors.UserError:

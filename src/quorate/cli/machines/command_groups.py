@@ -1,4 +1,4 @@
-"""The groups of commands for machines. The file of a command is loaded only when the command is used."""
+"""Registers the `network`, `node` and `ledger` command groups. A command's module is imported only when it is used."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate network desk` and `quorate node reconnect`."""
+"""`quorate network desk` and `quorate node reconnect`. A desk is a governor's admission endpoint, where nodes join."""
 
 from __future__ import annotations
 
