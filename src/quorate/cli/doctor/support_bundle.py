@@ -44,7 +44,7 @@ def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
     """Return the support report as JSON: versions, the doctor's findings (`found`), and the data of each process."""
     folders = sorted(path.parent for path in home.glob("*/config.json"))
     # The user chooses a bucket's key, so no pattern would match it. It has to be removed by its exact value.
-    known = [line.strip() for folder in folders for line in _tail(folder / BUCKET_KEY) if line.strip()]
+    known = [line.strip() for folder in folders for line in _read_tail(folder / BUCKET_KEY) if line.strip()]
 
     def clean(item: Any) -> Any:
         if isinstance(item, dict):
@@ -54,12 +54,12 @@ def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
         return scrubbed(item.replace(str(home), "~"), known) if isinstance(item, str) else item
 
     async def processes() -> list[dict[str, Any]]:
-        return await asyncio.gather(*map(_process, folders))
+        return await asyncio.gather(*map(_collect_process_data, folders))
 
     content = {
         "doctor": {key: item for key, item in found.items() if key != "features"},
         "processes": dict(zip((folder.name for folder in folders), foreground.run(processes), strict=True)),
-        "supervisor": _tail(home / SUPERVISOR_LOG),
+        "supervisor": _read_tail(home / SUPERVISOR_LOG),
     }
     versions = {"quorate": __version__} | {name: metadata.version(name) for name in _LIBRARIES}
     return msgspec.json.format(msgspec.json.encode({"versions": versions, **clean(msgspec.to_builtins(content))}))
@@ -72,8 +72,8 @@ def scrubbed(text: str, known: Sequence[str] = ()) -> str:
     return _SUSPECT.sub(CUT, _SOURCE.sub(r"File \1", text))
 
 
-async def _process(folder: Path) -> dict[str, Any]:
-    found: dict[str, Any] = {"log": _tail(folder / "log.txt")}
+async def _collect_process_data(folder: Path) -> dict[str, Any]:
+    found: dict[str, Any] = {"log": _read_tail(folder / "log.txt")}
     try:
         settings = msgspec.structs.asdict(load_config(folder / "config.json")).items()
         found["settings"] = {
@@ -86,12 +86,12 @@ async def _process(folder: Path) -> dict[str, Any]:
             found["state"] = msgspec.structs.replace(state, node=state.node[:8], network=state.network[:8])
             lines = (await api.ask(operations.metrics, None)).splitlines()
             found["metrics"] = [line for line in lines if not line.startswith(("#", "quorate_service_"))]
-    except (QuorateError, TimeoutError) as fault:
-        found["error"] = f"{type(fault).__name__}: {fault}"
+    except (QuorateError, TimeoutError) as error:
+        found["error"] = f"{type(error).__name__}: {error}"
     return found
 
 
-def _tail(path: Path) -> list[str]:
+def _read_tail(path: Path) -> list[str]:
     """Return the last whole lines of a file, or [] on error. Do not follow a symlink, which might lead to a key."""
     try:
         with os.fdopen(os.open(path, os.O_RDONLY | os.O_NOFOLLOW), "rb") as file:

@@ -69,7 +69,7 @@ class HostedRun:
         # An agent may outlive its connection, so only the newest may upload. Writing in place needs no free space.
         with open(os.open(self.folder / "sender", os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             file.write(self._token)
-        self._require_turn()
+        self._require_upload_access()
         for name in ("key", "cancel"):
             (self.folder / name).unlink(missing_ok=True)
         self._wanted = wanted = msgspec.msgpack.decode(listing, type=Listing)
@@ -84,7 +84,7 @@ class HostedRun:
         return Listing(messages.list_changed(wanted.files, self._scan()))
 
     def put(self, pieces: bytes) -> Listing:
-        self._require_turn()
+        self._require_upload_access()
         for piece in msgspec.msgpack.decode(pieces, type=Pieces).pieces:
             messages.write_piece(self._tree / piece.path, piece)
         return Listing()
@@ -92,7 +92,7 @@ class HostedRun:
     def start(self, order: bytes, key: str) -> Listing:
         """Verify the uploaded files, and start the driver in a new session."""
         self._complete_tree()
-        self._require_turn()
+        self._require_upload_access()
         with contextlib.ExitStack() as stack:
             lock = stack.enter_context((self.folder / "lock").open("a"))
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -174,7 +174,7 @@ class HostedRun:
             return "running"
         return "cancelled" if (self.folder / "cancel").exists() and code != b"0" else "ended" if code else "lost"
 
-    def _require_turn(self) -> None:
+    def _require_upload_access(self) -> None:
         if self._read("sender") != self._token or self._find_state() == "running":
             raise WorldError("another command is starting this run", fix="run the command again to follow it")
 
@@ -211,14 +211,14 @@ def main(name: str) -> None:
     def answer(request: dict[str, Any], files: list[bytes]) -> object:
         try:
             return msgspec.to_builtins(getattr(run, request["step"])(*files, **request["arguments"]))
-        except QuorateError as fault:
-            raise StepFailed(fault.message, fault.fix, problem_of(fault).title) from None
-        except OSError as fault:
-            said = f"{fault.filename or run.folder}: {fault.strerror}"
+        except QuorateError as error:
+            raise StepFailed(error.message, error.fix, problem_of(error).title) from None
+        except OSError as error:
+            said = f"{error.filename or run.folder}: {error.strerror}"
             fix = f"set {VARIABLE} there to another directory"
-            if fault.errno in DISK_FULL_CODES:
+            if error.errno in DISK_FULL_CODES:
                 raise StepFailed(said, f"free some space, or {fix}", "DiskFull") from None
-            if isinstance(fault, FileNotFoundError):  # The run cannot be collected, so let a new one replace it.
+            if isinstance(error, FileNotFoundError):  # The run cannot be collected, so let a new one replace it.
                 (run.folder / "key").unlink(missing_ok=True)
                 fix = "if a cleaner has removed it, repeat the command that started the run"
             raise StepFailed(said, fix) from None

@@ -42,18 +42,18 @@ class Connection:
         """Cancel an earlier command's jobs. If its cluster was another, perhaps misspelt, only warn on failure."""
         try:
             self.cancel(earlier)
-        except WorldError as fault:
+        except WorldError as error:
             if earlier.clusters in ("", later.clusters):
                 raise
-            render.note_field("note", f"no job was cancelled on {earlier.clusters}: {fault.message}")
+            render.note_field("note", f"no job was cancelled on {earlier.clusters}: {error.message}")
 
     def list_results(self) -> dict[str, FileEntry]:
         return self._session.request("results", {}, Listing).files
 
     def send(self, listing: Listing, places: Mapping[str, Path]) -> None:
         """Upload the changed files, so that the host's copy matches `listing`."""
-        lacking = self._session.request("begin", {}, Listing, [msgspec.msgpack.encode(listing)]).files
-        for batch in self._split({path: one for path, one in listing.files.items() if path in lacking}, "sending"):
+        missing = self._session.request("begin", {}, Listing, [msgspec.msgpack.encode(listing)]).files
+        for batch in self._split({path: one for path, one in listing.files.items() if path in missing}, "sending"):
             pieces = Pieces([messages.read_piece(places[piece.path], piece) for piece in batch])
             self._session.request("put", {}, Listing, [msgspec.msgpack.encode(pieces)])
 
@@ -63,12 +63,12 @@ class Connection:
     def fetch(self, files: Mapping[str, FileEntry], folder: Path) -> None:
         """Download the files into `folder`, and verify their digests."""
         for batch in self._split(files, "fetching"):
-            answer = self._session.request("get", {}, Pieces, [msgspec.msgpack.encode(Pieces(batch))])
-            for asked, piece in zip(batch, answer.pieces, strict=False):
-                messages.write_piece(folder / asked.path, msgspec.structs.replace(asked, content=piece.content))
+            response = self._session.request("get", {}, Pieces, [msgspec.msgpack.encode(Pieces(batch))])
+            for requested, piece in zip(batch, response.pieces, strict=False):
+                messages.write_piece(folder / requested.path, msgspec.structs.replace(requested, content=piece.content))
         if damaged := messages.list_changed(files, messages.describe_files({one: folder / one for one in files}, {})):
-            said = f"{Path(min(damaged)).name} has changed there since the run"
-            raise WorldError(said, fix="run quorate cancel, and repeat the command that started the run")
+            message = f"{Path(min(damaged)).name} has changed there since the run"
+            raise WorldError(message, fix="run quorate cancel, and repeat the command that started the run")
 
     def _split(self, files: Mapping[str, FileEntry], label: str) -> Iterator[list[Piece]]:
         """Yield the pieces for each request, and report the progress."""
@@ -111,7 +111,7 @@ def connect(ticket: Ticket, *, is_quiet: bool) -> Iterator[Connection]:
                 session.request("install", facts, dict[str, object], (release.wheel, fetch_uv("x86_64")))
                 session.request("hand_over", arguments, dict[str, bool])
             yield Connection(session, is_quiet=is_quiet)
-    except QuorateError as fault:
-        if not fault.field:
-            fault.message = f"{ticket.title}: {fault.message}"
+    except QuorateError as error:
+        if not error.field:
+            error.message = f"{ticket.title}: {error.message}"
         raise

@@ -60,14 +60,14 @@ def start_run(
     wanted = dataclasses.replace(
         wanted,
         bundle=wanted.bundle and Path(files.reach(messages.BUNDLE)),
-        out=wanted.out and _relate_out(wanted.out, top),
-        withhold=tuple(_relate(name, top) for name in wanted.withhold),
-        disclose=tuple(_relate(name, top) for name in wanted.disclose),
-        each=wanted.each and _relate(wanted.each, top),
+        out=wanted.out and _make_out_relative(wanted.out, top),
+        withhold=tuple(_make_relative(name, top) for name in wanted.withhold),
+        disclose=tuple(_make_relative(name, top) for name in wanted.disclose),
+        each=wanted.each and _make_relative(wanted.each, top),
     )
     files.require_sent(glob.glob(wanted.each or "", recursive=True), "each", "for an element")
     decisions = read_decisions(wanted.withhold, wanted.disclose) if wanted.bundle else Decisions()
-    lasting = [_relate(name, top) for name in decisions.withheld]
+    lasting = [_make_relative(name, top) for name in decisions.withheld]
     searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
     files.require_sent(searched, "withhold", "to search the bundle for its rows")
     hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}
@@ -153,15 +153,15 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
         status = connection.ask_status()
         is_pending = status.state == "running" or (status.exit_code is not None and not earlier.is_collected)
         if is_pending and status.key == ticket.key:
-            said = f"to the run {ticket.id} on {ticket.title}, which the same command has started"
+            message = f"to the run {ticket.id} on {ticket.title}, which the same command has started"
             label = "attached"
         elif is_pending and not status.exit_code:
             state = "is still going on" if status.state == "running" else "has results that you have not saved"
             changed = [path.partition("/")[2] for path in messages.list_changed(ticket.sent, earlier.sent)]
             other = f"another version of {some(changed)}" if changed else "another command or other files"
-            said = f"a run with {other} {state} on {ticket.title}"
+            message = f"a run with {other} {state} on {ticket.title}"
             fix = f"finish it with quorate status {ticket.id} --watch, or drop it with quorate cancel {ticket.id}"
-            raise errors.PolicyRefused(said, field="on" if ticket.host else "slurm", fix=fix)
+            raise errors.PolicyRefused(message, field="on" if ticket.host else "slurm", fix=fix)
         else:
             if unsent := files.list_unsent():
                 render.note_field("note", f"not sent: {some(unsent, 8)}; --file and --dir send them")
@@ -172,11 +172,11 @@ def _start(earlier: Ticket, ticket: Ticket, order: Order, files: HostFiles, comp
             foreground.on_interruption(following.describe_detachment(ticket))
             connection.start(replace(complete(), typed=tuple(confirmation.typed)), ticket.key)
             watch = ticket.write_command("status --watch")
-            said = f"as {ticket.id} on {ticket.title}; you can close this terminal, and continue with: {watch}"
+            message = f"as {ticket.id} on {ticket.title}; you can close this terminal, and continue with: {watch}"
             label = "started"
         ticket.save()
         if not order.is_json:
-            render.note_field(label, said)
+            render.note_field(label, message)
         return following.finish(connection, ticket, is_json=order.is_json)
 
 
@@ -205,7 +205,7 @@ def _prepare_bundle(bundle: Path, files: HostFiles) -> list[Path]:
     return [bundle, locate_large_folder(bundle), opening]
 
 
-def _relate(name: str, top: Path) -> str:
+def _make_relative(name: str, top: Path) -> str:
     """Make a path inside the project relative. Return any other path unchanged, since it refers to the host's files."""
     place = Path(os.path.abspath(os.path.expanduser(name)))
     return next((os.path.relpath(one) for one in (place, place.resolve()) if one.is_relative_to(top)), name)
@@ -216,7 +216,7 @@ def _add_named(name: str, files: HostFiles, top: Path) -> str:
     path, source = placed(name)
     if not source.exists():
         return name
-    inner = Path(os.path.abspath(related := _relate(str(source), top)))
+    inner = Path(os.path.abspath(related := _make_relative(str(source), top)))
     if not inner.is_relative_to(top):
         fix = "move it into the project, or run the command in a directory above both"
         raise errors.InvalidField(f"{source} is outside the project, so the host would not get it", field="on", fix=fix)
@@ -225,7 +225,7 @@ def _add_named(name: str, files: HostFiles, top: Path) -> str:
     return related if source == Path(name) else f"{path}={related}"
 
 
-def _relate_out(out: Path, top: Path) -> Path:
+def _make_out_relative(out: Path, top: Path) -> Path:
     if not out.resolve().is_relative_to(top):
         fix = "choose a directory inside it, or omit --out, and later run quorate result --out DIR"
         raise errors.InvalidField(f"{out} is outside the project, where a host cannot save", field="out", fix=fix)

@@ -139,9 +139,11 @@ def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
     role = " --role requester" if made.roles == ("requester",) else ""
     render.say(f"join with: quorate {command} join {shlex.quote(made.line)}{role}")
     uses = "one use" if made.machines == 1 else f"{made.machines} uses"
-    near = f" in {made.neighbourhood}" if made.neighbourhood != made.operator else ""
-    whose = ", each its own operator" if _has_separate_operators(made) else f" of {made.operator}"
-    render.say(f"{uses}, {render.plural(minutes, 'minute')}; {' or '.join(made.roles)}{whose}{near}")
+    neighbourhood_text = f" in {made.neighbourhood}" if made.neighbourhood != made.operator else ""
+    operator_text = ", each its own operator" if _has_separate_operators(made) else f" of {made.operator}"
+    render.say(
+        f"{uses}, {render.plural(minutes, 'minute')}; {' or '.join(made.roles)}{operator_text}{neighbourhood_text}"
+    )
     if made.lacking:
         render.say(
             f"it works once {made.lacking} more of the governors have run: quorate network approve {made.proposal}"
@@ -155,11 +157,14 @@ def invitations(*, output: OutputOptions = PLAIN) -> int:
     views = foreground.ask(admission.invitations, None)
     titles = ("id", "operator", "neighbourhood", "role", "used", "state")
     return output.table(
-        {"invitations": views}, titles, map(_row, views), "no invitations; create one with quorate network invite"
+        {"invitations": views},
+        titles,
+        map(_format_row, views),
+        "no invitations; create one with quorate network invite",
     )
 
 
-def _row(view: InvitationView) -> tuple[str, ...]:
+def _format_row(view: InvitationView) -> tuple[str, ...]:
     left = f" for {render.age(view.expires_ms - now_ms())}" if view.state == "open" else ""
     if left and view.lacking:
         left += f", once proposal {view.proposal} is approved"
@@ -192,10 +197,10 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     """
     views = [view for view in foreground.ask(admission.members, None) if removed or view.state != "removed"]
     releases = asked_releases()
-    told = {one.id: one for one in releases.members} if releases else {}
+    release_by_id = {one.id: one for one in releases.members} if releases else {}
     offers = fetch_offers()
     if output.json:
-        listed = [_plain_member(view, told.get(view.id), (offers or {}).get(view.id)) for view in views]
+        listed = [_plain_member(view, release_by_id.get(view.id), (offers or {}).get(view.id)) for view in views]
         render.say_json(
             {
                 "members": listed,
@@ -204,8 +209,8 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
             }
         )
         return 0
-    _say_members(views, told, offers)
-    note_problems(told.values())
+    _print_members(views, release_by_id, offers)
+    note_problems(release_by_id.values())
     say_protocol(releases)
     note_voting(assess_voting_here(views))
     if any(view.state == "unreachable" for view in views):
@@ -213,14 +218,14 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-def _say_members(
-    views: list[MemberView], told: dict[str, MemberRelease], offers: dict[str, OfferSummary] | None
+def _print_members(
+    views: list[MemberView], release_by_id: dict[str, MemberRelease], offers: dict[str, OfferSummary] | None
 ) -> None:
     """Print the table of members. It has no columns for offers if `offers` is None."""
     rows = []
     for view in views:
         offer_cells = () if offers is None else format_offer_cells(offers.get(view.id))
-        rows.append((*_member_cells(view), *offer_cells, *release_cells(told.get(view.id)), view.state))
+        rows.append((*_member_cells(view), *offer_cells, *release_cells(release_by_id.get(view.id)), view.state))
     offer_titles = () if offers is None else OFFER_TITLES
     titles = ("name", "id", "role", "operator", "neighbourhood", *offer_titles, "release", "protocol", "state")
     render.say_table(titles, rows)
@@ -232,9 +237,9 @@ def _member_cells(view: MemberView) -> tuple[str, ...]:
     return view.name, render.short(view.id), view.role, view.operator or "-", view.neighbourhood or "-"
 
 
-def _plain_member(view: MemberView, told: MemberRelease | None, offer: OfferSummary | None) -> dict[str, object]:
-    release, protocol = (told.release, told.protocol) if told else (None, None)
-    health = {"offer": offer._asdict() if offer else None, "problems": told.problems if told else ()}
+def _plain_member(view: MemberView, report: MemberRelease | None, offer: OfferSummary | None) -> dict[str, object]:
+    release, protocol = (report.release, report.protocol) if report else (None, None)
+    health = {"offer": offer._asdict() if offer else None, "problems": report.problems if report else ()}
     return msgspec.structs.asdict(view) | {"release": release, "protocol": protocol} | health
 
 
@@ -265,7 +270,7 @@ def remove(
     view = foreground.ask(admission.remove_member, RemovalOrder(node, keep_invitation))
     with contextlib.suppress(errors.QuorateError):  # The removal has succeeded even if these checks fail.
         warn_without_desk(foreground.ask(governance.governors, None))
-        _note_what_stays(view.id, foreground.ask(admission.members, None))
+        _warn_after_removal(view.id, foreground.ask(admission.members, None))
     if output.json:
         render.say_json(view)
         return 0
@@ -279,16 +284,16 @@ def remove(
     return 0
 
 
-def _note_what_stays(removed: str, views: list[MemberView]) -> None:
-    gone = next((one for one in views if one.id == removed), None)
-    if gone is None:
+def _warn_after_removal(removed: str, views: list[MemberView]) -> None:
+    member = next((one for one in views if one.id == removed), None)
+    if member is None:
         return
-    if gone.role == "validator":
+    if member.role == "validator":
         render.note("if it is still running, stop it only after it has left the validator set: quorate ledger status")
-    present = (one for one in views if one is not gone and one.state != "removed")
-    if gone.operator and (names := [one.name for one in present if one.operator == gone.operator]):
+    present = (one for one in views if one is not member and one.state != "removed")
+    if member.operator and (names := [one.name for one in present if one.operator == member.operator]):
         some = ", ".join(names[:8]) + (", ..." if names[8:] else "")
-        render.note(f"{gone.operator} still has {some}; its providers get and read jobs until you remove them")
+        render.note(f"{member.operator} still has {some}; its providers get and read jobs until you remove them")
 
 
 class OfferSummary(NamedTuple):

@@ -82,10 +82,10 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
             field="line",
             fix=fix,
         ) from None
-    told = desks.desks_at(home, trusted)
+    endpoints = desks.desks_at(home, trusted)
     foreground.on_interruption(_INTERRUPTED)
     control.down(home)
-    desks.adopt_desks(home, told)
+    desks.adopt_desks(home, endpoints)
     control.start(home, say=render.note)
     say_node(home, control.await_service(home, render.note), output)
     return 0
