@@ -1,4 +1,4 @@
-"""Decides from its metadata whether anybody may pass a source archive on. An unknown licence counts as not free."""
+"""Decides from its metadata whether a source archive may be redistributed. An unknown licence counts as not free."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def has_free_license(source: SourceArchive, members: Mapping[str, bytes]) -> boo
 
 
 def _is_free_r(fields: Mapping[str, str]) -> bool:
-    """R separates alternatives with `|`. A licence such as MIT is completed by a file with the year and the holder."""
+    """Return whether any of the `|`-separated licences is free. `+ file LICENSE` only adds the year and the holder."""
     if fields.get("License_restricts_use") == "yes" or fields.get("License_is_FOSS") == "no":
         return False
     names = (re.sub(r"\+\s*file\s+LICEN[CS]E", "", one) for one in fields.get("License", "").split("|"))

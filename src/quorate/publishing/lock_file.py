@@ -1,9 +1,9 @@
-"""Reads and writes `quorate.lock`, which tells every copy of a project its results and its exact packages.
+"""Reads and writes `quorate.lock`, which records a project's results and exact packages for all of its copies.
 
 Each entry is one line of TOML that can be read alone, and an empty line separates it from the next. So git merges
 changes to different entries, and a file with conflict markers yields the entries of both sides.
 
-The file may come from a stranger. It has no address, and nothing in it says that a step has run.
+The file is untrusted input. It contains no URLs, and no entry counts as evidence that a step has run.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ _HEADING = "# Quorate writes this file. Commit it, so that every copy of the pro
 _IGNORED_LINE = re.compile(r"\s*(#|$)|<{7}|\|{7}|={7}|>{7}")
 _REPAIR = f"correct or delete that line, or restore the file with git checkout {LOCK_FILE}"
 ZONE_NAME = r"\A(?![/:]|.*\.\.)[\w+,.:<>/-]{0,100}\Z"
-"""A name or a rule of POSIX, but no path that leaves the directory of zones."""
+"""Matches a time zone name or a POSIX TZ rule, but no path that leaves the zoneinfo directory."""
 Name: TypeAlias = Annotated[str, msgspec.Meta(min_length=1, max_length=4096, pattern=r"\A[^\x00]*\Z")]
 
 
 class Result(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A file that the script `step` has written. `arguments` begins the digest of those that the script had."""
+    """A file that the script `step` has written. `arguments` is a prefix of the digest of the script's arguments."""
 
     step: Name
     sha256: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
@@ -83,7 +83,6 @@ def parse_lock(text: str) -> list[Entries]:
 
 
 def format_lock(entries: Entries) -> str:
-    """Return the sorted text of a lock."""
     return "\n\n".join([f"{_HEADING}\nformat = {FORMAT}", *_format_lines(entries)]) + "\n"
 
 

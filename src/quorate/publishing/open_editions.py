@@ -1,4 +1,4 @@
-"""Warns an author whose bundle names an edition that no release has."""
+"""Warns an author whose bundle uses an unreleased ("open") edition of a runtime."""
 
 from __future__ import annotations
 
@@ -26,6 +26,6 @@ def uses_open_edition(recipe: Recipe) -> bool:
 
 
 def warn_of_open_edition(recipe: Recipe, progress: Progress) -> None:
-    """Tell the author if later releases need not rerun this recipe. Call it before a run, which may take hours."""
+    """Warn if later releases may be unable to rerun this recipe. Call it before a run, which may take hours."""
     if os.environ.get(VARIABLE) != "1" and uses_open_edition(recipe):
         progress("warning", WARNING)

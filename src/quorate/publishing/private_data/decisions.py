@@ -75,9 +75,9 @@ def read_decisions(withhold: Sequence[str] = (), disclose: Sequence[str] = ()) -
 
 
 def apply_disclosed(saved: SavedCommand, withhold: Iterable[str], disclose: Iterable[str]) -> SavedCommand:
-    """Return the saved command without the decisions that `--disclose` ends.
+    """Return the saved command without the private marks that `--disclose` lifts.
 
-    With a directory, that option only allows the names in it. A saved one that is typed again only permits itself.
+    Disclosing a directory only allows the file names in it. Repeating a saved `disclose` entry lifts no mark.
     """
     shown = {name for name in map(_normalize, disclose) if not os.path.isdir(name)}
     shown.difference_update(map(_normalize, (*withhold, *saved.disclose)))
@@ -89,15 +89,16 @@ def apply_disclosed(saved: SavedCommand, withhold: Iterable[str], disclose: Iter
 
 
 def save_disclosed(consent: Consent, progress: Progress) -> None:
-    """Call this once the bundle is written, because a command that fails must remove no protection."""
+    """Save the effect of `--disclose`. Call it after the bundle is written, so that a failure lifts no protection."""
     if consent.disclosed and not consent.is_hosted:
         _update(lambda saved: apply_disclosed(saved, consent.withheld, consent.disclosed), progress)
 
 
 def save_before_run(withhold: Sequence[str], progress: Progress) -> None:
-    """Save the names that are surely valid, because they must also hold if this command stops.
+    """Save the `--withhold` names that are certainly valid, so that they hold even if this command stops.
 
-    A name that is no file may be misspelled, and code may be refused. Those are saved only if the run accepts them.
+    A missing file may be a typo, and withholding code may be refused. Such names are saved only if the run accepts
+    them.
     """
     places = [Path(name) for name in map(_normalize, withhold) if name == STDOUT or os.path.lexists(name)]
     save_withheld([str(place) for place in places if not _has_code(place)], (), progress)

@@ -18,7 +18,7 @@ from quorate.publishing.private_data.decisions import Consent, Select, read_deci
 from quorate.publishing.private_data.disclosure import STDOUT, list_undisclosed
 
 NAMES_MAX = 30
-"""With more files than this, the author sees one line for those of a kind."""
+"""With more files than this, those with the same directory and suffix (a *kind*) are shown as one line."""
 JOURNAL_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")
 """SQLite and DuckDB keep recent rows in these files beside a database."""
 
@@ -40,7 +40,7 @@ def find_private_steps(steps: Sequence[StepFiles], withheld: Collection[str]) ->
 
 
 def list_derived(steps: Sequence[StepFiles], withheld: Collection[str], outputs: Iterable[str]) -> list[str]:
-    """Return the outputs that such steps have written. Without a record of the steps, that may be any of them."""
+    """Return the outputs of steps that depend on withheld files. Without a record of the steps, return all outputs."""
     written = {path for number in find_private_steps(steps, withheld) for path in steps[number - 1].wrote}
     return [path for path in outputs if path in written or (withheld and not steps)]
 
@@ -52,7 +52,7 @@ def name_kind(name: str) -> str:
 
 
 def group_names(names: Sequence[str]) -> dict[str, str]:
-    """Return each name, or of many names each frequent kind, with the line that stands for it."""
+    """Map each name to its display line. If there are many names, each frequent kind gets a single line."""
     counts = Counter(map(name_kind, names))
     lines = {}
     for name in names:
@@ -65,7 +65,7 @@ def group_names(names: Sequence[str]) -> dict[str, str]:
 
 
 def name_database(name: str) -> str:
-    """Return the database of a journal, and any other name as it is."""
+    """Return the name of the database that a journal file belongs to, and any other name unchanged."""
     return next((name.removesuffix(suffix) for suffix in JOURNAL_SUFFIXES if name.endswith(suffix)), name)
 
 
@@ -75,9 +75,9 @@ def is_among(name: str, answers: Collection[str]) -> bool:
 
 
 def list_other_names(consent: Consent, withheld_outputs: Sequence[str]) -> list[str]:
-    """Return what must be saved as private outputs, because the results were saved under other names.
+    """Return the names to save as private outputs, because the results were saved under other names.
 
-    Otherwise `--withhold` would miss them with another `--out`, and another command would take it for a mistake.
+    Otherwise `--withhold` would miss them with another `--out`, and a later command would reject the name as a typo.
     """
     unsaved = [name for name in consent.withheld if name != STDOUT and not os.path.lexists(name)]
     covered = {*consent.private_names, *consent.decisions.private_outputs}
@@ -88,7 +88,7 @@ def list_other_names(consent: Consent, withheld_outputs: Sequence[str]) -> list[
 
 
 def require_none_withheld(names: Iterable[str]) -> None:
-    """Raise PolicyRefused if the project withholds one of these files of a bundle that cannot withhold any."""
+    """Raise PolicyRefused if the project withholds one of these files, for bundle kinds that cannot withhold."""
     decisions = read_decisions()
     tops = list(map(os.path.realpath, decisions.withheld))
     for name in names:
@@ -107,7 +107,7 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
     decisions = consent.decisions
     journals = {name + suffix for name in derived for suffix in JOURNAL_SUFFIXES}
     unanswered = [name for name in derived if name not in journals and not is_among(name, decisions.public_outputs)]
-    # A disclosed directory is no answer, because authors are told to disclose one for the names in it.
+    # A disclosed directory is no answer, because authors are advised to disclose one just for its file names.
     disclosed = {os.path.relpath(name) for name in consent.disclosed if name}
     undecided = [name for name in unanswered if not is_among(name, disclosed)]
     typed = sorted(disclosed.intersection((*unanswered, *map(name_kind, unanswered))))
@@ -127,7 +127,7 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
 
 
 def _ask(names: Sequence[str], leaks: Mapping[str, str], select: Select) -> Answers:
-    """Ask one question. An output with a known leak is no choice in it, so that a quick "all" cannot publish that."""
+    """Ask which outputs may be public. Those with a known leak are not offered, so "all" cannot publish them."""
     leaking = group_names([name for name in names if name in leaks])
     choices = group_names([name for name in names if name not in leaks])
     lines = ["These outputs derive from withheld data, and may reveal it:"]

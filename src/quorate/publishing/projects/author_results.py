@@ -40,7 +40,7 @@ LINES_SHOWN = 4
 NOT_COMPARED = "the bytes differ, and Quorate cannot compare such files in any other way"
 PRINTED_OUTPUT = "the printed output"
 _LINEAR_ALGEBRA = frozenset({"numpy", "libblas", "libopenblas", "mkl"})
-"""These choose their instructions by the processor. A last bit can then tip the rounding of a short number too."""
+"""These libraries choose instructions by processor, which can change even the rounding of a short number."""
 _FRACTION = re.compile(rb"[0-9]\.[0-9]")
 _FULL_PRECISION = re.compile(rb"[0-9]\.[0-9]{12}")
 _FIGURES = (".eps", ".jpeg", ".jpg", ".pdf", ".png", ".svg", ".tif", ".tiff")
@@ -99,7 +99,7 @@ def _list_uncompared_digits(result: Element, number: re.Pattern[bytes]) -> list[
 
 
 def tell_differences(record: ProjectRecord, progress: Progress) -> None:
-    """Tell what the last comparison has found, once in a command."""
+    """Report the differences that the last comparison has found, once per command."""
     if record.has_told_differences:
         return
     record.has_told_differences = True
@@ -115,7 +115,7 @@ def tell_differences(record: ProjectRecord, progress: Progress) -> None:
 
 
 def _is_authors_result(name: str, record: ProjectRecord, *, is_input: bool) -> bool:
-    """Return whether the file is the author's version of a result. An input is none, except an executed notebook."""
+    """Return whether the file is the author's version of a result. Among inputs, only an executed notebook can be."""
     if not os.path.isfile(name) or record.is_own_file(name):
         return False
     return not is_input or (name.endswith(".ipynb") and b'"output_type"' in Path(name).read_bytes())

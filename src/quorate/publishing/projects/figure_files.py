@@ -1,6 +1,6 @@
 """Finds the settings, styles and fonts that matplotlib would have used on the author's machine.
 
-The starter's module `matplotlib_files` records what a run has asked for.
+The module `matplotlib_files`, which runs inside the job, records which of them a run has requested.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ def find_figure_files(run: ProjectRun, progress: Progress) -> OutsideFiles:
 
 
 def _find_settings(run: ProjectRun) -> Iterator[tuple[str, Path]]:
-    """Yield the path in the project and the place of each file of settings that matplotlib would have used here."""
+    """Yield the path in the project and the local path of each settings file that matplotlib would have used here."""
     folder = Path(os.path.expanduser("~/.matplotlib"))
     if sys.platform.startswith(("linux", "freebsd")):
         folder = Path(os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config"), "matplotlib")
@@ -70,7 +70,7 @@ def _find_fonts(run: ProjectRun, progress: Progress) -> dict[str, dict[str, Path
         said = printable(f"matplotlib replaced the font {requests[0][0]}, and fc-list could not look for it here")
         progress("note", ImportantNote(f"{said}; if you have it, copy it into {MATPLOTLIB_CONFIG}/fonts/"))
         return {}
-    # If the job had a family's files, then matplotlib knows them by another name, also on this machine.
+    # If the job already had a family's files, matplotlib lists them under another name, so a copy would not help.
     new = {family.lower(): family for family, faces in installed.items() if faces.keys() - run.view.tree.files.keys()}
     best = (next((new[name] for name in names if name in new), "") for names in requests)
     return {family: installed[family] for family in best if family}

@@ -18,8 +18,8 @@ _DECLINED = "declined figure files"
 
 
 class OutsideFiles(NamedTuple):
-    """Files that a plain run would have used. `sources` has the place of each by its path in the project, which is
-    below `folder`. `replacement` says what the run has done without them."""
+    """Files that a run without Quorate would have used. `sources` maps each path in the project, below `folder`, to the
+    local file. `replacement` describes what the run has used instead."""
 
     sources: Mapping[str, Path]
     folder: str
@@ -30,7 +30,7 @@ class OutsideFiles(NamedTuple):
 def offer_copies(
     files: OutsideFiles, record: ProjectRecord, progress: Progress, ask: Callable[[str], bool] | None
 ) -> bool:
-    """Copy the files and return True if the author agrees. Otherwise, say what was replaced."""
+    """Copy the files and return True if the author agrees. Otherwise, report what was replaced."""
     if not files.sources:
         return False
     said = printable(files.replacement)
@@ -49,7 +49,7 @@ def offer_copies(
 def _copy_files(files: OutsideFiles) -> None:
     fix = f"make {files.folder} an ordinary directory in which you can write, or answer no"
     for path, source in files.sources.items():
-        if not Path(os.path.realpath(path)).is_relative_to(Path.cwd()):  # a repository may have brought a link along
+        if not Path(os.path.realpath(path)).is_relative_to(Path.cwd()):  # a cloned repository may contain a symlink
             raise InvalidField(printable(f"{path} leads out of the project"), fix=fix)
         try:
             Path(path).parent.mkdir(parents=True, exist_ok=True)

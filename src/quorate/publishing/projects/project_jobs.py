@@ -1,7 +1,7 @@
-"""Turns a project run into one job for providers, and their result into that of the run.
+"""Turns a project run into one job for providers, and their result into the run's result.
 
-Nothing observes a provider's sandbox. So the job gets only the files that the user has agreed to send, every one of
-them counts as read, and no step is ever skipped because of it.
+File accesses in a provider's sandbox are not traced. So the job gets only the files that the user has agreed to send,
+each of them counts as read, and its result never lets a later run skip a step.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from quorate.publishing.projects.step_results import StepInputs, StepRun
 
 
 def draft_job(run: ProjectRun) -> Draft:
-    """Return the job that gives the bytes of the run. If it lacks a file of the project, its record shows that."""
+    """Return the job that reproduces the run. If the job lacks a file of the project, its record shows that."""
     usual = run.usual
     assert usual.origin is not None
     tree = _choose_files(run)
@@ -57,9 +57,10 @@ def draft_job(run: ProjectRun) -> Draft:
 
 
 def add_result(run: ProjectRun, result: Element, record: ProjectRecord) -> ProjectRun:
-    """Return the run with the providers' result. Raises JobFailed if this machine might have got another one.
+    """Return the run with the providers' result. Raises JobFailed if a local run might have had a different result.
 
-    The result does not say which step has written a file. That is the step of an earlier run, or else the first one.
+    The result does not show which step wrote a file, so its step from an earlier run is assumed, or else the first
+    step.
     """
     if has_separate_steps(run.task) and list_recorded(_describe_execution(result, ()), "shared"):
         said = "the result does not count, because a step leaves links or files in /tmp, which later ones did not get"
@@ -89,6 +90,6 @@ def _choose_files(run: ProjectRun) -> JobTree:
 
 
 def _describe_execution(result: Element, paths: Sequence[str]) -> Execution:
-    """Only the names of the files matter, because the job's own result delivers them."""
+    """Return the result as an Execution with empty files. The job's own result delivers their content."""
     files = (*(RunFile(path, b"") for path in paths), RunFile(RECORD, result.record))
     return Execution(status=RunStatus(result.status), exit_code=result.exit_code, files=files)

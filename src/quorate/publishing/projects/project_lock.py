@@ -1,4 +1,4 @@
-"""Exchanges what a project's record knows with its `quorate.lock`, and keeps what derives from withheld data out."""
+"""Synchronizes a project's local record with `quorate.lock`, leaving out results that derive from withheld data."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SOUGHT_DIGESTS_MAX = 500
 
 @contextlib.contextmanager
 def open_project_record(progress: Progress) -> Iterator[ProjectRecord]:
-    """Yield the record with what the lock says, and update the lock when the block ends. Raises a UserError."""
+    """Yield the record merged with the lock, and update the lock when the block ends. Raises a UserError."""
     with open_record(progress) as record:
         listed = _read_into(record)
         try:
@@ -121,7 +121,7 @@ def _add_committed_contents(record: ProjectRecord, names: Collection[str]) -> No
 
 
 def choose_time_zone(record: ProjectRecord) -> str:
-    """Return the zone for the lock. It is that of the first run, because it decides which day a time belongs to."""
+    """Return the time zone for the lock. The first run's zone is kept, because it affects the dates in results."""
     name = record.state.time_zone or name_own_zone()
     return name if re.match(ZONE_NAME, name) else ""
 
@@ -132,7 +132,7 @@ def _list_entries(record: ProjectRecord, listed: Entries) -> Entries:
     entries = Entries(time_zone=choose_time_zone(record), steps=state.steps, packages=record.packages or {})
     top = _find_top()
     private = _find_private(record, listed)
-    for name in private & state.files.keys():  # these leave the lock, and must stay known
+    for name in private & state.files.keys():  # these leave the lock, so the record must keep them
         state.files[name].is_only_listed = False
     for name, file in state.files.items():
         if file.stamp and not os.path.lexists(name):  # it was here, so the user has deleted it
@@ -168,7 +168,7 @@ def _find_private(record: ProjectRecord, listed: Entries) -> set[str]:
         is_named = is_among(name, decisions.private_outputs)
         return is_named or name == STANDARD_INPUT or not tops.isdisjoint((place, *place.parents))
 
-    # A record of release 0.5.0 does not say what a step has seen.
+    # A record of release 0.5.0 does not list the files that a step has read.
     unknown = {name for name, file in state.files.items() if file.step not in state.sources} - listed.result.keys()
     steps = {step for step, names in state.sources.items() if any(map(is_withheld, names))}
     while True:

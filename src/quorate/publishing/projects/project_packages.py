@@ -1,7 +1,7 @@
-"""Gives a project run the packages of `quorate.lock`, and locks new ones when the project asks for others.
+"""Gives a project run the packages of `quorate.lock`, and locks new ones when the project requires others.
 
-The entry `request` has a digest of what the project has asked for and of all other entries. So the packages count only
-together, and after any edit or a conflicting merge they are chosen again.
+The entry `request` has a digest of the project's requirements and of all other entries. So the packages are valid only
+as a whole, and after any edit or a conflicting merge they are resolved again.
 """
 
 from __future__ import annotations
@@ -57,12 +57,12 @@ _DEFAULT_ORIGINS = ("cran", "bioconductor", "pypi")
 
 
 class _Request(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):
-    """`needs` has a short digest of each name that the packages serve, because a name may be private.
+    """The lock's `request` entry. `needs` has a short digest of each required name, because a name may be private.
 
     If the lock `is_partial`, the job also has packages that only the user's own machine or index can supply.
     `environment` is the digest of the activated environment from which the versions came. If the lock `is_exact`, it
-    has all public packages of that environment. `differences` is a digest of those versions in the author's R library
-    that could not be locked, which are no sign that the library has moved on.
+    has all public packages of that environment. `differences` is a digest of the versions in the author's R library
+    that could not be locked, so that they are not reported later as changes to that library.
     """
 
     python: Annotated[str, msgspec.Meta(pattern=r"\A3\.\d\d?\.\w+\Z")]
@@ -98,7 +98,7 @@ class ProjectPackages:
         self._progress = progress
         self._tables = record.packages or {}
         self._locked = _decode(self._tables)
-        # Stored answers of the solvers would undo an upgrade for which the user has deleted entries.
+        # Cached solver results would undo an upgrade for which the user has deleted entries.
         self._remembers = not (record.packages is not None and record.state.packages.keys() - self._tables.keys())
         self._chosen: tuple[JobNeeds, LockedPackages] | None = None
 
@@ -163,7 +163,7 @@ class ProjectPackages:
         return needs._replace(options=options, pins={one.package: one.version for one in locked.packages.lock.wheels})
 
     def _add_last_opened(self, needs: JobNeeds) -> JobNeeds:
-        """Return the needs with the user's packages that the last run has opened. Each would cost a second run."""
+        """Add the user's packages that the last run has opened, because discovering each would cost a rerun."""
         names = self._record.load(_OPENED, list[str]) if needs.is_observed else None
         environment = find_environment(needs) if names else None
         if not (names and environment):
@@ -194,7 +194,7 @@ class ProjectPackages:
 
     def _is_current(self, locked: _Locked, asked: PackageRequest, needs: JobNeeds) -> bool:
         new = {name for name in asked.needs if _abbreviate(name) not in locked.request.needs}
-        if new and locked.request.is_exact and not find_environment(needs):  # the run shows whether the lock has them
+        if new and locked.request.is_exact and not find_environment(needs):  # a run will reveal missing ones
             new -= name_guessed_packages(needs) | _list_added(locked, needs)
         return new <= locked.packages.versions.keys() and locked.request.digest == _digest(asked, self._tables)
 
@@ -233,7 +233,7 @@ def _list_added(locked: _Locked, needs: JobNeeds) -> set[str]:
 
 
 def _complete(locked: _Locked, needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:
-    """Return the locked packages with those that have no public file. These are found again, in the locked versions."""
+    """Return the locked packages plus those without a public file, which are resolved again at the locked versions."""
     kept = locked.packages
     if kept.environment:
         kept = kept._replace(python=PythonChoice(locked.request.python))
@@ -302,12 +302,12 @@ def _encode(needs: JobNeeds, packages: LockedPackages) -> Tables:
         parts |= {f"build/{number:03}": one for number, one in enumerate(lock.builds)}
     for name, version in _list_versions(packages).items():
         if name in packages.own - packages.from_source and packages.environment:
-            parts |= {f"own/{name}": _Version(version)} if needs.is_observed else {}  # the text alone proves no use
+            parts |= {f"own/{name}": _Version(version)} if needs.is_observed else {}  # only a run proves use
         elif name in packages.local:
             parts[f"local/{name}"] = _Version(version)
         elif f"conda/{name}" not in parts and f"wheel/{name}" not in parts:
             parts[f"version/{name}"] = _Version(version)
-    is_repeated = packages.local and not packages.environment  # completing such a lock gives its notes again
+    is_repeated = packages.local and not packages.environment  # `_complete` repeats the notes of such a lock
     for number, change in enumerate(list_version_changes(() if is_repeated else packages.warnings)):
         parts[f"change/{number:03}"] = _Change(change.text, change.details)
     python = packages.versions["python"] if lock.python else root_python()
@@ -361,7 +361,7 @@ def _convert_digests(value: Any, convert: Callable[[Any], object]) -> Any:
 
 
 def _digest(asked: PackageRequest, tables: Tables) -> str:
-    """Wheels also depend on the Python of the root, and the results of builds on their edition."""
+    """Return the digest of the requirements, the entries, the sandbox's Python and, for builds, the edition."""
     entries = tables | {_REQUEST: tables[_REQUEST] | {"digest": ""}}
     edition = NEWEST_EDITION.entry() if any(name.startswith("build/") for name in tables) else ""
     parts = (asked.stated, entries, minor_of(root_python()), edition)
