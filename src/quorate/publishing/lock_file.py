@@ -72,8 +72,8 @@ def parse_lock(text: str) -> list[Entries]:
         place = f"{LOCK_FILE}, line {number}"
         try:
             entries = typed(read_toml(line.encode(), place, bytes_max=LINE_BYTES_MAX), Entries, place)
-        except BadText as fault:
-            raise BadText(fault.message, field=place, limit=fault.limit, fix=_REPAIR) from None
+        except BadText as error:
+            raise BadText(error.message, field=place, limit=error.limit, fix=_REPAIR) from None
         if entries.format not in (None, FORMAT):
             raise BadText("the lock has a format that this version cannot read", field=place, fix="upgrade Quorate")
         lines.append(entries)

@@ -149,10 +149,10 @@ def _update(change: Callable[[SavedCommand], SavedCommand], progress: Progress) 
         if after == before:
             return
         write_command(edit_command(after))
-    except (QuorateError, OSError) as fault:
-        reason = fault.message if isinstance(fault, QuorateError) else fault.strerror
-        said = f"your decision was not saved in {SAVED_COMMAND_FILE} ({reason}); repeat --withhold for each bundle"
-        progress("warning", ImportantNote(said))
+    except (QuorateError, OSError) as error:
+        reason = error.message if isinstance(error, QuorateError) else error.strerror
+        message = f"your decision was not saved in {SAVED_COMMAND_FILE} ({reason}); repeat --withhold for each bundle"
+        progress("warning", ImportantNote(message))
         return
     if dropped := [name for name in before.withhold if name not in after.withhold]:
         progress("saved", ImportantNote(f"{SAVED_COMMAND_FILE} no longer withholds {some(dropped)}"))

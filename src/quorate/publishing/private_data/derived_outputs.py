@@ -93,9 +93,9 @@ def require_none_withheld(names: Iterable[str]) -> None:
     tops = list(map(os.path.realpath, decisions.withheld))
     for name in names:
         if is_among(name, decisions.private_outputs) or any(map(Path(os.path.realpath(name)).is_relative_to, tops)):
-            said = f"quorate.toml withholds {printable(name)}, and this kind of bundle cannot withhold files"
+            message = f"quorate.toml withholds {printable(name)}, and this kind of bundle cannot withhold files"
             fix = "use quorate run --bundle without --runtime; to publish the file, remove it from quorate.toml"
-            raise PolicyRefused(said, field="withhold", fix=fix)
+            raise PolicyRefused(message, field="withhold", fix=fix)
 
 
 def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -> Answers:
@@ -118,11 +118,11 @@ def decide(derived: Sequence[str], leaks: Mapping[str, str], consent: Consent) -
         return Answers()
     if harmless := [name for name in undecided if name not in leaks]:  # a leak has its own error
         shown = harmless[:NAMES_MAX]
-        said = f"you have not decided about {some(shown, NAMES_MAX)}, which the run derives from withheld data"
+        message = f"you have not decided about {some(shown, NAMES_MAX)}, which the run derives from withheld data"
         private = Options(withhold=shown)
         public = Options(disclose=list(group_names(harmless))[:NAMES_MAX])
         fix = Fix("answer at a terminal; or to keep private, add ", private, "; to publish, add ", public)
-        raise PolicyRefused(said, field="withhold", fix=fix)
+        raise PolicyRefused(message, field="withhold", fix=fix)
     return Answers(public=typed)
 
 

@@ -104,8 +104,10 @@ def tell_differences(record: ProjectRecord, progress: Progress) -> None:
         return
     record.has_told_differences = True
     if record.uncompared_digits:
-        said = f"the last digits in {some(sorted(record.uncompared_digits), 3)} may differ from a run without Quorate"
-        progress("note", ImportantNote(f"{said}, because every job computes as on one model of processor"))
+        message = (
+            f"the last digits in {some(sorted(record.uncompared_digits), 3)} may differ from a run without Quorate"
+        )
+        progress("note", ImportantNote(f"{message}, because every job computes as on one model of processor"))
     found = record.differences
     names = sorted(found, key=lambda name: (found[name] == NOT_COMPARED, name.endswith(_FIGURES)))  # numbers first
     for name in names[:LINES_SHOWN]:
@@ -246,11 +248,11 @@ def _compare_drawings(own: bytes, new: bytes) -> str:
     changed = total - (Counter(own_lines) & Counter(new_lines)).total()
     if not changed:
         return "the drawing instructions have another order"
-    said = f"{100 * changed / total:.3g}% of the drawing instructions differ"
+    message = f"{100 * changed / total:.3g}% of the drawing instructions differ"
     own_fonts, new_fonts = ({b"".join(names).decode() for names in _FONT.findall(one)} for one in (own, new))
     if lacked := sorted(own_fonts - new_fonts):
-        said += f", and the result lacks the font {some(lacked, 2)}"
-    return said
+        message += f", and the result lacks the font {some(lacked, 2)}"
+    return message
 
 
 def _compare_texts(own: bytes, new: bytes, clock_ms: int) -> str:

@@ -29,16 +29,16 @@ def find_figure_files(run: ProjectRun, progress: Progress) -> OutsideFiles:
     settings = dict(_find_settings(run))
     for path, source in settings.items():
         if isinstance(copy := run.view.tree.files.get(path), bytes) and copy != source.read_bytes():
-            said = f"the steps use {path}, which differs from your {source}; copy yours there to use it"
-            progress("note", ImportantNote(printable(said)))
+            message = f"the steps use {path}, which differs from your {source}; copy yours there to use it"
+            progress("note", ImportantNote(printable(message)))
     lacked = {path: source for path, source in settings.items() if path not in run.view.tree.files}
     names = [f"your {source}" for source in lacked.values()]
     fonts = _find_fonts(run, progress)
     for family, faces in fonts.items():
         names.append(f"the font {family}")
         lacked |= faces
-    said = f"matplotlib ran with its defaults in place of {', '.join(names)}"
-    return OutsideFiles(lacked, MATPLOTLIB_CONFIG, said, has_fonts=bool(fonts))
+    message = f"matplotlib ran with its defaults in place of {', '.join(names)}"
+    return OutsideFiles(lacked, MATPLOTLIB_CONFIG, message, has_fonts=bool(fonts))
 
 
 def _find_settings(run: ProjectRun) -> Iterator[tuple[str, Path]]:
@@ -67,8 +67,8 @@ def _find_fonts(run: ProjectRun, progress: Progress) -> dict[str, dict[str, Path
     try:
         installed = _list_installed({name for names in requests for name in names})
     except (OSError, subprocess.SubprocessError):
-        said = printable(f"matplotlib replaced the font {requests[0][0]}, and fc-list could not look for it here")
-        progress("note", ImportantNote(f"{said}; if you have it, copy it into {MATPLOTLIB_CONFIG}/fonts/"))
+        message = printable(f"matplotlib replaced the font {requests[0][0]}, and fc-list could not look for it here")
+        progress("note", ImportantNote(f"{message}; if you have it, copy it into {MATPLOTLIB_CONFIG}/fonts/"))
         return {}
     # If the job already had a family's files, matplotlib lists them under another name, so a copy would not help.
     new = {family.lower(): family for family, faces in installed.items() if faces.keys() - run.view.tree.files.keys()}

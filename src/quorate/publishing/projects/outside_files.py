@@ -33,16 +33,16 @@ def offer_copies(
     """Copy the files and return True if the author agrees. Otherwise, report what was replaced."""
     if not files.sources:
         return False
-    said = printable(files.replacement)
+    message = printable(files.replacement)
     licence = " (a font's licence may forbid publishing it)" if files.has_fonts else ""
     declined = record.load(_DECLINED, set[str]) or set()
     if ask and not declined.issuperset(files.sources) and not any(map(os.path.lexists, files.sources)):
-        if ask(f"{said}. Copy that into {files.folder}/, which bundles publish{licence}?"):
+        if ask(f"{message}. Copy that into {files.folder}/, which bundles publish{licence}?"):
             _copy_files(files)
             return True
         record.store(_DECLINED, declined.union(files.sources))
     options = Options(files=[f"{path}={source}" for path, source in files.sources.items()]).for_command_line()
-    progress("note", ImportantNote(f"{said}; to include that{licence}, add {options}"))
+    progress("note", ImportantNote(f"{message}; to include that{licence}, add {options}"))
     return False
 
 

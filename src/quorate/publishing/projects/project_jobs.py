@@ -63,8 +63,12 @@ def add_result(run: ProjectRun, result: Element, record: ProjectRecord) -> Proje
     step.
     """
     if has_separate_steps(run.task) and list_recorded(_describe_execution(result, ()), "shared"):
-        said = "the result does not count, because a step leaves links or files in /tmp, which later ones did not get"
-        raise JobFailed(said, field="away", fix="let the steps leave only plain files in the project, or omit --away")
+        message = (
+            "the result does not count, because a step leaves links or files in /tmp, which later ones did not get"
+        )
+        raise JobFailed(
+            message, field="away", fix="let the steps leave only plain files in the project, or omit --away"
+        )
     tree = _choose_files(run)
     inputs = frozenset(filter(is_users_file, tree.files))
     settings = settings_of(run.task.workspace)

@@ -49,10 +49,10 @@ def open_project_record(progress: Progress) -> Iterator[ProjectRecord]:
 def _write_from(record: ProjectRecord, listed: Entries, progress: Progress) -> None:
     try:
         write_lock(_list_entries(record, listed))
-    except (OSError, UserError) as fault:
-        reason = fault.message if isinstance(fault, UserError) else fault.strerror
-        said = f"{LOCK_FILE} was not updated ({reason}), so other copies of the project do not know this run"
-        progress("warning", ImportantNote(said))
+    except (OSError, UserError) as error:
+        reason = error.message if isinstance(error, UserError) else error.strerror
+        message = f"{LOCK_FILE} was not updated ({reason}), so other copies of the project do not know this run"
+        progress("warning", ImportantNote(message))
     record.save()
 
 

@@ -126,9 +126,9 @@ class ProjectPackages:
         changes += [] if has_same_library else [f"{name} {own} (not {ours})" for name, ours, own in differences]
         if changes:
             place = f'your environment "{environment.name}"' if environment and not is_same else "your R library"
-            said = f"the job follows {LOCK_FILE}, but {place} has {some(list(dict.fromkeys(changes)), 3)}"
+            message = f"the job follows {LOCK_FILE}, but {place} has {some(list(dict.fromkeys(changes)), 3)}"
             fix = "if the project should use yours, delete the lines that begin with `packages.` from that file"
-            note(ImportantNote(f"{said}; {fix}"))
+            note(ImportantNote(f"{message}; {fix}"))
         if locked.request.is_partial or any(needs.opened.values()) or _list_added(locked, needs):
             packages = _complete(locked, needs, note)._replace(has_latex=locked.request.has_latex)
             # A co-author who lacks a private package must not remove it from the lock.
@@ -154,11 +154,11 @@ class ProjectPackages:
     ) -> JobNeeds:
         """Return the needs of a co-author who lacks the environment from which the lock came."""
         if not asked or locked.request.digest != _digest(asked, self._tables):
-            said = f"the requirements or options have changed, so the job does not have the versions of {LOCK_FILE}"
-            note(ImportantNote(f"{said}; to keep them, activate an environment that has them"))
+            message = f"the requirements or options have changed, so the job does not have the versions of {LOCK_FILE}"
+            note(ImportantNote(f"{message}; to keep them, activate an environment that has them"))
             return needs
-        said = f"the steps need more than {LOCK_FILE} has, so only the wheels that they use keep their versions"
-        note(ImportantNote(f"{said}; to keep all packages, activate an environment that has them"))
+        message = f"the steps need more than {LOCK_FILE} has, so only the wheels that they use keep their versions"
+        note(ImportantNote(f"{message}; to keep all packages, activate an environment that has them"))
         options = needs.options._replace(python=needs.options.python or minor_of(locked.request.python))
         return needs._replace(options=options, pins={one.package: one.version for one in locked.packages.lock.wheels})
 
@@ -204,10 +204,10 @@ class ProjectPackages:
         missing = [one for one in needed if not os.path.exists(one.locate())]
         if not missing or self._request.fetch:
             return
-        said = f"{LOCK_FILE} takes packages from {some([one.target for one in missing])}, which you have not allowed"
-        if not (self._request.ask and self._request.ask(f"{said}. Allow that from now on?")):
+        message = f"{LOCK_FILE} takes packages from {some([one.target for one in missing])}, which you have not allowed"
+        if not (self._request.ask and self._request.ask(f"{message}. Allow that from now on?")):
             fix = Fix("allow it with ", Options(fetch=True), f", or delete the packages from {LOCK_FILE}")
-            raise NotAllowed(said, fix=fix)
+            raise NotAllowed(message, fix=fix)
         remember_permissions(missing)
 
 
