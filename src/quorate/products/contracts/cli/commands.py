@@ -1,8 +1,7 @@
-"""`quorate contract`: contracts of the contract machine. The commands in this file work on this machine and commit
-nothing. Those that need a network are in `calls.py`.
+"""`quorate contract`: the subcommands that work locally and commit nothing. Network commands are in `calls.py`.
 
-Bytecode runs here on the reference interpreter, which decides what a contract does and what it costs. WebAssembly runs
-in a jailed worker, and so does a deployed contract, which `run` fetches from the network.
+Bytecode runs on the reference interpreter, which defines what a contract does and what it costs. WebAssembly runs in a
+jailed worker, and so does a deployed contract, which `run` fetches from the network.
 """
 
 from __future__ import annotations
@@ -92,7 +91,7 @@ def assemble(
 
 
 def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions, suffix: str = "") -> int:
-    """Checks the contract as every engine will, writes it, and says its address."""
+    """Validate the contract as every engine will, write it to a file, and print its address."""
     from quorate.execute.kinds import kind_of
 
     contract = contract_of(program)
@@ -178,7 +177,7 @@ def build(
 
 
 def _build_module(module: bytes, functions: tuple[str, ...] = (), limits: tuple[str, ...] = ()) -> bytes:
-    """Return the contract for a module, and tell the user which functions it has."""
+    """Build a contract from a WebAssembly module, and print the functions that it exports."""
     from quorate.execute.contract_wasm.from_module import build_contract
 
     program, signatures = build_contract(module, functions, inputs.parse_limits(limits))
@@ -325,12 +324,12 @@ def _report(outcome: CallOutcome, program: bytes, advice: str, line: str, output
 
 
 def _as_contract(module: bytes, file: Path) -> bytes:
-    """Return the module if it is a contract, and otherwise what `build` makes of it without options."""
+    """Return the module if it is already a contract. Otherwise, build it as `build` does without options."""
     if is_wasm_contract(module):
         return module
     built = file.with_suffix(BUILT_SUFFIX)
     program = _build_module(module)
-    # The user may have declared other types, and would then get another result than from the contract.
+    # The built file may declare other types, so running the module could give a different result than the contract.
     if built.is_file() and inputs.read_file(built) != program:
         message = f"{built} was built with options, or from another module than {file}"
         raise InvalidField(message, field="file", fix=f"pass {built}; build it again first if the module has changed")

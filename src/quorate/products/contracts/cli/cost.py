@@ -1,5 +1,4 @@
-"""`quorate contract cost`: what calls of a contract cost, from its code or from one run of the reference
-interpreter."""
+"""`quorate contract cost`: computes the cost of calls from the code, or from a run on the reference interpreter."""
 
 from __future__ import annotations
 
@@ -131,7 +130,7 @@ def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
 
 
 def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
-    """A row for each function; then, a row for each tariff, the price of the fewest and of the most cycles."""
+    """Print each function's minimum and maximum cycles, and then their price range under each tariff."""
     most = contract.binary.max_cycles
     least = least_cycles(contract)
     if output.json:
@@ -157,7 +156,7 @@ def _range(tariff: Tariff, least: int | None, most: int) -> str:
 
 
 def _priced(tariffs: list[Tariff], limit: int, *cycles: int | None) -> list[dict[str, object]]:
-    """What each provider asks for so many cycles, in micro-credits."""
+    """Return each provider's prices for the given cycle counts, in micro-credits."""
     asked = [prices_of(one, limit, tariffs) for one in cycles]
     return [{"provider": one.provider, "micro": [row[i] for row in asked]} for i, one in enumerate(tariffs)]
 

@@ -1,4 +1,4 @@
-"""Reads what a user gives to the commands about contracts: files, states, ids and arguments. Errors name the option."""
+"""Reads the files, states, ids and arguments that are passed to contract commands. Errors name the invalid option."""
 
 from __future__ import annotations
 
@@ -31,22 +31,19 @@ _HEX = re.compile(r"0x(?:[0-9a-fA-F]{2})*")
 
 
 def read_file(file: Path, field: str = "file") -> bytes:
-    """The bytes of a file. Raises UnreadableFile or TooLarge for `field`."""
     return saved_text.read_bytes(file, field, FILE_BYTES_MAX)
 
 
 def read_text(source: Path, field: str = "source") -> str:
-    """The text in a file. Raises the errors of `read_file`, and InvalidField if the file is not text."""
     return saved_text.read_text(source, field, FILE_BYTES_MAX, error=InvalidField)
 
 
 def write_file(file: Path, data: bytes) -> None:
-    """Writes the whole file or nothing. The bytes are on the disk when this returns."""
     write_whole(file, data, secret=False)
 
 
 def read_program(file: Path) -> tuple[bytes, dict[int, Line]]:
-    """The binary in a file, or the one that its source gives. For Python, also the line of each instruction."""
+    """Return a file's binary, compiled from source if needed, and for Python the source line of each instruction."""
     program = read_file(file)
     require_compiled(file, program)
     suffix = "" if program.startswith((MAGIC, WASM_MAGIC)) else file.suffix.lower()
@@ -57,7 +54,7 @@ def read_program(file: Path) -> tuple[bytes, dict[int, Line]]:
 
 
 def require_compiled(file: Path, data: bytes) -> None:
-    """Raise BadContract, with the command that compiles it, if the file is a source in Rust or C."""
+    """Raise BadContract if the file is Rust or C source. The error gives the command that compiles it."""
     if file.suffix in _COMPILERS and not data.startswith((MAGIC, WASM_MAGIC)):
         module = quote_word(file.with_suffix(".wasm"))
         fix = f"run {_COMPILERS[file.suffix]} {quote_word(file)} -o {module}, and then quorate contract build {module}"
@@ -69,7 +66,7 @@ def load_contract(file: Path) -> VerifiedContract:
 
 
 def verified(program: bytes, file: Path) -> VerifiedContract:
-    """Raises BadContract, also for WebAssembly."""
+    """Load and verify bytecode. Raise BadContract if it is invalid or is WebAssembly."""
     if program.startswith(WASM_MAGIC):
         raise BadContract(
             f"{file} is WebAssembly, and this command reads only bytecode",
@@ -81,7 +78,7 @@ def verified(program: bytes, file: Path) -> VerifiedContract:
 
 
 def read_state(file: Path | None) -> ContractState:
-    """The state in a file. Without a file, the state is empty."""
+    """Return the contract state that is stored in a file, or an empty state if there is no file."""
     if file is None or not file.exists():
         return ContractState.of({})
     try:
@@ -93,7 +90,7 @@ def read_state(file: Path | None) -> ContractState:
 
 
 def bytes_of(text: str) -> bytes:
-    """The bytes of an argument: hexadecimal digits after 0x, or else text."""
+    """Decode an argument as hexadecimal if it is 0x followed by hex bytes. Otherwise, encode it as UTF-8."""
     return bytes.fromhex(text[2:]) if _HEX.fullmatch(text) else text.encode()
 
 
@@ -110,7 +107,7 @@ def parse_limits(given: tuple[str, ...]) -> dict[str, int]:
 
 
 def balance_with(deposit: int, balance: int | None) -> int | None:
-    """The contract's balance, which includes the deposit. None if neither is given."""
+    """Return the contract's balance including the deposit, or None if neither a balance nor a deposit is given."""
     if not deposit:
         return balance
     total = deposit if balance is None else balance
@@ -124,15 +121,14 @@ def balance_with(deposit: int, balance: int | None) -> int | None:
 
 
 def context_of(address: bytes, self_id: str, sender: str, epoch: int, balance: int | None) -> Context:
-    """Everything that the call may know. If `self_id` is empty, the contract's id is the beginning of its address. If
-    `balance` is None, a contract that asks for its balance stops."""
+    """Build the context of a local call. The contract's id defaults to the first 16 bytes of its address. If `balance`
+    is None, a contract that reads its balance stops."""
     own = bytes_of(self_id) if self_id else address[:16]
     return Context.of(own, bytes_of(sender), epoch, {} if balance is None else {own: balance}).with_deposit(0)
 
 
 def arguments_of(function: FunctionSignature, given: tuple[str, ...]) -> tuple[Argument, ...]:
-    """Turns arguments of the form NAME=VALUE into values, in the order of the parameters. Raises WrongArguments, which
-    names the parameter."""
+    """Parse NAME=VALUE arguments into values in parameter order. Raise WrongArguments for an invalid argument."""
     named: dict[str, str] = {}
     for one in given:
         name, equals, value = one.partition("=")
@@ -158,5 +154,5 @@ def _argument(parameter: Parameter, text: str) -> Argument:
 
 
 def local_arguments(contract: VerifiedContract, function: str, given: tuple[str, ...]) -> tuple[Argument, ...]:
-    """The arguments for a function of a loaded binary. Raises UnknownFunction or WrongArguments."""
+    """Parse the arguments for a function of a loaded binary. Raise UnknownFunction or WrongArguments."""
     return arguments_of(function_named(signatures_of(contract.binary), function), given)

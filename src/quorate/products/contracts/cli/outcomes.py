@@ -1,4 +1,4 @@
-"""Shows how a contract call ended. Local and network calls look the same."""
+"""Prints the outcome of a contract call, in the same format for local and network calls."""
 
 from __future__ import annotations
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
 
 def exit_code(outcome: CallOutcome) -> int:
-    """A call that failed has the exit code of a failed job."""
     return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
 
 
@@ -24,15 +23,15 @@ def as_data(outcome: CallOutcome, reason: str) -> dict[str, object]:
 
 
 def show(outcome: CallOutcome, unresolved: str, reason: str = "", line: str = "") -> None:
-    """Prints the outcome. `unresolved` tells the user how to give a balance that the contract asked for and did not
-    get. `reason` is the text of a failed `assert` or `raise`, and `line` its place in the source."""
+    """Print the outcome. `unresolved` is the advice to print if the contract read a balance that was not provided.
+    `reason` is the message of a failed `assert` or `raise`, and `line` is its source location."""
     if outcome.status == "trap":
         where = f"at {line or outcome.pc}"
         if outcome.trap == "aborted":
             why = f'"{reason}"' if reason else f"code {outcome.code}"
             where = f"{why} {where}" if line else why
         render.say(f"{outcome.trap.replace('_', ' ')}, {where}: nothing was changed")
-        if (outcome.trap, outcome.code, outcome.pc) == ("aborted", 0, 0):  # only WebAssembly aborts at 0
+        if (outcome.trap, outcome.code, outcome.pc) == ("aborted", 0, 0):  # only WebAssembly aborts at pc 0
             render.note("in Rust or C, this is a panic, a trap, or an argument or result that does not fit its type")
     elif outcome.status == "unresolved":
         render.say(f"unresolved: the contract read a balance that was not provided; {unresolved}")

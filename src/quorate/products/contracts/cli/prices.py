@@ -1,5 +1,4 @@
-"""What cycles cost in micro-credits, for several tariffs side by side. The rule is that of jobs, with cycles instead of
-fuel."""
+"""Converts cycles to micro-credits under several tariffs, by the billing rule of jobs with cycles in place of fuel."""
 
 from __future__ import annotations
 
@@ -18,20 +17,20 @@ if TYPE_CHECKING:
 
 
 class Tariff(NamedTuple):
-    """The prices of one provider. `provider` is the title of its column."""
+    """The prices of one provider. `provider` is the label that is printed beside them."""
 
     provider: str
     prices: Prices
 
 
 def tariff(provider: str, base_micro: int, per_mega_cycle_micro: int) -> Tariff:
-    """`base_micro` for each run, `per_mega_cycle_micro` for each 10^6 cycles begun."""
+    """Return a tariff that charges `base_micro` per run, and `per_mega_cycle_micro` per started million cycles."""
     return Tariff(provider, offer.prices_of(base_micro, per_mega_cycle_micro))
 
 
 def prices_of(cycles: int | None, limit: int, tariffs: Sequence[Tariff]) -> list[int | None]:
-    """The price of a run of `cycles` under each tariff. Cycles are billed in buckets, and never above the price of
-    `limit`. None if `cycles` is None."""
+    """Return the price of `cycles` under each tariff, or None for each if `cycles` is None. Cycles are rounded up to a
+    billing bucket, but never cost more than `limit` cycles do."""
     return [None if cycles is None else _price(one.prices, cycles, limit) for one in tariffs]
 
 
@@ -40,7 +39,7 @@ def _price(prices: Prices, cycles: int, limit: int) -> int:
 
 
 async def tariffs_of_network(client: Client, contract: Contract) -> list[Tariff]:
-    """The tariffs of the providers that could run a call of `contract` now."""
+    """Return the tariffs of the providers that could run a call of `contract` now."""
     from quorate.client.drafting.defaults import TRUST
 
     quote = await client.deployment_quote(contract, TRUST)

@@ -1,4 +1,4 @@
-"""`quorate contract test`: runs the tests beside a contract, and shows what their calls cost."""
+"""`quorate contract test`: runs the test file that is next to a contract, and shows the cycles of its calls."""
 
 from __future__ import annotations
 

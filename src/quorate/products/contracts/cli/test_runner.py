@@ -1,8 +1,7 @@
-"""Runs the tests of a contract: the functions `test_...(replica)` in `naming_test.py`, which lies beside
-`cli/jobs/job_ids.py`.
+"""Runs a contract's tests. For `naming.py`, these are the functions `test_...(replica)` in `naming_test.py`.
 
-The tests are the user's own Python in the user's own process, as with any test runner. Each gets a fresh replica
-(`quorate.execute.contracts.replica`): the compiled contract with an empty state.
+As with any test runner, the tests are the user's own Python code and run in the user's process. Each gets a fresh
+replica (`quorate.execute.contracts.replica`): the compiled contract with an empty state.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ PARAMETER = "replica"
 
 
 class TestResult(NamedTuple):
-    """How one test ended. `place` and `error` are empty if it passed."""
+    """The result of one test. `place` (file and line) and `error` are empty if it passed."""
 
     name: str
     place: str = ""
@@ -40,7 +39,7 @@ class TestResult(NamedTuple):
 
 
 class Cycles(NamedTuple):
-    """What the calls of one function cost. `least` and `most` count calls that returned; they are None if none did."""
+    """Call statistics of one function. `least` and `most` are cycles of calls that returned, or None if none did."""
 
     function: str
     returned: int
@@ -50,8 +49,6 @@ class Cycles(NamedTuple):
 
 
 class TestResults(NamedTuple):
-    """The results of all tests of a contract."""
-
     file: Path
     results: tuple[TestResult, ...]
     cycles: tuple[Cycles, ...]
@@ -66,8 +63,8 @@ def tests_beside(source: Path) -> Path:
 
 
 def run_tests(source: Path, engine: CallEngine) -> TestResults:
-    """Compiles the contract and runs all of its tests. Raises CompileError for the contract, and UnreadableFile or
-    InvalidField for a test file that cannot be read or has no test."""
+    """Compile the contract and run all its tests. Raise CompileError for an invalid contract, and UnreadableFile or
+    InvalidField if the test file cannot be read or has no tests."""
     compiled = compile_contract(read_text(source), source.name)
     file = tests_beside(source.absolute())
     costs: list[Cost] = []
@@ -79,7 +76,7 @@ def run_tests(source: Path, engine: CallEngine) -> TestResults:
 
 @contextlib.contextmanager
 def _importable(folder: Path) -> Iterator[None]:
-    """Lets tests import modules that lie beside them. The modules are unloaded afterwards."""
+    """Let the tests import modules from their own directory, and unload those modules afterwards."""
     path = list(sys.path)
     sys.path.insert(0, str(folder))
     try:
@@ -129,7 +126,7 @@ def _run(
 
 
 def _place(fault: BaseException, file: Path) -> str:
-    """The last line of the tests that led to the fault."""
+    """Return "file:line" for the last line of the test file in the exception's traceback."""
     if isinstance(fault, SyntaxError):
         return f"{file.name}:{fault.lineno or 1}"
     lines = [frame.lineno for frame in traceback.extract_tb(fault.__traceback__) if frame.filename == str(file)]
@@ -137,7 +134,7 @@ def _place(fault: BaseException, file: Path) -> str:
 
 
 def _said(fault: BaseException) -> str:
-    """What went wrong, in one line. For an assertion without a message, its source line."""
+    """Describe the exception in one line. If it has no message, as with a bare `assert`, use its source line."""
     text = " ".join(str(fault).split())
     if not text:
         frames = traceback.extract_tb(fault.__traceback__)
@@ -146,7 +143,7 @@ def _said(fault: BaseException) -> str:
 
 
 def _cycles(compiled: CompiledContract, costs: list[Cost]) -> tuple[Cycles, ...]:
-    """In the order of the source."""
+    """Return the call statistics of each function, in source order."""
     found = []
     for function in compiled.functions:
         used = [cost.cycles for cost in costs if (cost.function, cost.trap) == (function, "NONE")]

@@ -36,7 +36,7 @@ app = App(
 
 
 class EngineScore(NamedTuple):
-    """How one engine did on all vectors. `first` is the first vector that it failed."""
+    """One engine's results on all vectors. `first` describes the first vector that it failed."""
 
     engine: str
     vectors: int

@@ -1,1 +1,1 @@
-"""`quorate run`, `submit` and `quote` for a model of the catalogue."""
+"""Implements `quorate run`, `submit` and `quote` for the models in the catalogue."""

@@ -1,4 +1,4 @@
-"""The file of --out. Its suffix chooses the format, or is refused before anything is paid."""
+"""The output file of --out. Its suffix selects the format, and an unsupported one is rejected before any payment."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ SUFFIXES = {
     "chat": ("txt", "json"),
     "classify-image": ("txt", "json"),
 }
-"""The first is the task's default."""
+"""The file suffixes that each task can write. The first is the task's default."""
 KNOWN = frozenset(
     (
         *(suffix for suffixes in SUFFIXES.values() for suffix in suffixes),
@@ -29,11 +29,11 @@ KNOWN = frozenset(
         *("pdf", "doc", "docx", "odt", "rtf", "xlsx"),
     )
 )
-"""Any other suffix, such as that of treaty.de, names no format."""
+"""The suffixes that are treated as file formats. Any other suffix, as in treaty.de, is just part of the name."""
 
 
 class OutFile:
-    """`arguments` are the model's, with the format that the suffix asks for."""
+    """A validated output path. `arguments` are the model's arguments, plus the format that the suffix selects."""
 
     def __init__(self, path: Path, task: str, arguments: tuple[str, ...]) -> None:
         if path.is_dir():
@@ -50,7 +50,7 @@ class OutFile:
         self.media_type = FORMATS[suffix].media_type if self._encoder else ""
 
     def write(self, parts: Sequence[bytes]) -> int:
-        """Returns the size of the file."""
+        """Write the parts, compressing audio if the suffix requires it, and return the file's size."""
         if self._encoder:
             try:
                 self._encoder.add(b"".join(parts))

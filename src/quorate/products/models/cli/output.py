@@ -1,4 +1,4 @@
-"""Prints what a model is sent, what that costs, and what it has answered."""
+"""Prints the input, price, progress and response of a model run."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def input_line(plan: Plan) -> str:
 
 
 def sound_price_micro(plan: Plan, quotes: Sequence[Quote]) -> int | None:
-    """What a recording costs at the middle prices. None unless its length alone decides that."""
+    """Return a transcription's price at the median offer, or None if it depends on more than the audio's length."""
     offers = quotes[0].offers
     if plan.model.task != "transcribe" or not offers:
         return None
@@ -61,7 +61,7 @@ def announce(plan: Plan, draft: Draft, quotes: Sequence[Quote]) -> None:
 
 @contextlib.contextmanager
 def progress_of(plan: Plan, output: OutputOptions) -> Iterator[Callable[[int, int], None]]:
-    """A live line on a terminal, and else a line for each piece of several."""
+    """Yield a progress callback. It updates a bar on a terminal, and otherwise prints a line per finished piece."""
 
     def note(done: int, count: int) -> None:
         if count > 1 and not output.json:
@@ -123,7 +123,7 @@ def _vote(bought: Bought) -> str:
 
 
 def _as_data(plan: Plan, answer: Answer, out: OutFile | None, size: int) -> dict[str, Any]:
-    """It has the fields of any other run. `job` is that of the first piece."""
+    """Return the JSON result, with the same fields as any other run. `job` is the id of the first piece's job."""
     facts: dict[str, Any] = {"state": "completed", "status": "success", "exit_code": 0, "media_type": plan.media_type}
     facts |= {"model": answer.model, "job": next(iter(answer.jobs), None), "paid_micro": answer.paid_micro, "files": []}
     facts["jobs"] = [{"job": one.view.job, "agreed": one.view.agreed, "vote": _vote(one)} for one in answer.bought]

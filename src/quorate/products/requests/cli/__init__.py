@@ -1,1 +1,1 @@
-"""The commands of requests."""
+"""The commands with which analysts send scripts to data owners, and owners run them and release approved results."""

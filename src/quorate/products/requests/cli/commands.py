@@ -1,4 +1,4 @@
-"""`quorate request`: sends a script to the owner of the data, and lets only approved results leave."""
+"""`quorate request`: sends a script to the owner of the data, who releases only approved results."""
 
 from cyclopts import App
 

@@ -1,4 +1,4 @@
-"""`quorate data describe` and `quorate data publish`: how an owner offers tables to analysts."""
+"""`quorate data describe` and `quorate data publish`: the commands with which an owner offers tables to analysts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate request release`, `refuse` and `list`: the checkers' decisions, and the record of them."""
+"""`quorate request release`, `refuse` and `list`: record and list the output checkers' decisions on requests."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -67,13 +67,10 @@ OutFile = Annotated[Path | None, Parameter(help="The answer to write (default: a
 WAIT_S, WAIT_S_MAX = 300, 10**7
 
 
-# `quorate request release --into`: adds a held file to a sum over several sites, in place of an answer.
-
-
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class SumOptions:
-    """How a site contributes to a sum."""
+    """The options of `release --into`, which adds an output to a sum over several sites and writes no answer."""
 
     into: Path | None = None
     """Add one CSV file of numbers to this proposal for an average over several sites, and write no answer."""
@@ -83,7 +80,6 @@ class SumOptions:
     """With --into: how long to wait for the analyst's job, in seconds (default: 300)."""
 
     def list_given(self) -> list[str]:
-        """Return the names of the options that were passed."""
         return [name for name, value in vars(self).items() if value is not None]
 
 
@@ -93,7 +89,7 @@ NO_SUM = SumOptions()
 def release_into(
     held: HeldRun, names: Sequence[str], options: SumOptions, despite_refusal: Sequence[str], output: OutputOptions
 ) -> int:
-    """Sign the release of one file into a sum. Its shares leave only after all signatures and the record's entry."""
+    """Release one output into a sum. Its secret shares are written only once the release is signed and recorded."""
     assert options.into is not None
     wait_s = WAIT_S if options.wait is None else options.wait
     if not 0 <= wait_s <= WAIT_S_MAX:
@@ -116,7 +112,7 @@ def release_into(
             _print_proposal(held, name, secure_sum)
         if options.agree is None:
             _ask_approval(name, secure_sum)
-    # Nothing is written to this path. It only names the internal file, if more checkers must sign.
+    # Nothing is written to this path. The name of the INTERNAL file is derived from it if more checkers must sign.
     place = Path(f"sum-{held.id}-{secure_sum.proposal[:8]}.zip")
     decision = answers.release_files(
         held, {name: sha256_of(content)}, place, into=target, despite_refusal=despite_refusal
@@ -315,7 +311,7 @@ def _describe_held(held: HeldRun, record: list[Entry]) -> dict[str, Any]:
     try:
         request = held.request
         description = read_descriptions(request)[facts.description_sha256]
-    except errors.QuorateError as fault:  # one damaged run must not hide the record
+    except errors.QuorateError as fault:  # one damaged run must not prevent the listing
         return {**described, "tables": [], "purpose": f"(unreadable: {fault.message})", "undecided": []}
     tables = [table.name for table in description.tables]
     undecided = answers.list_undecided(held, record)
@@ -325,7 +321,7 @@ def _describe_held(held: HeldRun, record: list[Entry]) -> dict[str, Any]:
 def _continue_release(
     path: Path, out: Path | None, digest: str, despite_refusal: Sequence[str], output: OutputOptions
 ) -> int:
-    """Finish the release in an internal file if the user is the owner, and else sign it as a further checker."""
+    """Finish the release in an INTERNAL file if the user is the owner. Otherwise, countersign it as a checker."""
     draft = answers.open_internal(path)
     checks = _describe_checks(draft.check_outputs(), draft.outputs)
     if digest and (len(digest) < DIGEST_CHARACTERS or not draft.decision.text.digest.startswith(digest)):
@@ -355,7 +351,7 @@ def _continue_release(
 
 
 def _warn_of_refused_request(request_sha256: str, output: OutputOptions) -> None:
-    """Remind the owner of a refusal of the whole request, which may mean "not yet" and so prevents no release."""
+    """Warn if the whole request was refused earlier. That refusal may have been temporary, so it blocks nothing."""
     for entry in [] if output.json else list_decisions(request_sha256):
         if not (entry.decision.files or entry.decision.refused):
             said = f"you refused this whole request on {entry.time[:10]}: {entry.decision.reason}"
