@@ -59,9 +59,7 @@ def _print_bought(views: Sequence[TicketView], output: OutputOptions, empty_mess
         render.say(empty_message)
     else:
         last, total = views[-1], render.money(sum(view.amount_micro for view in views))
-        render.say(
-            f"bought {render.plural(len(views), 'ticket')} for {total}, valid until {_format_time(last.valid_until_ms)}"
-        )
+        render.say(f"bought {render.plural(len(views), 'ticket')} for {total}, valid until {_utc(last.valid_until_ms)}")
         crowd = f"{render.plural(last.buyers, 'account')} so far"
         render.say(
             f"anonymity set: {crowd}"
@@ -80,7 +78,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
 
 
 def _format_row(view: TicketView) -> tuple[object, ...]:
-    until = _format_time(view.valid_until_ms) if view.state in ("unsigned", "ready") else ""
+    until = _utc(view.valid_until_ms) if view.state in ("unsigned", "ready") else ""
     return (
         view.name,
         view.state,
@@ -167,5 +165,5 @@ def terms(
     return foreground.with_client(work)
 
 
-def _format_time(time_ms: int) -> str:
+def _utc(time_ms: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(time_ms / 1000))

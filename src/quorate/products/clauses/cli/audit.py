@@ -82,17 +82,17 @@ def search(
     else:
         rows = (
             (
-                entry.place,
-                date_of(entry.at_ms),
-                entry.kind,
-                entry.clause,
-                entry.case[:8],
-                entry.step,
-                entry.line[:80],
+                hit.place,
+                date_of(hit.at_ms),
+                hit.kind,
+                hit.clause,
+                hit.case[:8],
+                hit.step,
+                hit.line[:80],
                 anchor,
             )
-            for entry in found.entries
-            for anchor in [f"block {entry.anchor_height}" if entry.anchored_ms else "not yet"]
+            for hit in found.entries
+            for anchor in [f"block {hit.anchor_height}" if hit.anchored_ms else "not yet"]
         )
         render.say_table(("entry", "time", "kind", "clause", "case", "step", "what", "anchored"), rows)
         if found.total > len(found.entries):

@@ -174,15 +174,13 @@ def export(
     data = with_agent(agent, lambda clauses: clauses.export(case, disclose, archive=archive))
     manifest, key, _ = contents_of(unzipped(data))
     write_whole(out, data, secret=bool(disclose))
-    trusted = {"network_id": manifest.network, "log_key": key} | (
-        {"archive_key": manifest.archive_key} if archive else {}
-    )
+    keys = {"network_id": manifest.network, "log_key": key} | ({"archive_key": manifest.archive_key} if archive else {})
     if output.json:
-        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **trusted})
+        render.say_json({"file": str(out), "case": manifest.case, "bytes": len(data), "disclosed": disclose, **keys})
     else:
         private = f"discloses {', '.join(disclose)}" if disclose else "no private value"
         render.say(f"{out}: case {manifest.case[:16]}, {len(data):,} bytes, {private}")
-        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in trusted.items())
+        options = " ".join(f"--{name.replace('_', '-')} {value}" for name, value in keys.items())
         render.say(f"quorate verify {shlex.quote(str(out))} {options}")
         if not before.ended:
             render.note(f"the case was {before.state} and had not ended; export it again after its end")

@@ -230,10 +230,8 @@ def _check_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin
         elif step.kind == "script":
             packed = files_of_script(file, step)
             if loose := sorted(packed - {step.program, *inputs}):
-                message = f"{step.program} imports {loose[0]}, which the clause's signatures would not cover"
-                raise errors.BadText(
-                    message, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input'
-                )
+                text = f"{step.program} imports {loose[0]}, which the clause's signatures would not cover"
+                raise errors.BadText(text, field=f"{file}: step {step.name}", fix=f'add "{loose[0]}" = "file" to input')
     return {name: file_name(content) for name, content in contents.items()}
 
 

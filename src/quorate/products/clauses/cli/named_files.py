@@ -21,13 +21,11 @@ def named_file(file: Path, clause: Clause, name: str, *, pins_anew: bool = False
     if pins_anew or name not in clause.files:
         return data
     salt = {name + SALT: named_file(file, clause, name + SALT)} if name in clause.pinned_paths else {}
-    signed = (
-        form for form in _text_variants(data) if clause.digest_of(name, salt | {name: form}) == clause.files[name]
-    )
+    signed = (form for form in _variants(data) if clause.digest_of(name, salt | {name: form}) == clause.files[name])
     return next(signed, data)
 
 
-def _text_variants(data: bytes) -> Iterator[bytes]:
+def _variants(data: bytes) -> Iterator[bytes]:
     yield data
     for unix in (data.replace(b"\r\n", b"\n"), plain_bytes(data)):
         yield unix

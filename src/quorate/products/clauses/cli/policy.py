@@ -61,7 +61,7 @@ def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     policy = read_policy(data, str(file))
     report = reviewed(policy, str(file))
     lines = [f"good; {policy.id} has {plural(len(policy.rules), 'rule')}; {plural(len(report.conflicts), 'conflict')}"]
-    lines += _truncate([f"  {one.line}" for one in report.conflicts])
+    lines += _limit([f"  {one.line}" for one in report.conflicts])
     return output.answer({"policy": policy.id, "report": report}, *lines, *warnings_of(report))
 
 
@@ -105,9 +105,7 @@ def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLA
     policy = read_policy(data := _fill_text(file, stand_ins=True), str(file))
     found = with_agent(agent, lambda clauses: clauses.compare_policy(data))
     lines = [f"{policy.id} would change {found.changed:,} of {plural(found.decisions, 'decision')}"]
-    lines += _truncate(
-        [f"  case {one.case[:8]} {one.step}: was {one.before}; now {one.after}" for one in found.changes]
-    )
+    lines += _limit([f"  case {one.case[:8]} {one.step}: was {one.before}; now {one.after}" for one in found.changes])
     if found.without_offers:
         lines.append(f"{found.without_offers:,} were made without any policy, so their offers were not kept")
     if found.gone:
@@ -174,7 +172,7 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
         view = _publish_as_user(text, agent)
     mode = " in shadow mode, which enforces nothing" if view.shadow else ""
     raised = [] if isinstance(content, Policy) else [content.line]
-    return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_signer_count(view)}", *raised]), *warnings)
+    return output.answer(view, "; ".join([f"{content.id} stands{mode}: {_tally(view)}", *raised]), *warnings)
 
 
 def _read_to_publish(file: Path, of: str) -> bytes:
@@ -214,15 +212,12 @@ def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
     modes = (
         f"until {time_text(one.until_ms)}" if one.until_ms else "shadow" if one.shadow else "enforced" for one in views
     )
-    rows = (
-        (f"{one.name}@{one.version}", one.kind, mode, _signer_count(one))
-        for one, mode in zip(views, modes, strict=True)
-    )
+    rows = ((f"{one.name}@{one.version}", one.kind, mode, _tally(one)) for one, mode in zip(views, modes, strict=True))
     render.say_table(("name", "kind", "state", "signed"), rows)
     return 0
 
 
-def _signer_count(view: PolicyView) -> str:
+def _tally(view: PolicyView) -> str:
     return f"{len(view.signers)} of {len(view.authorities)} authorities signed" if view.authorities else "your own"
 
 
@@ -242,6 +237,6 @@ def _fill_text(file: Path, *, stand_ins: bool) -> bytes:
     return pinned(data, placeholders | known_names(home_folder(), unbound, ()), {}, str(file))
 
 
-def _truncate(lines: list[str]) -> list[str]:
+def _limit(lines: list[str]) -> list[str]:
     more = len(lines) - SHOWN_MAX
     return lines if more <= 0 else [*lines[:SHOWN_MAX], f"  and {more:,} more; --json shows them"]

@@ -22,14 +22,14 @@ KindWord = Annotated[TextKind, Parameter(help="The kind of document.")]
 
 
 def add_commands(app: App) -> None:
-    publish_errors = (
+    failures = (
         errors.UnreadableFile,
         errors.BadText,
         errors.BadScript,
         errors.TooFewSignatures,
         errors.StaleText,
     )
-    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *publish_errors, *WORLD))
+    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *failures, *WORLD))
     app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *WORLD))
     app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *WORLD))
     withdraw_errors = (errors.UnknownClause, errors.StaleText)

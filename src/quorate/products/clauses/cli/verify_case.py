@@ -35,10 +35,8 @@ def _require_manifest(path: Path) -> None:
 
     with suppress(errors.BadBundle, errors.UnreadableFile), list_files(path, allows_links=True) as stored:
         if not any(name.startswith("manifest.") for name in stored):
-            message = f"nothing was judged, because {path} contains neither a bundle nor the manifest of a case"
-            raise errors.BadExport(
-                message, field="file", fix="if a bundle is in a zip within a zip, unpack the outer one"
-            )
+            text = f"nothing was judged, because {path} contains neither a bundle nor the manifest of a case"
+            raise errors.BadExport(text, field="file", fix="if a bundle is in a zip within a zip, unpack the outer one")
 
 
 def verify(asked: VerifyRequest) -> int:

@@ -175,7 +175,7 @@ async def _follow(
             api,
             witness_policy,
             lambda deed: _show(deed, output),
-            lambda: _read_peers(options.compare),
+            lambda: _peers(options.compare),
             since_ms,
         )
     return 0
@@ -195,7 +195,7 @@ async def _check_covers(client: Client, witness_policy: WitnessPolicy) -> None:
             raise errors.NotAllowed(message, field="as", fix="pass --as NAME with a key that the cover lists")
 
 
-def _read_peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
+def _peers(paths: tuple[Path, ...]) -> dict[str, bytes]:
     """Read the other witnesses' checkpoints, skipping files that do not exist yet."""
     found = {}
     for path in (path for path in paths if path.is_file()):

@@ -87,10 +87,10 @@ def assemble(
     out
         The file to write (default: beside the source, with the suffix .mhb).
     """
-    return _keep(assembled(inputs.read_text(source)), source, out, output)
+    return _save(assembled(inputs.read_text(source)), source, out, output)
 
 
-def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions, suffix: str = "") -> int:
+def _save(program: bytes, source: Path, out: Path | None, output: OutputOptions, suffix: str = "") -> int:
     """Validate the contract as every engine will, write it to a file, and print its address."""
     from quorate.execute.kinds import kind_of
 
@@ -105,8 +105,8 @@ def _keep(program: bytes, source: Path, out: Path | None, output: OutputOptions,
     inputs.write_file(path, program)
     address = contract.program.hex()
     if output.json:
-        told = {"file": str(path), "address": address, "bytes": len(program), "wasm_tier": contract.wasm_tier}
-        render.say_json(told)
+        data = {"file": str(path), "address": address, "bytes": len(program), "wasm_tier": contract.wasm_tier}
+        render.say_json(data)
     else:
         tier = f", tier {contract.wasm_tier}" if contract.wasm_tier != "none" else ""
         render.say(f"wrote {path}, {len(program)} bytes{tier}")
@@ -164,7 +164,7 @@ def build(
     if data.startswith(WASM_MAGIC):
         if is_wasm_contract(data):
             raise InvalidField(f"{source} is a contract already", field="source", fix="run or deploy it as it is")
-        return _keep(_build_module(data, function, limit), source, out, output, BUILT_SUFFIX)
+        return _save(_build_module(data, function, limit), source, out, output, BUILT_SUFFIX)
     if function or limit:
         fix = "pass a module, or use @export and limits() in Python"
         raise ContradictoryOptions("--function and --limit apply only to a WebAssembly module", field="source", fix=fix)
@@ -172,8 +172,8 @@ def build(
     if wasm:
         from quorate.execute.contract_wasm.from_bytecode.module import build as built
 
-        return _keep(built(text, source.name), source, out, output)
-    return _keep(compile_contract(text, source.name).binary, source, out, output)
+        return _save(built(text, source.name), source, out, output)
+    return _save(compile_contract(text, source.name).binary, source, out, output)
 
 
 def _build_module(module: bytes, functions: tuple[str, ...] = (), limits: tuple[str, ...] = ()) -> bytes:

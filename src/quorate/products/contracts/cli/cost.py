@@ -101,12 +101,12 @@ def cost(
                 field="arg",
                 fix="add the name of the function after the file",
             )
-        _say_all(contract, tariffs, output)
+        _show_all(contract, tariffs, output)
         return error_codes.OK
     call = Call(function, local_arguments(contract, function, arg))
     context = context_of(contract.address, self_id, sender, epoch, balance)
     outcome = reference.run(contract, call, read_state(state), context)
-    _say_call(function, outcome, contract.binary.max_cycles, tariffs, output)
+    _show_call(function, outcome, contract.binary.max_cycles, tariffs, output)
     return error_codes.OK if outcome.status == "ok" else error_codes.TABLE[errors.JobFailed].exit_code
 
 
@@ -129,7 +129,7 @@ def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
     return with_client(lambda client: tariffs_of_network(client, contract_of(encode(contract.binary))))
 
 
-def _say_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
+def _show_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
     """Print each function's minimum and maximum cycles, and then their price range under each tariff."""
     most = contract.binary.max_cycles
     least = least_cycles(contract)
@@ -157,14 +157,14 @@ def _range(tariff: Tariff, least: int | None, most: int) -> str:
 
 def _priced(tariffs: list[Tariff], limit: int, *cycles: int | None) -> list[dict[str, object]]:
     """Return each provider's prices for the given cycle counts, in micro-credits."""
-    asked = [prices_of(one, limit, tariffs) for one in cycles]
-    return [{"provider": one.provider, "micro": [row[i] for row in asked]} for i, one in enumerate(tariffs)]
+    prices = [prices_of(one, limit, tariffs) for one in cycles]
+    return [{"provider": one.provider, "micro": [row[i] for row in prices]} for i, one in enumerate(tariffs)]
 
 
-def _say_call(function: str, outcome: CallEnd, limit: int, tariffs: list[Tariff], output: OutputOptions) -> None:
+def _show_call(function: str, outcome: CallEnd, limit: int, tariffs: list[Tariff], output: OutputOptions) -> None:
     if output.json:
-        told = {"function": function, "status": outcome.status.value, "trap": outcome.trap.name, "code": outcome.code}
-        render.say_json({**told, "cycles": outcome.cycles, "prices": _priced(tariffs, limit, outcome.cycles)})
+        data = {"function": function, "status": outcome.status.value, "trap": outcome.trap.name, "code": outcome.code}
+        render.say_json({**data, "cycles": outcome.cycles, "prices": _priced(tariffs, limit, outcome.cycles)})
         return
     if outcome.status != "ok":
         why = outcome.trap.name if outcome.status == "trap" else "the call needs state or a balance that was not passed"

@@ -83,9 +83,9 @@ def read_state(file: Path | None) -> ContractState:
         return ContractState.of({})
     try:
         return ContractState.decode(read_file(file, "state"))
-    except MalformedBytes as fault:
+    except MalformedBytes as error:
         raise InvalidField(
-            f"{file}: {fault.message}", field="state", fix="pass a state file that this command wrote"
+            f"{file}: {error.message}", field="state", fix="pass a state file that this command wrote"
         ) from None
 
 

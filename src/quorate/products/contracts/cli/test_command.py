@@ -52,13 +52,13 @@ def run_beside(
 
     report = run_tests(source, ENGINES[engine]())
     if output.json:
-        render.say_json(_plain(report))
+        render.say_json(_as_json(report))
     else:
         _print(report)
     return error_codes.TABLE[errors.FailedTests].exit_code if report.failed else error_codes.OK
 
 
-def _plain(report: TestResults) -> dict[str, object]:
+def _as_json(report: TestResults) -> dict[str, object]:
     return {
         "file": str(report.file),
         "passed": len(report.results) - report.failed,

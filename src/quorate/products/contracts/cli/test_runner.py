@@ -97,7 +97,9 @@ def _tests_in(file: Path) -> dict[str, ContractTest]:
         exec(compile(text, str(file), "exec", dont_inherit=True), module.__dict__)
     except Exception as fault:
         raise InvalidField(
-            f"{_place(fault, file)}: {_said(fault)}", field="tests", fix="correct the file so that Python can import it"
+            f"{_locate(fault, file)}: {_describe(fault)}",
+            field="tests",
+            fix="correct the file so that Python can import it",
         ) from None
     tests = {name: value for name, value in vars(module).items() if name.startswith("test_") and callable(value)}
     if not tests:
@@ -118,28 +120,28 @@ def _run(
     replica = Replica(compiled, engine)
     try:
         test(replica)
-    except (Exception, SystemExit) as fault:
-        return TestResult(name, _place(fault, Path(test.__code__.co_filename)), _said(fault))
+    except (Exception, SystemExit) as error:
+        return TestResult(name, _locate(error, Path(test.__code__.co_filename)), _describe(error))
     finally:
         costs += replica.costs
     return TestResult(name)
 
 
-def _place(fault: BaseException, file: Path) -> str:
+def _locate(error: BaseException, file: Path) -> str:
     """Return "file:line" for the last line of the test file in the exception's traceback."""
-    if isinstance(fault, SyntaxError):
-        return f"{file.name}:{fault.lineno or 1}"
-    lines = [frame.lineno for frame in traceback.extract_tb(fault.__traceback__) if frame.filename == str(file)]
+    if isinstance(error, SyntaxError):
+        return f"{file.name}:{error.lineno or 1}"
+    lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(file)]
     return f"{file.name}:{lines[-1] if lines else 1}"
 
 
-def _said(fault: BaseException) -> str:
+def _describe(error: BaseException) -> str:
     """Describe the exception in one line. If it has no message, as with a bare `assert`, use its source line."""
-    text = " ".join(str(fault).split())
+    text = " ".join(str(error).split())
     if not text:
-        frames = traceback.extract_tb(fault.__traceback__)
+        frames = traceback.extract_tb(error.__traceback__)
         text = linecache.getline(frames[-1].filename, frames[-1].lineno or 1).strip() if frames else ""
-    return f"{type(fault).__name__}: {text}"[:500]
+    return f"{type(error).__name__}: {text}"[:500]
 
 
 def _cycles(compiled: CompiledContract, costs: list[Cost]) -> tuple[Cycles, ...]:

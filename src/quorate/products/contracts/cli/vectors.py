@@ -96,8 +96,8 @@ def _paths(folder: Path) -> list[Path]:
 def _read(path: Path) -> dict[str, Any]:
     try:
         file = json.loads(read_text(path, "vectors"))
-    except (ValueError, RecursionError) as fault:
-        raise InvalidField(f"{path} is not valid JSON: {str(fault)[:80]}", field="vectors") from None
+    except (ValueError, RecursionError) as error:
+        raise InvalidField(f"{path} is not valid JSON: {str(error)[:80]}", field="vectors") from None
     if not isinstance(file, dict) or not isinstance(file.get("vectors"), list):
         raise InvalidField(f"{path} is not a file of conformance vectors", field="vectors")
     return file
@@ -116,8 +116,8 @@ def _differences(name: str, files: list[dict[str, Any]]) -> Iterator[dict[str, A
     try:
         for file in files:
             yield from (difference._asdict() for difference in differences(file, engine))
-    except EngineFault as fault:
-        yield {"name": "the engine failed", "expected": {}, "seen": {"fault": str(fault)[:SHOWN_MAX]}}
+    except EngineFault as error:
+        yield {"name": "the engine failed", "expected": {}, "seen": {"fault": str(error)[:SHOWN_MAX]}}
 
 
 def _print(scores: list[EngineScore]) -> None:

@@ -65,16 +65,16 @@ class OutFile:
 
 
 def _with_format(arguments: tuple[str, ...], task: str, suffix: str) -> tuple[str, ...]:
-    asked = next((word.removeprefix("format=").lower() for word in arguments if word.startswith("format=")), "")
-    if suffix == "txt" and asked not in ("", "npy"):
+    given = next((word.removeprefix("format=").lower() for word in arguments if word.startswith("format=")), "")
+    if suffix == "txt" and given not in ("", "npy"):
         return arguments
     if suffix not in SUFFIXES[task]:
         fix = f"end the file name with .{' or .'.join(SUFFIXES[task])}, or redirect the output with > FILE"
         raise InvalidField(f"the task {task} cannot write a .{suffix} file", field="out", fix=fix)
-    if asked not in ("", suffix):
+    if given not in ("", suffix):
         raise ContradictoryOptions(
-            f"the suffix .{suffix} contradicts format={asked[:20]}", field="out", fix="omit the format argument"
+            f"the suffix .{suffix} contradicts format={given[:20]}", field="out", fix="omit the format argument"
         )
     if has_schema(arguments):  # the reply itself is the JSON that the file should hold
         return arguments
-    return arguments if asked or suffix in (SUFFIXES[task][0], *COMPRESSED) else (*arguments, f"format={suffix}")
+    return arguments if given or suffix in (SUFFIXES[task][0], *COMPRESSED) else (*arguments, f"format={suffix}")

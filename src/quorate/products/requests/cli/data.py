@@ -85,12 +85,12 @@ def describe(
         raise errors.InvalidField("the schemas do not match the files", field="schema", fix=fix)
     tables = []
     warnings: list[str] = []
-    for at, file in enumerate(files):
-        mark = table_schema.read_decimal_mark(schema[at]) if schema else ""
+    for index, file in enumerate(files):
+        mark = table_schema.read_decimal_mark(schema[index]) if schema else ""
         table = describing.describe_file(
             file, out, options, is_unparsed=unparsed, schema_mark=mark, warn=warnings.append
         )
-        tables.append(table_schema.import_schema(schema[at], table, file) if schema else table)
+        tables.append(table_schema.import_schema(schema[index], table, file) if schema else table)
     replace_file(out, describing.format_draft(describing.derive_name(out), tables).encode())
     warnings += [doubt for table in tables for doubt in describing.list_doubts(table)]
     if output.json:
@@ -98,7 +98,7 @@ def describe(
         return 0
     columns = plural(sum(len(table.columns) for table in tables), "column")
     render.say(printable(f"{out}: {plural(len(tables), 'table')} with {columns}, and no value"))
-    _say_warnings(warnings)
+    _print_warnings(warnings)
     step = "Name your mock" if unparsed else "Add ranges and categories, and mark identifying columns"
     render.say(f"{step} in that file. Then pass it to quorate data publish.")
     return 0
@@ -129,11 +129,11 @@ def publish(description: Path, /, *, out: Path, output: OutputOptions = PLAIN) -
     for table in draft.tables:
         origin = f"is a copy of {table.mock}" if table.mock else f"has {plural(table.mock_rows, 'invented row')}"
         render.say(printable(f"The mock {table.path} {origin}; your real file stays here."))
-    _say_warnings(warnings)
+    _print_warnings(warnings)
     return 0
 
 
-def _say_warnings(warnings: list[str]) -> None:
+def _print_warnings(warnings: list[str]) -> None:
     for warning in warnings[:_WARNINGS_MAX]:
         render.note(printable(f"warning: {warning}"))
     if len(warnings) > _WARNINGS_MAX:

@@ -95,8 +95,8 @@ def release_into(
     if not 0 <= wait_s <= WAIT_S_MAX:
         raise errors.InvalidField("the waiting time is out of range", field="wait", limit=f"0 to {WAIT_S_MAX:,}")
     if len(names) != 1 or names[0] not in answers.list_releasable(held) or held.facts.failure:
-        said = "--into needs exactly one output of a successful run, which the request asks for"
-        raise errors.InvalidField(said, field="file", fix=f"quorate request show {held.id} lists the outputs")
+        message = "--into needs exactly one output of a successful run, which the request asks for"
+        raise errors.InvalidField(message, field="file", fix=f"quorate request show {held.id} lists the outputs")
     require_readable_size(held, names)
     name, content = names[0], held.read_output(names[0])
     numbers = parse_numbers(name, content)
@@ -105,8 +105,8 @@ def release_into(
     secure_sum.check(numbers)
     target = describe_target(secure_sum)
     if options.agree not in (None, secure_sum.proposal):
-        said = "this proposal is not the one that you agreed to"
-        raise errors.BadProposal(said, field="agree", fix="omit --agree to read the proposal again")
+        message = "this proposal is not the one that you agreed to"
+        raise errors.BadProposal(message, field="agree", fix="omit --agree to read the proposal again")
     if not any(entry.decision.into == target for entry in list_decisions(held.facts.request_sha256)):
         if not output.json:
             _print_proposal(held, name, secure_sum)
@@ -138,10 +138,10 @@ def _print_proposal(held: HeldRun, name: str, secure_sum: SecureSum) -> None:
 
 
 def _ask_approval(name: str, secure_sum: SecureSum) -> None:
-    if (ask := confirmation.asker()) is None:
+    if (confirm := confirmation.asker()) is None:
         fix = f"read the proposal and the file, and then add --agree {secure_sum.proposal}"
         raise errors.PolicyRefused("nothing was signed, because the sum needs your approval", field="agree", fix=fix)
-    if not ask(f"Add the numbers in {name} to this sum?"):
+    if not confirm(f"Add the numbers in {name} to this sum?"):
         raise errors.PolicyRefused("nothing was signed, because you did not approve", field="into")
 
 
@@ -170,12 +170,12 @@ def release(
     if not (run.isalnum() and sums.into):
         refuse_options(sums.list_given(), "this option applies only to the id of a held run, together with --into")
     if refuse and (sums.into or not names):
-        said = "--refuse applies only beside outputs of a held run that you release to the analyst"
-        raise errors.ContradictoryOptions(said, field="refuse", fix="use quorate request refuse with --file")
+        message = "--refuse applies only beside outputs of a held run that you release to the analyst"
+        raise errors.ContradictoryOptions(message, field="refuse", fix="use quorate request refuse with --file")
     if not run.isalnum():
         if names:
-            said = "the INTERNAL file already names its outputs"
-            raise errors.ContradictoryOptions(said, field="file", fix="omit the names")
+            message = "the INTERNAL file already names its outputs"
+            raise errors.ContradictoryOptions(message, field="file", fix="omit the names")
         return _continue_release(Path(run), out, digest, despite_refusal, output)
     refuse_options(["digest"] if digest else [], "--digest applies only to an INTERNAL file")
     held = open_held(run)
@@ -311,8 +311,8 @@ def _describe_held(held: HeldRun, record: list[Entry]) -> dict[str, Any]:
     try:
         request = held.request
         description = read_descriptions(request)[facts.description_sha256]
-    except errors.QuorateError as fault:  # one damaged run must not prevent the listing
-        return {**described, "tables": [], "purpose": f"(unreadable: {fault.message})", "undecided": []}
+    except errors.QuorateError as error:  # one damaged run must not prevent the listing
+        return {**described, "tables": [], "purpose": f"(unreadable: {error.message})", "undecided": []}
     tables = [table.name for table in description.tables]
     undecided = answers.list_undecided(held, record)
     return {**described, "tables": tables, "purpose": request.request.purpose, "undecided": undecided}
@@ -325,8 +325,8 @@ def _continue_release(
     draft = answers.open_internal(path)
     checks = _describe_checks(draft.check_outputs(), draft.outputs)
     if digest and (len(digest) < DIGEST_CHARACTERS or not draft.decision.text.digest.startswith(digest)):
-        said = f"nothing was signed, because {path} is not the release with this digest"
-        raise errors.PolicyRefused(said, field="digest", fix="run the command without --digest to see the release")
+        message = f"nothing was signed, because {path} is not the release with this digest"
+        raise errors.PolicyRefused(message, field="digest", fix="run the command without --digest to see the release")
     if did_of_key(load_signing_key()) == draft.decision.description.owner:
         is_named = path.name.startswith(answers.INTERNAL_PREFIX)
         name = (
@@ -354,8 +354,8 @@ def _warn_of_refused_request(request_sha256: str, output: OutputOptions) -> None
     """Warn if the whole request was refused earlier. That refusal may have been temporary, so it blocks nothing."""
     for entry in [] if output.json else list_decisions(request_sha256):
         if not (entry.decision.files or entry.decision.refused):
-            said = f"you refused this whole request on {entry.time[:10]}: {entry.decision.reason}"
-            render.note_field("WARNING", render.printable(said))
+            warning = f"you refused this whole request on {entry.time[:10]}: {entry.decision.reason}"
+            render.note_field("WARNING", render.printable(warning))
 
 
 def _print_draft(path: Path, draft: OpenedAnswer, checks: Mapping[str, str]) -> None:
