@@ -1,4 +1,4 @@
-"""`quorate friend`: the operator's rules for free service and credit."""
+"""`quorate friend`: manages the rules by which a node runs other nodes' jobs for free or on credit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`quorate network governors | govern | approve | pay`."""
+"""Commands with which the governors view, propose and approve decisions: `network governors | govern | approve |
+pay`."""
 
 from __future__ import annotations
 
@@ -107,7 +108,7 @@ def pay(amount: Amount, /, *, to: str, output: OutputOptions = PLAIN) -> int:
     _require_within("amount", amount, AMOUNT_MAX, "pass the amount in micro-credits")
     foreground.on_interruption(INTERRUPTED)
     view = foreground.ask(governance.pay_from_treasury, TreasuryOrder(to, MicroCredits(amount)), wait_ms=WAIT_MS)
-    with suppress(errors.QuorateError):  # an error here would invite a second payment
+    with suppress(errors.QuorateError):  # An error here could make the user repeat the payment.
         proposals = foreground.ask(governance.governors, None).proposals
         if same := [one.number for one in proposals if one.motion == view.motion and one.number < view.number]:
             undo = f"quorate network approve {view.number} --withdraw"

@@ -1,4 +1,4 @@
-"""Explains a ledger that lacks validators: after a stop of this machine, and before all founders have started."""
+"""Explains a halted ledger: when stopping this machine would halt it, or when too few founders have started."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from quorate.home.processes import is_alive, recorded
 from quorate.model.responses.views import LedgerView, NodeView
 
 RESPONSE_S = 10.0
-"""A node that hangs must not delay its stop for long."""
+"""A short timeout, so that an unresponsive node does not delay the stop command for long."""
 CONSEQUENCE = "the ledger is halted for all members, and no job can start or be paid"
 
 
 def predict_halt(home: Path) -> str:
-    """Return the warning for a stop of the running processes under `home`, or an empty string if none is needed."""
+    """Return a warning if stopping the processes under `home` may halt the ledger, or else ""."""
     running = [one for one in recorded(home) if is_alive(one)] if spans_machines(str(home)) else []
     replica = next((one for one in running if {"sequencer", "validator"} & set(one.role.split("+"))), None)
     if replica is None:
@@ -45,7 +45,7 @@ def describe_halt(ledger: LedgerView, own: str) -> str:
 
 @contextmanager
 def explain_missing_founders(home: Path) -> Iterator[None]:
-    """Give a start that times out its cause, if the ledger has no block yet because too few founders are up."""
+    """Add the cause to a start-up timeout if the ledger has no block yet because too few founders are running."""
     try:
         yield
     except WorldError as timeout:
@@ -61,8 +61,8 @@ def explain_missing_founders(home: Path) -> Iterator[None]:
 
 
 def _name_blocking_absentees(ledger: LedgerView, stopped: str = "") -> str:
-    """Return the operators of the unreachable validators and of the one with the id `stopped`, if they have a third of
-    the votes or more. Otherwise return an empty string."""
+    """Return the operators of the validators that are unreachable or `stopped`, or "" if they hold under 1/3 of
+    votes."""
     absent = [one for one in ledger.validators if one.power and (one.id == stopped or not one.reached)]
     is_blocking = 3 * sum(one.power for one in absent) >= sum(one.power for one in ledger.validators)
     return ", ".join(sorted(one.operator for one in absent)) if is_blocking else ""

@@ -1,4 +1,4 @@
-"""What `quorate node join` does beyond the admission: it adds runtimes, and reports on them, the unit and the vote."""
+"""The setup after `quorate node join` is admitted: installs runtimes, and reports on them, systemd and the port."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ POLL_S = 0.2
 
 
 class SetupPlan(NamedTuple):
-    """The runtimes to add, or only `AUTO`, and whether to enable a unit."""
+    """The runtimes to install (or just `AUTO`), and whether to enable a systemd unit."""
 
     runtimes: tuple[str, ...]
     unit: bool
@@ -38,7 +38,7 @@ class SetupPlan(NamedTuple):
 
 
 class RuntimeReport(NamedTuple):
-    """A runtime is `ready` if the node offers it, and `installed` if it has only passed its self-test."""
+    """The outcome of adding a runtime: `ready` if the node offers it, `installed` if it only passed its self-test."""
 
     name: str
     state: Literal["ready", "installed", "unavailable"]
@@ -48,7 +48,7 @@ class RuntimeReport(NamedTuple):
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class SetupOptions:
-    """The options that say how much of the machine the command sets up."""
+    """The options that control how much of the machine the command sets up."""
 
     runtimes: str | None = None
     """Runtimes to add, such as native,python; none; or auto: native, else python."""
@@ -60,8 +60,8 @@ class SetupOptions:
     def plan(self, home: Path, *, runs_programs: bool, as_json: bool) -> SetupPlan:
         """Decide what to set up. Raise InvalidField for an unknown runtime, before the invitation is used.
 
-        Without an option, only a person who joins this machine's own provider gets the setup. A script, or a further
-        home directory, must not start a large download or enable a unit unless it says so.
+        Setup is the default only when a person at a terminal joins as a provider from the default home. A script or a
+        second home must not start a large download or enable a unit without an explicit option.
         """
         from quorate.execute.runtimes.published import runtime_named
 
@@ -76,7 +76,7 @@ class SetupOptions:
 
 
 def add_runtimes(home: Path, names: tuple[str, ...]) -> list[RuntimeReport]:
-    """Install the runtimes `names` for the node under `home`. One that cannot be installed is only reported."""
+    """Install the runtimes `names` for the node under `home`. A failure is reported in the result, not raised."""
     from quorate.node.deployment.saved_environment import build_environment
 
     if not names:
@@ -117,13 +117,12 @@ def note_restart(home: Path) -> None:
 
 
 def note_runtimes(runtimes: list[RuntimeReport]) -> None:
-    """Tell the operator what became of each runtime."""
     for runtime in runtimes:
         render.note_field("runtime", f"{runtime.name} {runtime.state}" + (runtime.detail and f": {runtime.detail}"))
 
 
 def note_setup(runtimes: list[RuntimeReport], unit: UnitReport) -> None:
-    """Tell the operator what became of each runtime and of the unit."""
+    """Print the setup outcome of each runtime and of the systemd unit."""
     note_runtimes(runtimes)
     if unit.starts_at_boot:
         render.note_field("unit", f"{unit.name} is enabled: the node starts at boot")
@@ -140,7 +139,7 @@ def note_setup(runtimes: list[RuntimeReport], unit: UnitReport) -> None:
 
 
 def note_port(home: Path) -> None:
-    """Tell the operator of a provider if it did not get the documented port."""
+    """Print a note if the provider listens on a port other than the documented default."""
     from quorate.model.nodes.addresses import parse_endpoint
     from quorate.node.chosen_address import PROVIDER_PORTS, has_fixed_port
 

@@ -1,4 +1,4 @@
-"""`quorate ledger invite | join | status | confirm-clock`."""
+"""`quorate ledger invite | join | status | confirm-clock`: add validators, inspect the ledger and confirm its clock."""
 
 from __future__ import annotations
 

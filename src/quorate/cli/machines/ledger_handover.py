@@ -1,4 +1,4 @@
-"""`quorate ledger hand-over`."""
+"""`quorate ledger hand-over`: moves the ordering of the ledger from a single sequencer to validators."""
 
 from __future__ import annotations
 
@@ -80,9 +80,10 @@ def _has_validators() -> bool:
 
 
 def _approve(home: Path, listen: str) -> bool:
-    """Add this machine's approval or consent, and return whether enough governors have approved.
+    """Record this machine's approval, and return whether enough governors have approved.
 
-    Only the sequencer's machine may wait for them. After an error, its operator's consent is not in force.
+    On the sequencer's machine, also save the operator's consent, which stays pending until the governors approve. On
+    any other machine, too few approvals are an error. Any error withdraws the consent.
     """
     from quorate.node.deployment.handover import prepare_handover, save_consent, withdraw_consent
     from quorate.node.deployment.validator_keys import run_with_engine
@@ -96,11 +97,11 @@ def _approve(home: Path, listen: str) -> bool:
             require_carried(foreground.ask(governance.propose_handover, None, wait_ms=60_000))
             return True
         is_carried = _approve_if_governor(node.node)
-        save_consent(home)  # last, because the sequencer may act on it at once
+        save_consent(home)  # Save it last, because the sequencer may act on it at once.
         return is_carried
     except errors.QuorateError:
         had_consent = withdraw_consent(home)
-        if _has_validators():  # with earlier approvals, the sequencer may have been faster
+        if _has_validators():  # Earlier approvals may already have let the sequencer hand over.
             return True
         if had_consent:
             render.note("your earlier consent to the handover is withdrawn, because this command has failed")
@@ -122,7 +123,7 @@ def _approve_if_governor(node: str) -> bool:
 
 
 def _withdraw(home: Path, listen: str) -> LedgerView:
-    """Take back the operator's consent, and return the sequencer's view of its ledger. Raise if that is too late."""
+    """Withdraw the operator's consent and return the sequencer's ledger view. Raise if it has already handed over."""
     from quorate.node.deployment.handover import withdraw_consent
 
     if listen:
@@ -132,7 +133,7 @@ def _withdraw(home: Path, listen: str) -> LedgerView:
         raise errors.InvalidField("this machine does not run the sequencer", field="withdraw", fix=fix)
     withdraw_consent(home)
     try:
-        view = _read_ledger("sequencer")  # the node learns of a handover later than the sequencer
+        view = _read_ledger("sequencer")  # The node sees a handover later than the sequencer does.
     except (errors.WorldError, errors.NoNetwork):
         message = "your consent is withdrawn, but the sequencer does not respond, and it may have handed over before"
         fix = "run quorate node start, then quorate ledger status"

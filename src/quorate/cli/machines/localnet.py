@@ -52,7 +52,7 @@ PROVIDERS_MAX = 64
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class KeptOptions(ListenerOptions, CapOptions):
-    """The options of `up` that later starts remember."""
+    """The options of `localnet up` that are saved and reused by later starts."""
 
     keep: int | None = None
     """Keep all job data for at least this many days; later starts remember it. By default, providers delete inputs and
@@ -217,7 +217,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
 def rules_of(
     threshold: str | None, reputation_gate: int | None, draw_blocks: int | None, fee_per_mille: int = 0
 ) -> Founding:
-    """Check the given rules of a new network, and return them with defaults for the others."""
+    """Validate the given rules for a new network, and return them with defaults for the rest."""
     from quorate.node.deployment.new_network import Founding
 
     given: dict[str, Any] = {}
@@ -242,7 +242,7 @@ def _kept_rules(genesis: Genesis, founding: Founding) -> str:
 
 
 def _fraction(text: str) -> tuple[int, int]:
-    """Parse a fraction such as `2/3`. The genesis, not this function, refuses one half or less, and more than one."""
+    """Parse a fraction such as `2/3`. Its range (above 1/2, at most 1) is validated later, with the genesis."""
     part, slash, whole = text.partition("/")
     if not (slash and part.isdecimal() and whole.isdecimal() and len(text) <= 16):
         raise InvalidField(
@@ -255,7 +255,7 @@ def _fraction(text: str) -> tuple[int, int]:
 
 
 def up_to(most: int, number: int, field: str) -> int:
-    """Return `number`, or raise InvalidField unless it is between 0 and `most`."""
+    """Return `number`, or raise InvalidField unless it is between 0 and `maximum`."""
     if not 0 <= number <= most:
         raise InvalidField(
             f"the value {number} is out of range", field=field, limit=f"0 to {most}", fix="pass a number in this range"
@@ -390,7 +390,6 @@ def endings(processes: Sequence[ProcessStatus]) -> list[str]:
 
 
 def plain_process(process: ProcessStatus) -> dict[str, Any]:
-    """Return the status of the process as data for JSON."""
     return {**process._asdict(), "last_end": structs.asdict(process.last_end) if process.last_end else None}
 
 

@@ -1,4 +1,4 @@
-"""`quorate network upgrade --machines`: moves the machines of `network add` to the running release, one at a time."""
+"""`quorate network upgrade --machines`: upgrades the machines of `network add` to this release, one at a time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.home.config import home_folder
 
 
 def upgrade_machines(output: OutputOptions) -> int:
-    """Upgrade the remembered machines until one fails, and return the exit code."""
+    """Upgrade the recorded machines, stopping at the first failure, and return the exit code."""
     home = home_folder()
     network = managed_machines.read_network_id(home)
     machines = managed_machines.load_machines(home)
@@ -58,7 +58,7 @@ def _try_machine(machine: Machine, network: str, release: Release, report: Machi
 
 
 def _upgrade_machine(machine: Machine, network: str, release: Release) -> tuple[str, bool]:
-    """Move `machine` to `release`. Return the release that it had, and whether its node runs. Raises why it failed."""
+    """Upgrade `machine`, and return its previous release and whether its node is running. May raise QuorateError."""
     with open_session(machine.host, machine.directory) as session:
         facts = managed_machines.inspect_machine(session, network, release)
         if not (facts.is_member and facts.current):

@@ -1,4 +1,4 @@
-"""The machines that `network add` has set up: their list on this machine, and the steps that both commands share."""
+"""The list of machines that were set up over SSH, and the steps that `network add` and `network upgrade` share."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Machine(msgspec.Struct, frozen=True):
 
 
 class MachineFacts(msgspec.Struct, frozen=True):
-    """What the installer has found. `current` is the release in use, and `command` the script that runs it."""
+    """The remote installer's report on a machine. `current` is the release in use, and `command` its launch script."""
 
     processor: Literal["x86_64", "aarch64"]
     is_member: bool
@@ -43,7 +43,7 @@ class MachineFacts(msgspec.Struct, frozen=True):
 
 
 def load_machines(home: Path) -> list[Machine]:
-    """Return the machines that were added from the Quorate home directory `home`, in the order of their addition."""
+    """Return the machines that were added from `home`, oldest first."""
     path = home / LIST_FILE
     try:
         return msgspec.json.decode(path.read_bytes(), type=list[Machine])
@@ -63,17 +63,16 @@ def remember_machine(home: Path, machine: Machine) -> None:
 
 
 def read_network_id(home: Path) -> str:
-    """Return the id of the network under `home`, in hexadecimal."""
     return value_digest(load_genesis(home)).hex()
 
 
 def inspect_machine(session: SshSession, network: str, release: Release) -> MachineFacts:
-    """Check that the machine can serve `network`, and return what it has. Raises the reason if it cannot."""
+    """Return the machine's installation state. Raise a QuorateError if the machine cannot serve `network`."""
     return session.request("inspect", {"network": network, "release": release.name}, MachineFacts)
 
 
 def install_release(session: SshSession, facts: MachineFacts, release: Release) -> None:
-    """Install `release` beside the machine's other releases, unless it is there. Its node keeps running."""
+    """Install `release` beside the machine's other releases if it is missing. The machine's node keeps running."""
     if not facts.has_release:
         render.note(f"{session.host}: installing {release.name}")
         arguments = {"release": release.name, "wheel_name": release.wheel_name, "constraints": release.constraints}
@@ -100,18 +99,18 @@ class MachineReport:
         self._rows: list[dict[str, object]] = []
 
     def add_outcome(self, host: str, state: str, line: str, **facts: object) -> None:
-        """Report a machine: `line` is for people, and `state` and `facts` are for programs."""
+        """Report one machine's outcome. `line` is the text output, and `state` and `facts` appear only in JSON."""
         self._rows.append({"host": host, "state": state, "detail": line, **facts})
         if not self._as_json:
             render.say(f"{host:<{self._width}}  {line}")
 
     def add_failure(self, host: str, error: errors.QuorateError) -> None:
-        """Report a machine that has failed with `error`."""
         self.failed.append(host)
         self.add_outcome(host, "failed", f"failed: {error}", error=problem_of(error))
 
     def finish(self, error: errors.QuorateError | None, **facts: object) -> int:
-        """Print the JSON document with `facts`, and return the exit code of `error`. For people, raise `error`."""
+        """Return the exit code. With `--json`, print all outcomes and `facts`; otherwise raise `error` if there is
+        one."""
         if self._as_json:
             render.say_json({"machines": self._rows, **facts})
         elif error:

@@ -134,7 +134,7 @@ def _done(
     ask: Callable[[Client], Awaitable[AccountView]],
     headline: Callable[[AccountView], str] | None = None,
 ) -> int:
-    """Asks, and shows the account. A command that moves money has a `headline`."""
+    """Run `request` and print the resulting account. Commands that move money pass a `headline` to print first."""
 
     async def asked(client: Client) -> tuple[AccountView, dict[str, str]]:
         if headline:
@@ -175,7 +175,7 @@ def _say_record(view: AccountView, names: dict[str, str]) -> None:
 
 
 def provider_folder(of: str) -> str:
-    """A machine that sells and buys has two accounts. That of its node has the stake."""
+    """Return the key directory that holds the stake: `of`, or by default "node" if the node both sells and buys."""
     path = home_folder() / "node" / "config.json"
     return "node" if not of and path.exists() and {"provider", "requester"} <= {*load_config(path).roles} else of
 

@@ -1,4 +1,4 @@
-"""`quorate network create`: a network that other machines can join."""
+"""`quorate network create`: creates and starts a network that other machines can join."""
 
 from __future__ import annotations
 
@@ -168,7 +168,7 @@ def create(
 
 
 def note_loopback(listen: str) -> None:
-    """Tell the user if the address `listen` resolves to loopback, as a machine's own name does on Debian."""
+    """Warn if `listen` resolves to a loopback address, as a machine's own host name does on Debian."""
     from quorate.node.listen_addresses import is_loopback
 
     if is_loopback(listen):
