@@ -214,14 +214,14 @@ def main(name: str) -> None:
         except QuorateError as error:
             raise StepFailed(error.message, error.fix, problem_of(error).title) from None
         except OSError as error:
-            said = f"{error.filename or run.folder}: {error.strerror}"
+            message = f"{error.filename or run.folder}: {error.strerror}"
             fix = f"set {VARIABLE} there to another directory"
             if error.errno in DISK_FULL_CODES:
-                raise StepFailed(said, f"free some space, or {fix}", "DiskFull") from None
+                raise StepFailed(message, f"free some space, or {fix}", "DiskFull") from None
             if isinstance(error, FileNotFoundError):  # The run cannot be collected, so let a new one replace it.
                 (run.folder / "key").unlink(missing_ok=True)
                 fix = "if a cleaner has removed it, repeat the command that started the run"
-            raise StepFailed(said, fix) from None
+            raise StepFailed(message, fix) from None
 
     serve_requests(answer)
 

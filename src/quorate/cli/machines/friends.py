@@ -59,28 +59,30 @@ def add(
     vouch
         Let the friend use a tenth of your own credit at other nodes. You owe what it has not paid after 30 days.
     """
-    return _shown(of, output, friends.add_friend, FriendOrder(node_named(node), free, credit, vouch))
+    return _request_and_print(of, output, friends.add_friend, FriendOrder(node_named(node), free, credit, vouch))
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate friend list", *WORLD))
 def listing(*, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Show your friends, their friends, and who owes what."""
-    return _shown(of, output, friends.friends, None)
+    return _request_and_print(of, output, friends.friends, None)
 
 
 @app.command(help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *WORLD))
 def remove(node: NodeName, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Remove a friend. Its debt remains."""
-    return _shown(of, output, friends.remove_friend, friends.FriendName(node_named(node)))
+    return _request_and_print(of, output, friends.remove_friend, friends.FriendName(node_named(node)))
 
 
 @app.command(help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *WORLD))
 def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Record that a friend has repaid you, for example with `quorate account send`."""
-    return _shown(of, output, friends.note_repayment, Repayment(node_named(node), amount))
+    return _request_and_print(of, output, friends.note_repayment, Repayment(node_named(node), amount))
 
 
-def _shown(of: str, output: OutputOptions, endpoint: Endpoint[Request, FriendList], request: Request) -> int:
+def _request_and_print(
+    of: str, output: OutputOptions, endpoint: Endpoint[Request, FriendList], request: Request
+) -> int:
     views = foreground.ask(endpoint, request, process=of).friends
     if output.json:
         render.say_json({"friends": views})

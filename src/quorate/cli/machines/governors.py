@@ -53,7 +53,7 @@ def governors(*, output: OutputOptions = PLAIN) -> int:
     render.say(f"{view.threshold} of {len(rows)} must approve")
     render.say(f"treasury: {in_credits(view.treasury_micro)}, in account {view.treasury}")
     for proposal in view.proposals:
-        render.say(_lines(proposal))
+        render.say(_format_proposal(proposal))
     return 0
 
 
@@ -76,7 +76,7 @@ def govern(*members: str, threshold: int | None = None, output: OutputOptions = 
         _require_within("threshold", threshold, len(members), "omit --threshold to require more than half")
     foreground.on_interruption(INTERRUPTED)
     view = foreground.ask(governance.appoint_governors, AppointmentOrder(members, threshold), wait_ms=WAIT_MS)
-    return output.answer(view, _lines(view))
+    return output.answer(view, _format_proposal(view))
 
 
 @approve_app.default
@@ -93,7 +93,7 @@ def approve(proposal: int, /, *, withdraw: bool = False, output: OutputOptions =
     _require_within("proposal", proposal, 2**31 - 1, "use a number from quorate network governors")
     foreground.on_interruption(INTERRUPTED)
     view = foreground.ask(governance.approve_proposal, ApprovalOrder(proposal, withdraw), wait_ms=WAIT_MS)
-    return output.answer(view, _lines(view))
+    return output.answer(view, _format_proposal(view))
 
 
 @pay_app.default
@@ -113,7 +113,7 @@ def pay(amount: Amount, /, *, to: str, output: OutputOptions = PLAIN) -> int:
         if same := [one.number for one in proposals if one.motion == view.motion and one.number < view.number]:
             undo = f"quorate network approve {view.number} --withdraw"
             render.note_field("warning", f"proposal {same[0]} is an identical payment; to pay only once: {undo}")
-    return output.answer(view, _lines(view))
+    return output.answer(view, _format_proposal(view))
 
 
 def warn_without_desk(view: GovernorsView) -> None:
@@ -121,12 +121,14 @@ def warn_without_desk(view: GovernorsView) -> None:
         render.note_field("warning", NO_DESK)
 
 
-def _require_within(field: str, number: int, most: int, fix: str) -> None:
-    if not 1 <= number <= most:
-        raise errors.InvalidField(f"{number} is out of range for {field}", field=field, limit=f"1 to {most}", fix=fix)
+def _require_within(field: str, number: int, maximum: int, fix: str) -> None:
+    if not 1 <= number <= maximum:
+        raise errors.InvalidField(
+            f"{number} is out of range for {field}", field=field, limit=f"1 to {maximum}", fix=fix
+        )
 
 
-def _lines(view: ProposalView) -> str:
+def _format_proposal(view: ProposalView) -> str:
     head = f"proposal {view.number}, {view.state}: {view.motion}"
     if view.state != "waiting":
         return head

@@ -37,8 +37,8 @@ def predict_halt(home: Path) -> str:
 
 def describe_halt(ledger: LedgerView, own: str) -> str:
     """Return a warning if the reachable validators cannot make blocks without the one with the id `own`."""
-    is_seated = any(one.power and one.id == own for one in ledger.validators)
-    if not is_seated or not (names := _name_blocking_absentees(ledger, own)):
+    is_voting = any(one.power and one.id == own for one in ledger.validators)
+    if not is_voting or not (names := _name_blocking_absentees(ledger, own)):
         return ""
     return f"{CONSEQUENCE}: a third or more of the votes is missing ({names}); fix: run quorate node start there"
 

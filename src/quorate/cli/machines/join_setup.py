@@ -95,8 +95,8 @@ def _add_runtime(home: Path, name: str) -> RuntimeReport:
     render.note_field("adding", f"the runtime {name}")
     try:
         program, _ = install_runtime(name)
-    except (errors.QuorateError, OSError) as fault:
-        return RuntimeReport(name, "unavailable", str(fault))
+    except (errors.QuorateError, OSError) as error:
+        return RuntimeReport(name, "unavailable", str(error))
     if not control.is_up(home) or "provider" not in load_config(home / "node" / "config.json").roles:
         return RuntimeReport(name, "installed")
     deadline = time.monotonic() + OFFERED_WITHIN_S

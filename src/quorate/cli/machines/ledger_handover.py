@@ -96,9 +96,9 @@ def _approve(home: Path, listen: str) -> bool:
         if not _runs_sequencer(home):
             require_carried(foreground.ask(governance.propose_handover, None, wait_ms=60_000))
             return True
-        is_carried = _approve_if_governor(node.node)
+        is_approved = _approve_if_governor(node.node)
         save_consent(home)  # Save it last, because the sequencer may act on it at once.
-        return is_carried
+        return is_approved
     except errors.QuorateError:
         had_consent = withdraw_consent(home)
         if _has_validators():  # Earlier approvals may already have let the sequencer hand over.

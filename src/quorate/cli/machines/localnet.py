@@ -149,7 +149,7 @@ def up(
         )
     founding = rules_of(threshold, reputation_gate, draw_blocks)
     if kept.operators is not None:
-        founding = founding._replace(operators=_operators(kept.operators, nodes or localnet.NODES))
+        founding = founding._replace(operators=_parse_operators(kept.operators, nodes or localnet.NODES))
     if kept.containers:
         require_containers()
     home = home_folder()
@@ -163,28 +163,28 @@ def up(
         where = {"network": net.network.hex(), "home": str(home), "door": str(net.door), **listener_json(home)}
         render.say_json({**where, "processes": processes})
         return 0
-    _say_up(net, home, took_ms, nodes, founding)
+    _print_started(net, home, took_ms, nodes, founding)
     return 0
 
 
-def _operators(names: str, providers: int) -> tuple[str, ...]:
+def _parse_operators(names: str, providers: int) -> tuple[str, ...]:
     operators = operators_named(names)
     if len(operators) > providers:
-        said = (
+        message = (
             f"--operators lists {len(operators)} names, but the network has only {render.plural(providers, 'provider')}"
         )
-        raise InvalidField(said, field="operators", fix=f"pass --nodes {len(operators)}")
+        raise InvalidField(message, field="operators", fix=f"pass --nodes {len(operators)}")
     return operators
 
 
 def require_containers() -> None:
     from quorate.execute.containers.engine import lack_of_containers
 
-    if lack := foreground.run(lack_of_containers):
-        raise errors.UnsupportedMachine(lack, field="containers")
+    if problem := foreground.run(lack_of_containers):
+        raise errors.UnsupportedMachine(problem, field="containers")
 
 
-def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
+def _print_started(net: LocalNet, home: Path, took_ms: float, nodes: int | None, founding: Founding) -> None:
     """Print what is running now, and where that differs from what was requested."""
     from quorate.node.deployment.configs import process_names
 
@@ -196,7 +196,7 @@ def _say_up(net: LocalNet, home: Path, took_ms: float, nodes: int | None, foundi
         f"{render.plural(len(net.processes), 'process')}"
     )
     say_listener(home)
-    if kept := _kept_rules(load_genesis(home), founding):
+    if kept := _describe_differing_rules(load_genesis(home), founding):
         render.note(f"the network already exists and keeps its {kept}")
     if set(founding.operators) - {account.operator for account in load_genesis(home).accounts}:
         render.note("the network already exists and keeps its operators")
@@ -222,7 +222,7 @@ def rules_of(
 
     given: dict[str, Any] = {}
     if threshold is not None:
-        given["threshold"] = _fraction(threshold)
+        given["threshold"] = _parse_fraction(threshold)
     if reputation_gate is not None:
         given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
     if fee_per_mille:
@@ -232,7 +232,7 @@ def rules_of(
     return Founding(**given)
 
 
-def _kept_rules(genesis: Genesis, founding: Founding) -> str:
+def _describe_differing_rules(genesis: Genesis, founding: Founding) -> str:
     """Describe the existing network's rules if they differ from `founding`, or else return ""."""
     rules = (genesis.threshold, genesis.reputation_gate, genesis.draw_blocks)
     if rules == (founding.threshold, founding.reputation_gate, founding.draw_blocks):
@@ -241,7 +241,7 @@ def _kept_rules(genesis: Genesis, founding: Founding) -> str:
     return f"threshold {part}/{whole}, reputation gate {gate} and draw_blocks {blocks}"
 
 
-def _fraction(text: str) -> tuple[int, int]:
+def _parse_fraction(text: str) -> tuple[int, int]:
     """Parse a fraction such as `2/3`. Its range (above 1/2, at most 1) is validated later, with the genesis."""
     part, slash, whole = text.partition("/")
     if not (slash and part.isdecimal() and whole.isdecimal() and len(text) <= 16):
@@ -254,11 +254,14 @@ def _fraction(text: str) -> tuple[int, int]:
     return int(part), int(whole)
 
 
-def up_to(most: int, number: int, field: str) -> int:
+def up_to(maximum: int, number: int, field: str) -> int:
     """Return `number`, or raise InvalidField unless it is between 0 and `maximum`."""
-    if not 0 <= number <= most:
+    if not 0 <= number <= maximum:
         raise InvalidField(
-            f"the value {number} is out of range", field=field, limit=f"0 to {most}", fix="pass a number in this range"
+            f"the value {number} is out of range",
+            field=field,
+            limit=f"0 to {maximum}",
+            fix="pass a number in this range",
         )
     return number
 
@@ -292,7 +295,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
         plain = [{**plain_process(item), "node": ids.get(item.name, "")} for item in processes]
         render.say_json({**overview, "processes": plain, "warm": warm})
     else:
-        for line in (*_lines(home, seen), *map(_warm_line, warm)):
+        for line in (*_format_overview(home, seen), *map(_format_warm_process, warm)):
             render.say(line)
         say_listener(home)
         rows = [(*process_row(item), ids.get(item.name, "")[:8]) for item in processes]
@@ -362,15 +365,15 @@ def stop_deployment(home: Path, farewell: str, losses: list[str], *, purge: bool
     return 0
 
 
-def _warm_line(process: dict[str, int]) -> str:
+def _format_warm_process(process: dict[str, int]) -> str:
     memory = render.size(process["memory_kib"] << 10)
     return f"warm     pid {process['pid']} ({memory}) keeps quorate compute loaded; it ends when idle"
 
 
 def _no_network(home: Path) -> NoNetwork:
-    made = (home / "network.cbor").exists()
-    said = f"the network under {home} is not running" if made else f"there is no network under {home}"
-    return NoNetwork(said, field="QUORATE_HOME", fix="run quorate localnet up")
+    exists = (home / "network.cbor").exists()
+    message = f"the network under {home} is not running" if exists else f"there is no network under {home}"
+    return NoNetwork(message, field="QUORATE_HOME", fix="run quorate localnet up")
 
 
 def endings(processes: Sequence[ProcessStatus]) -> list[str]:
@@ -402,7 +405,7 @@ def _overview(home: Path, seen: dict[str, Any]) -> dict[str, Any]:
     return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen, **listener_json(home)}
 
 
-def _lines(home: Path, seen: dict[str, Any]) -> list[str]:
+def _format_overview(home: Path, seen: dict[str, Any]) -> list[str]:
     if not seen:
         return [f"home     {home}", "API      does not respond"]
     return [

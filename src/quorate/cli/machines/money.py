@@ -50,9 +50,9 @@ stake = App(
 def show(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Show your credits, and send some."""
     if not output.json and provider_folder(of) != of:
-        _done("node", output, lambda client: client.account())
+        _run_and_print("node", output, lambda client: client.account())
         render.say("\nyour jobs are paid from this account:")
-    return _done(of, output, lambda client: client.account())
+    return _run_and_print(of, output, lambda client: client.account())
 
 
 @account.command(
@@ -68,7 +68,9 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
     to
         A name or an id from `quorate network members`, or the full id that `quorate account` shows to the receiver.
     """
-    return _done(of, output, lambda client: client.send(amount, to), lambda _: f"sent {in_credits(amount)} to {to}")
+    return _run_and_print(
+        of, output, lambda client: client.send(amount, to), lambda _: f"sent {in_credits(amount)} to {to}"
+    )
 
 
 @account.command(
@@ -110,7 +112,7 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
 @stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
 def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Move available credits to your stake, the deposit that backs your jobs."""
-    return _done(
+    return _run_and_print(
         provider_folder(of), output, lambda client: client.add_stake(amount), lambda _: f"staked {in_credits(amount)}"
     )
 
@@ -122,16 +124,16 @@ def take(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) ->
     def headline(view: AccountView) -> str:
         if not view.leaving:
             return f"{in_credits(amount)} were withdrawn, but immediately forfeited as a bond"
-        due = _local(view.leaving[-1].due_ms)
+        due = _to_local_time(view.leaving[-1].due_ms)
         return f"{in_credits(amount)} are yours on {due.day} {due:%B}; until then they still back your jobs"
 
-    return _done(provider_folder(of), output, lambda client: client.take_stake(amount), headline)
+    return _run_and_print(provider_folder(of), output, lambda client: client.take_stake(amount), headline)
 
 
-def _done(
+def _run_and_print(
     of: str,
     output: OutputOptions,
-    ask: Callable[[Client], Awaitable[AccountView]],
+    request: Callable[[Client], Awaitable[AccountView]],
     headline: Callable[[AccountView], str] | None = None,
 ) -> int:
     """Run `request` and print the resulting account. Commands that move money pass a `headline` to print first."""
@@ -139,7 +141,7 @@ def _done(
     async def asked(client: Client) -> tuple[AccountView, dict[str, str]]:
         if headline:
             foreground.on_interruption("interrupted; quorate account shows whether the money has moved")
-        view = await ask(client)
+        view = await request(client)
         others = () if headline or output.json else (moved.other for moved in view.movements)
         return view, await member_names(client, others)
 
@@ -154,13 +156,13 @@ def _done(
     if view.name and not headline:
         role = f"{view.role} of {view.operator}" if view.operator else view.role
         render.say_field("name", f"{view.name}, {'former ' if view.removed else ''}{role}")
-    _say_money(view)
+    _print_balances(view)
     if not headline:
-        _say_record(view, names)
+        _print_history(view, names)
     return 0
 
 
-def _say_record(view: AccountView, names: dict[str, str]) -> None:
+def _print_history(view: AccountView, names: dict[str, str]) -> None:
     if view.operator:
         render.say_field("score", f"{view.reputation:,} of 10,000 ({view.operator})")
     if promised := view.uptime.promised_per_mille:
@@ -186,7 +188,7 @@ def folder_of(of: str) -> str:
     return of or (USER if (home_folder() / USER).is_dir() else "node")
 
 
-def _say_money(view: AccountView) -> None:
+def _print_balances(view: AccountView) -> None:
     render.say_field("free", in_credits(view.balance_micro))
     render.say_field("stake", f"{in_credits(view.stake_micro)}, the deposit that a provider loses if it cheats")
     if view.channels_micro:
@@ -194,7 +196,7 @@ def _say_money(view: AccountView) -> None:
     if view.payout_note_micro:
         render.say_field("payouts", f"go into notes of {in_credits(view.payout_note_micro)}")
     for part in view.leaving[:LEAVING_LINES]:
-        due = _local(part.due_ms)
+        due = _to_local_time(part.due_ms)
         render.say_field("leaving", f"{in_credits(part.amount_micro)}, until {due.day} {due:%B, %H:%M}")
     if later := view.leaving[LEAVING_LINES:]:
         render.say_field("leaving", f"{in_credits(sum(part.amount_micro for part in later))} later")
@@ -202,5 +204,5 @@ def _say_money(view: AccountView) -> None:
         render.say_field("lent", f"{in_credits(view.lent_micro)} of the stake belong to the treasury")
 
 
-def _local(time_ms: int) -> datetime:
+def _to_local_time(time_ms: int) -> datetime:
     return datetime.fromtimestamp(time_ms / 1000, UTC).astimezone()

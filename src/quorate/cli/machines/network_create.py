@@ -142,10 +142,10 @@ def create(
     render.note("created the network's keys and rules; starting the ledger, your node and the authority")
     control.start(home)
     view = control.await_service(home, render.note)
-    made = foreground.ask(admission.invite, InvitationOrder())
+    invitation = foreground.ask(admission.invite, InvitationOrder())
     if output.json:
         where = {"home": str(home), "addresses": [str(address) for address in addresses]}
-        render.say_json({"network": view.network, **where, **listener_json(home), "invitation": made.line})
+        render.say_json({"network": view.network, **where, **listener_json(home), "invitation": invitation.line})
         return 0
     render.say(f"network {view.network}")
     ports = f"port {addresses[0].port}" if one_port else f"ports {addresses[0].port} to {addresses[-1].port}"
@@ -153,7 +153,7 @@ def create(
     if one_port and founding.validators:
         render.say(f"other validators must also reach port {addresses[-1].port}")
     say_listener(home)
-    say_invitation(made)
+    say_invitation(invitation)
     render.note("for each further operator: quorate network add HOST, or network invite; a vote needs three")
     if not extras.runs_jobs:
         render.note("this node buys all your jobs; to run them here: quorate node stop, then node start --runs-jobs")
