@@ -1,7 +1,7 @@
-"""Adds up the ledger of release 0.1.0: what each account and contract holds at its end.
+"""Computes the final balance of each account and contract in a ledger of release 0.1.0.
 
-No rule is replayed. Blocks say which transactions were taken, and each settled escrow has a row with its payments. An
-escrow that is still open has paid nobody, so all that it holds stays with its requester.
+The ledger's rules are not replayed: blocks record which transactions were accepted, and each settled escrow has a row
+with its payments. An open escrow has paid nobody, so its money stays with its requester.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ class _Escrow(msgspec.Struct, frozen=True):
 
     @property
     def kept_micro(self) -> int:
-        """What its settlement did not pay out: the requester's bond, if that was lost before."""
+        """The amount that the settlement did not pay out: the requester's bond, if that was forfeited earlier."""
         out = (one.amount_micro for one in self.settlement.payments if one.reason not in ("slash", "transfer"))
         return self.opened.escrow_micro - sum(out)
 
@@ -133,7 +133,7 @@ class Head:
 
 
 class Books:
-    """The ledger in `store` at its end. Raises WorldError if it does not add up."""
+    """The final accounts and contracts of the ledger in `store`. Raises WorldError if the amounts do not add up."""
 
     def __init__(self, genesis: Genesis, store: OldStore) -> None:
         self._store = store
@@ -208,7 +208,7 @@ class Books:
         (self.contracts.get(target) or self.accounts[target]).balance_micro += amount_micro
 
     def _free_stake(self, account: NodeId, amount_micro: int) -> int:
-        """Makes up to so much of a stake free, to be moved. Returns how much."""
+        """Move up to `amount_micro` from an account's stake to its balance, and return the amount moved."""
         holder = self.accounts[account]
         amount = min(holder.stake_micro, amount_micro)
         holder.stake_micro -= amount
@@ -226,7 +226,7 @@ class Books:
             head.state, head.version = call.state, call.version
 
     def _punish(self, posted: Posted) -> None:
-        """The bond for two statements that contradict each other. An open escrow ends without any consequence."""
+        """Take the bond of a party that signed two contradictory statements. Do nothing if the escrow is still open."""
         proof = decode(posted.body, Equivocation)
         said = [decode(signed.body, _CONTRADICTED[signed.noun]) for signed in (proof.first, proof.second)]
         if (escrow := self._escrow(said[0].agreement)) is None:

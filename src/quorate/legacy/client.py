@@ -1,4 +1,4 @@
-"""The client in a home that came from release 0.1.0. It answers for the old jobs itself, from their archive."""
+"""The client for a home that was migrated from release 0.1.0. It serves requests about old jobs from their archive."""
 
 from __future__ import annotations
 
@@ -37,7 +37,8 @@ class CarriedClient(Client):
         await super().close()
 
     async def _old(self, job: str) -> JobRow | None:
-        """The old job of this name, if there is one. Raises InvalidField if another job begins so too."""
+        """Return the archived job with this id or id prefix, or None. Raises InvalidField if the prefix is
+        ambiguous."""
         require_job_id(text := job.strip().lower())
         if not (found := self._archive.beginning(text)):
             return None
@@ -51,7 +52,8 @@ class CarriedClient(Client):
         return self._archive.row(found[0])
 
     def _submitted(self, draft: Draft, key: str) -> str:
-        """The old job under this client key, if it had this program and input. Other drafts get the usual conflict."""
+        """Return the id of the archived job with this idempotency key if it had the same program and input, or else
+        ""."""
         job = self._keyring.job_under(key) if key else None
         if job is None or not self._archive.beginning(job.hex()):
             return ""
@@ -119,7 +121,7 @@ class CarriedClient(Client):
         return logs_of(self._archive, row, self._keyring) if row else await super().element_logs(job)
 
     async def receipt(self, job: str) -> Receipt:
-        """That of an old job has the fields of release 0.1.0. `quorate.receipt.verify` writes and checks both."""
+        """Return the receipt, in the 0.1.0 format for an old job. `quorate.receipt.verify` handles both formats."""
         row = await self._old(job)
         return cast(Receipt, self._archive.receipt(row)) if row else await super().receipt(job)
 

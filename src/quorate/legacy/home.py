@@ -1,7 +1,7 @@
-"""Makes a home of today from one of release 0.1.0.
+"""Migrates a home directory of release 0.1.0 to the current format.
 
-No later ledger can replay the old blocks. So a new network is founded with the old keys, and its genesis has what the
-old ledger had at its end. Accounts and contracts keep their ids, because the states of contracts hold such ids.
+Later ledgers cannot replay the old blocks. So a new network is created with the old keys, and its genesis has the old
+ledger's final state. Accounts and contracts keep their ids, because the states of contracts contain such ids.
 """
 
 from __future__ import annotations
@@ -38,12 +38,14 @@ from quorate.node.deployment.new_network import Founding, create
 from quorate.verify.methods import method_of
 
 REPORT = f"{FIRST_JOBS}/carried.txt"
-"""It is a file of the new home, so that a migration that goes on after a kill still shows it."""
+"""The migration's summary. It is a file, so that a migration that resumes after being killed can still show it."""
 
 
 def carry_over(old: Path, new: Path) -> None:
-    """Fills the empty folder `new`, and changes nothing under `old`, where no process may run. `REPORT` says what
-    was carried. Raises WorldError, MissingKey or WrongKey if a file is damaged or missing."""
+    """Migrate the home `old` into the empty directory `new`, and write a summary to `REPORT`.
+
+    `old` is only read, and no process may be using it. Raises WorldError, MissingKey or WrongKey for a bad file.
+    """
     with reading(old / "network.cbor"):
         first = decode((old / "network.cbor").read_bytes(), values.Genesis)
     users, providers = _numbered(old, "client"), _numbered(old, "provider")
@@ -59,7 +61,7 @@ def carry_over(old: Path, new: Path) -> None:
     genesis = create(new, ["sequencer", "node", *providers], founding)
     genesis = _with_books(replace(genesis, name=first.name), books)
     replace_file(new / "network.cbor", encode(genesis))
-    load_genesis(new)  # refuses more accounts or contracts than a genesis holds, while the old home is still in place
+    load_genesis(new)  # Reject too many accounts or contracts now, while the old home is still in place.
     for user in users:
         _note_contracts(new / user, books)
     lacking = _carry_contract_bytes(books, archive, [old / name for name in providers], new / "node")
@@ -78,7 +80,7 @@ def _numbered(home: Path, name: str) -> list[str]:
 
 
 def _carry_keys(old: Path, new: Path, first: values.Genesis, folders: list[str]) -> None:
-    """Certificates are made again. They guard only connections, and no stored thing depends on them."""
+    """Copy the keys and each user's job files. Skip certificates: they are reissued, and no stored data needs them."""
     known = {values.node_id(bundle) for bundle in (*first.ledger, *(one.bundle for one in first.accounts))}
     for name in folders:
         identity = identity_in(old / name)
@@ -102,7 +104,7 @@ def _carry_node(old: Path, archive: Path) -> None:
 
 
 def _link_files(folder: Path, target: Path) -> None:
-    """For files that never change. A hard link needs no room."""
+    """Hard-link the files of `folder` into `target` to save space, or else copy them. The files must never change."""
     if not folder.is_dir():
         return
     make_private_folder(target)
@@ -124,7 +126,8 @@ def _ledger_store(folder: Path, scratch: Path) -> Iterator[OldStore]:
 
 
 def _with_books(genesis: Genesis, books: Books) -> Genesis:
-    """Nobody gets the gifts of a new network, so all credits together are as many as before."""
+    """Return the genesis with the old accounts and contracts. They replace its starting balances, so no money is
+    made."""
     founders = {node_id(one.bundle): one for one in genesis.accounts}
     accounts = []
     for key, holder in books.accounts.items():
@@ -146,7 +149,7 @@ def _with_books(genesis: Genesis, books: Books) -> Genesis:
 
 
 def _proof(providers: int) -> Proof:
-    """In 0.1.0 each caller chose it. Today it belongs to the contract: the usual one, if there are enough providers."""
+    """Return the strongest proof method that the providers allow. Contracts now need one; in 0.1.0 callers chose it."""
     return next((one for one in (QUORUM, SMALL_QUORUM, PAIR) if one.replicas <= providers), TRUST)
 
 
@@ -159,7 +162,7 @@ def _note_contracts(folder: Path, books: Books) -> None:
 
 
 def _carry_contract_bytes(books: Books, archive: Path, providers: list[Path], node: Path) -> list[bytes]:
-    """Gives today's node the program and the state of each contract. Returns the contracts that lack one."""
+    """Copy each contract's program and state to the new node. Return the contracts for which either is missing."""
     lacking = []
     with contextlib.closing(OldStore(archive)) as store, reading(archive / STORE):
         for key, head in books.contracts.items():

@@ -1,4 +1,4 @@
-"""A job as the requester's node of release 0.1.0 saved it, and how it is shown today. Nothing about it moves again."""
+"""A job as the requester's node of release 0.1.0 stored it, and its conversion to current views. It is read-only."""
 
 from __future__ import annotations
 
@@ -42,12 +42,13 @@ class Slot(msgspec.Struct, frozen=True):
 
     @property
     def said(self) -> str:
+        """The last message received from the member, or the reason why it dropped out."""
         heard = {"opening": self.opening, "commit": self.commit, "started": self.started_ms, "ack": self.ack}
         return self.gone or next((word for word, it in heard.items() if it), "nothing")
 
 
 class Round(msgspec.Struct, frozen=True):
-    """`drawn` is how many slots the draw gave it. Replacements come behind them."""
+    """One round of a job. The first `drawn` slots came from the draw, and any later ones are replacements."""
 
     number: int
     width: int
@@ -71,7 +72,7 @@ class Wrap(msgspec.Struct, frozen=True):
 
 
 class JobOutline(msgspec.Struct, frozen=True):
-    """As much of a row as the list of all jobs needs."""
+    """The fields of a stored job that are needed to index all jobs."""
 
     job_id: JobId
     condition: str
@@ -86,7 +87,7 @@ class JobOutline(msgspec.Struct, frozen=True):
 
     @property
     def ending(self) -> Ending:
-        """Release 0.1.0 called a job completed also if its program failed."""
+        """The job's final state in current terms. Release 0.1.0 called a job completed even if its program failed."""
         if self.vote and self.vote.status != "success":
             return "failed"
         return cast(Ending, self.condition) if self.condition in ENDINGS else "cancelled"
@@ -113,7 +114,7 @@ class JobRow(JobOutline, frozen=True):
     ended_ms: int
     notes: tuple[NoteView, ...]
     paid_unheard_micro: int = 0
-    """Not saved by 0.1.0: what the ledger has paid, if the node never heard of the settlement."""
+    """The amount that the ledger paid, if the node never received the settlement. The migration adds this field."""
 
     @property
     def value(self) -> Job:
@@ -134,7 +135,6 @@ class JobRow(JobOutline, frozen=True):
 
     @property
     def fault(self) -> tuple[str, str]:
-        """The name of the job's error, and its reason."""
         if self.vote and self.ending == "failed":
             return "JobFailed", f"the program ended with {self.vote.status.replace('_', ' ')}"
         return (self.error, self.detail) if self.condition in ENDINGS else ("JobCancelled", LEFT_OPEN)
@@ -218,7 +218,7 @@ def explanation_of(row: JobRow) -> Explanation:
 
 
 def outcome_of(row: JobRow) -> Outcome:
-    """Raises the error that ended a job without result."""
+    """Return the outcome of a job. If the job ended without a result, raise the error that ended it."""
     if row.vote is None:
         raise error_named(row.fault[0] or "JobFailed", row.fault[1] or row.ending, field="job")
     kept = (one for one in row.arrivals if one.stored and one.member in row.agreed)

@@ -26,7 +26,7 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
 
 
 def identity_in(folder: Path) -> Identity:
-    """The identity of a user or a process, with the id that it had. Raises MissingKey or WrongKey."""
+    """Load the identity of a user or a process, keeping its old id. Raises MissingKey or WrongKey."""
     path = folder / "identity.key"
     with contextlib.suppress(MalformedBytes):
         keys = decode(read_secret(path), _SecretKeys)

@@ -1,4 +1,4 @@
-"""A receipt of release 0.1.0 under examination. Nothing is verified by being read: the steps say what must hold."""
+"""Decodes the parts of a receipt of release 0.1.0. Decoding verifies nothing: the steps in `receipts.py` do that."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ from quorate.model.units import Digest, JobId, NodeId
 
 
 def body_of(signed: Signed, kind: type[V]) -> V:
-    """The value that was signed, if it is of this kind."""
+    """Decode the body of a signed statement. Raises Fault if it is not of this `kind`."""
     if signed.noun != type_tag(kind):
         raise Fault(f"noun {signed.noun[:32]} stands where {type_tag(kind)} belongs")
     return decode(signed.body, kind)
 
 
 class Case:
-    """One receipt. Properties are computed at their first use."""
+    """A receipt that is being checked, with its parts decoded on first use."""
 
     def __init__(self, receipt: Receipt) -> None:
         self.receipt = receipt
@@ -46,12 +46,11 @@ class Case:
 
     @cached_property
     def ledger(self) -> frozenset[NodeId]:
-        """Who may sign checkpoints."""
+        """The ids of the nodes that may sign the ledger's checkpoints."""
         return frozenset(node_id(bundle) for bundle in self.receipt.genesis.ledger)
 
     @cached_property
     def signed(self) -> tuple[Signed, ...]:
-        """Every signed statement in the receipt."""
         return signed_parts(self.receipt)
 
     @cached_property
@@ -72,7 +71,7 @@ class Case:
 
     @cached_property
     def offers(self) -> dict[NodeId, Offer]:
-        """By the provider that each names, in the order of the receipt."""
+        """The offers by provider, in the order of the receipt."""
         offers = [body_of(signed, Offer) for signed in self.receipt.offers]
         return {offer.provider: offer for offer in offers}
 
@@ -82,7 +81,7 @@ class Case:
 
     @cached_property
     def terms(self) -> Terms:
-        """The agreement as the ledger judges it, with the members of the draw."""
+        """The agreement together with the drawn members, as the ledger's rules need it."""
         prices = {provider: offer.prices for provider, offer in self.offers.items()}
         try:
             return terms_of(self.agreement, self.agreement_id, self.receipt.roster, prices, self.opened.beacon)
@@ -101,12 +100,12 @@ class Case:
 
     @property
     def asked(self) -> tuple[NodeId, ...]:
-        """Everyone who was assigned, in order."""
+        """The members that were assigned the job, in order."""
         return tuple(item.member for members in self.assignments for item in members)
 
     @cached_property
     def ballots(self) -> Ballots:
-        """All rounds by the rules of the ledger; signatures are a step of their own."""
+        """The evidence of all rounds, collected by the ledger's rules. Signatures are checked in a separate step."""
         delivery = (self.receipt.delivery,) if self.receipt.delivery else ()
         evidence = tuple(signed for record in self.receipt.rounds for signed in statements(record))
         openings = tuple(opening for record in self.receipt.rounds for opening in record.openings)
@@ -114,7 +113,7 @@ class Case:
 
     @cached_property
     def ruling(self) -> Judgement:
-        """The verdict as it follows from the openings."""
+        """The verdict and the amounts owed, recomputed from the openings."""
         return judged(self.terms, self.ballots)
 
     @cached_property
@@ -123,7 +122,7 @@ class Case:
         return decode(proven.event, Settlement) if proven else None
 
     def verify(self, signed: Signed) -> None:
-        """Raises PeerError unless the statement is its signer's: by a stamp and a key bundle of this receipt."""
+        """Verify a statement's signature with this receipt's stamps (batch signatures) and keys. Raises PeerError."""
         stamp = self._stamps.get(signed.stamp)
         if stamp is None:
             raise BadSignature("its stamp is missing", field="stamp")
@@ -145,7 +144,7 @@ class Case:
 
 
 def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
-    """Every signed statement, field by field: what is not in this list is verified by nobody."""
+    """Return every signed statement of the receipt. A statement that is missing here would never be verified."""
     of_rounds = (signed for record in receipt.rounds for signed in (*statements(record), *record.acks))
     maybe = (receipt.delivery, receipt.settlement.checkpoint if receipt.settlement else None)
     once = (receipt.job, receipt.agreement, receipt.escrow.checkpoint, *(signed for signed in maybe if signed))
@@ -153,6 +152,6 @@ def signed_parts(receipt: Receipt) -> tuple[Signed, ...]:
 
 
 def statements(record: RoundRecord) -> tuple[Signed, ...]:
-    """What the ledger takes as evidence of a round."""
+    """Return the signed statements that the ledger accepts as evidence of a round."""
     ends = tuple(signed for signed in (record.close, record.abort) if signed)
     return (*record.assignments, *record.commits, *ends)

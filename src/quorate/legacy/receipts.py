@@ -1,6 +1,7 @@
 """Checks a receipt of release 0.1.0, in the fifteen steps and with the verdicts of that release.
 
-Where the ledger may have seen more than the receipt shows, its payments are only held to the bounds of the agreement.
+Each `check_*` step returns a summary or raises. If the ledger may have had more evidence than the receipt shows, its
+payments are only checked against the bounds of the agreement.
 """
 
 from __future__ import annotations
@@ -75,7 +76,7 @@ PENDING = "not settled yet: the ledger has not confirmed who was paid"
 
 
 class Pins(NamedTuple):
-    """What the reader knows for itself: the network id, and perhaps a checkpoint it has seen and trusts."""
+    """What the reader trusts independently of the receipt: the network id, and optionally a checkpoint."""
 
     network: Digest | None = None
     checkpoint: Checkpoint | None = None
@@ -108,8 +109,10 @@ def check(
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
 ) -> ReceiptCheck:
-    """The report on `receipt`. Raises nothing for a bad one. `checkpoint` is one the reader trusts, to catch a ledger
-    with two histories; `now_ms` adds a note when the receipt is from the future."""
+    """Check `receipt`, and return the report. An invalid receipt gives a report, not an error.
+
+    A trusted `checkpoint` detects a forked ledger. With `now_ms`, the report notes a receipt dated in the future.
+    """
     case = Case(receipt)
     pins = Pins(network, checkpoint)
     steps = []
@@ -188,8 +191,10 @@ def _check_simulated(case: Case) -> str:
 
 
 def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
-    """Raises BadCommitment or BadSeal unless `output` (the canonical bytes of an Output) is the accepted one of a
-    receipt that was checked. A private job needs its disclosed result key K_out (R1)."""
+    """Raise BadCommitment or BadSeal unless `output`, an encoded Output, is a verified receipt's accepted result.
+
+    For a private job, `tag_key` must be its disclosed result key (K_out).
+    """
     case = Case(receipt)
     vote = receipt.verdict.vote
     if vote is None:
@@ -204,7 +209,7 @@ def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
 
 
 class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`simulated` and `network` stand first for readers; both follow from the receipt."""
+    """The JSON file of a receipt. `simulated` and `network` repeat facts of the receipt for human readers."""
 
     format: str
     simulated: tuple[str, ...]
@@ -213,7 +218,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def to_json(receipt: Receipt) -> bytes:
-    """The receipt as a file: indented JSON, bytes in base64."""
+    """Return the receipt as indented JSON, with bytes in base64."""
     return msgspec.json.format(_plain_json(receipt), indent=1) + b"\n"
 
 
@@ -222,7 +227,7 @@ def _plain_json(receipt: Receipt) -> bytes:
 
 
 def from_json(data: bytes) -> Receipt:
-    """The receipt in a file. It must have the values that `to_json` writes. Raises MalformedBytes."""
+    """Parse a receipt file, which must have exactly the values that `to_json` writes. Raises MalformedBytes."""
     if len(data) > JSON_BYTES_MAX:
         raise MalformedBytes(f"{len(data)} bytes", field="size", limit=f"{JSON_BYTES_MAX} bytes", evidence=data[:256])
     data = readable_json(data)
@@ -244,7 +249,7 @@ def check_json(
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
 ) -> ReceiptCheck:
-    """The report on the file of a receipt: bytes that are none fail step 0."""
+    """Check a receipt file, and return the report. Data that is not a receipt fails step 0."""
     try:
         receipt = from_json(data)
     except MalformedBytes as fault:
@@ -253,8 +258,8 @@ def check_json(
 
 
 def network_under(home: Path) -> Digest | None:
-    """The id of the network of release 0.1.0 that `home` has, or had before its migration."""
-    from quorate.home.paths import FIRST_JOBS  # quorate-verify has this module, but no code of a node
+    """Return the id of the 0.1.0 network that `home` has, or had before its migration."""
+    from quorate.home.paths import FIRST_JOBS  # Imported late: quorate-verify ships without the node's code.
 
     for path in (home / FIRST_JOBS / "network.cbor", home / "network.cbor"):
         with contextlib.suppress(OSError, MalformedBytes):
@@ -266,7 +271,7 @@ def network_under(home: Path) -> Digest | None:
 
 
 def check_form(case: Case) -> str:
-    """Step 0. One byte form within the size limit, its lists sorted, its rounds numbered."""
+    """Step 0: check that the receipt encodes canonically, its lists are sorted, and its rounds are numbered."""
     data = encode(case.receipt)
     require(decode(data, Receipt) == case.receipt, "it does not decode to itself")
     stamps = [value_digest(stamp) for stamp in case.receipt.stamps]
@@ -279,7 +284,7 @@ def check_form(case: Case) -> str:
 
 
 def check_network(case: Case, pinned: Digest | None) -> str:
-    """Step 1. The genesis in the receipt is that of the pinned network."""
+    """Step 1: check that the genesis in the receipt is that of the trusted network."""
     if pinned is None:
         return f"it speaks of network {case.network.hex()}, which nothing vouches for: no network id was given"
     require(case.network == pinned, f"it is of network {case.network.hex()}, not of {pinned.hex()}")
@@ -287,8 +292,7 @@ def check_network(case: Case, pinned: Digest | None) -> str:
 
 
 def check_keys(case: Case) -> str:
-    """Step 2. A NodeId is the digest of its key bundle, so that bundles vouch for themselves; all of accepted
-    suites."""
+    """Step 2: check that each signer has a key bundle of an accepted suite. A node id is the digest of its bundle."""
     signers = {signed.signer for signed in case.signed}
     known = {node_id(account.bundle) for account in case.receipt.genesis.accounts} | case.ledger
     for bundle in case.receipt.bundles:
@@ -305,7 +309,8 @@ def check_keys(case: Case) -> str:
 
 
 def check_signatures(case: Case) -> str:
-    """Step 3. Every statement has its leaf under a stamp of its signer; no stamp is idle."""
+    """Step 3: check that each statement is covered by a stamp (batch signature) of its signer, and no stamp is
+    unused."""
     for signed in case.signed:
         case.verify(signed)
     idle = {value_digest(stamp) for stamp in case.receipt.stamps} - {signed.stamp for signed in case.signed}
@@ -314,7 +319,7 @@ def check_signatures(case: Case) -> str:
 
 
 def check_job(case: Case) -> str:
-    """Step 4. The job is its requester's, within the network's caps; a private one shows its ownership proof."""
+    """Step 4: check the requester's signature, the network's caps, and a private job's ownership proof."""
     job, core = case.job, case.job.core
     require(case.receipt.job.signer == core.requester, "the job is not signed by its requester")
     require(core.network == case.network, "the job is for another network")
@@ -340,7 +345,7 @@ def _check_caps(job: Job, caps: Caps) -> None:
 
 
 def check_agreement(case: Case) -> str:
-    """Step 5. The agreement is of this job, on its terms, by the node that the job names."""
+    """Step 5: check that the agreement matches the job, and is signed by the node that the job names."""
     terms, core = case.agreement, case.job.core
     require(case.receipt.agreement.signer == core.node, "the agreement is not signed by the node that the job names")
     named = (terms.network, terms.job, terms.requester, terms.node)
@@ -358,7 +363,7 @@ def check_agreement(case: Case) -> str:
 
 
 def check_roster(case: Case) -> str:
-    """Step 6. The roster is the one agreed on; each offer is its provider's, is in it, and fits the job."""
+    """Step 6: check that the roster (the eligible providers) is the agreed one, and each offer fits it and the job."""
     roster, terms = case.receipt.roster, case.agreement
     require(value_digest(roster) == terms.roster, "the roster is not the one of the agreement")
     require(roster.network == case.network, "the roster is of another network")
@@ -407,7 +412,7 @@ def _check_policy(case: Case, offer: Offer) -> None:
 
 
 def checkpoint_of(case: Case, proven: Proven, pinned: Checkpoint | None) -> Checkpoint:
-    """The checkpoint under which an event stands in the log of the ledger. Raises when it does not."""
+    """Verify that an event is in the ledger's log, and return the checkpoint that proves it. Raises otherwise."""
     require(proven.checkpoint.signer in case.ledger, "the checkpoint is not signed by the ledger")
     checkpoint = body_of(proven.checkpoint, Checkpoint)
     require(checkpoint.network == case.network, "the checkpoint is of another network")
@@ -419,7 +424,7 @@ def checkpoint_of(case: Case, proven: Proven, pinned: Checkpoint | None) -> Chec
 
 
 def check_escrow(case: Case, pinned: Checkpoint | None) -> str:
-    """Step 7. The ledger opened the escrow of this agreement, while offers and job were alive."""
+    """Step 7: check that the ledger opened this agreement's escrow before the job and the offers expired."""
     checkpoint = checkpoint_of(case, case.receipt.escrow, pinned)
     opened = case.opened
     terms = case.agreement
@@ -441,7 +446,7 @@ def check_escrow(case: Case, pinned: Checkpoint | None) -> str:
 
 
 def check_members(case: Case) -> str:
-    """Step 8. Everyone who was asked was drawn, in the order of the draw, in one round only."""
+    """Step 8: check that each assigned member was drawn, was assigned in draw order, and is in only one round."""
     terms = case.terms
     require(tuple(case.offers) == terms.members, "the offers are not those of the drawn members, in draw order")
     require(len(case.receipt.rounds) <= terms.agreement.rounds, "more rounds than agreed")
@@ -469,12 +474,12 @@ def _check_asked(case: Case, record: RoundRecord, asked: Sequence[Assignment], f
 
 
 def _cohort(case: Case, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
-    """The root that the closing opens: of the members that the round was drawn with; empty without a closing."""
+    """Recompute the digest of the round's drawn cohort with the closing's salt. Return b"" if there is no closing."""
     close = body_of(record.close, RoundClose) if record.close else None
     if close is None:
         return b""
     proof = case.agreement.proof
-    # A re-run begins with one place; whether there is a second is chosen after the first commitment.
+    # The method "rerun" starts with one member. Whether a second is added is decided after the first commitment.
     first = proof.method == "rerun" and record.round == 1
     width = 1 if first else width_of(proof, record.round, b"", b"")
     return digest("cohort", close.salt, *due[:width])
@@ -497,7 +502,7 @@ def _check_acks(case: Case, record: RoundRecord) -> None:
 
 
 def check_ballots(case: Case) -> str:
-    """Step 9. Commitments are their members', closings list them all, openings open them."""
+    """Step 9: check that members signed their commitments, closings list them all, and openings match them."""
     for record in case.receipt.rounds:
         _check_round(record)
     rounds = case.ballots.rounds
@@ -507,7 +512,7 @@ def check_ballots(case: Case) -> str:
 
 
 def _check_round(record: RoundRecord) -> None:
-    """What the ledger need not ask for: every commitment beside its closing, each once, and no opening before it."""
+    """Check what the ledger does not require: unique commitments that match the closing, and no opening without one."""
     number = record.round
     require(not (record.close and record.abort), f"round {number} was both closed and aborted")
     ends = [body_of(record.close, RoundClose)] if record.close else []
@@ -531,7 +536,7 @@ def _check_round(record: RoundRecord) -> None:
 
 
 def check_verdict(case: Case) -> str:
-    """Step 10. The verdict is what the openings say, by the rule of the agreement."""
+    """Step 10: check that the verdict follows from the openings under the agreement's voting rule."""
     found = case.ruling.verdict
     require(case.receipt.verdict == found, "the verdict is not what the openings say")
     require(len(found.rounds) == len(case.receipt.rounds), "rounds went on after a vote was accepted")
@@ -544,7 +549,7 @@ def check_verdict(case: Case) -> str:
 
 
 def check_delivery(case: Case) -> str:
-    """Step 11. The result that arrived is an agreeing member's."""
+    """Step 11: check that the delivered result is that of a member who agreed with the verdict."""
     verdict, signed = case.receipt.verdict, case.receipt.delivery
     if signed is None:
         return "the result was not delivered" if verdict.accepted else "nothing to deliver"
@@ -584,7 +589,7 @@ def check_settlement(case: Case, pinned: Checkpoint | None) -> str:
 
 
 def _check_one_log(case: Case, checkpoint: Checkpoint) -> None:
-    """Both checkpoints of the receipt are of one history, as far as sizes alone can tell."""
+    """Check that the escrow's and the settlement's checkpoints can belong to one log, judging by sizes and heights."""
     first = checkpoint_of(case, case.receipt.escrow, None)
     require(first.size != checkpoint.size or first.root == checkpoint.root, "the ledger has shown two logs of one size")
     ordered = (first.size <= checkpoint.size) == (first.height <= checkpoint.height)
@@ -603,8 +608,10 @@ def _how(case: Case, settlement: Settlement, effect: CallEffect) -> str:
 
 
 def _rulings(case: Case, settlement: Settlement, effect: CallEffect) -> Iterator[Settlement]:
-    """What the ledger may have ruled from this receipt's evidence. The requester's bond is gone when its node signed
-    two closings."""
+    """Yield each settlement that the ledger could have computed from this receipt's evidence.
+
+    Each comes with and without the requester's bond, which is forfeited if its node signed two closings.
+    """
     terms = case.terms
     for ballots in _postings(case, settlement):
         ruling = judged(terms, ballots, pay_commits=settlement.cause == "cancel")
@@ -627,8 +634,10 @@ def _postings(case: Case, settlement: Settlement) -> Iterator[Ballots]:
 
 
 def _postings_of_member(case: Case, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
-    """A member shows its own round alone, with the openings that had reached it: those the settlement speaks of, and
-    perhaps those that claimed a failure, of which it does not speak."""
+    """Yield the evidence that a member may have posted: only its own round, with the openings that it had received.
+
+    Those are the openings of the members that the settlement names, with or without those that claim a failure.
+    """
     if ballot.close is None:
         return
     spoken_of = frozenset(event.account for event in settlement.reputation)
@@ -638,7 +647,7 @@ def _postings_of_member(case: Case, ballot: Ballot, settlement: Settlement) -> I
 
 
 def _only(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
-    """Without the openings of others than `members`."""
+    """Return the ballots with only the openings of `members`."""
 
     def kept(seat: Seat) -> Seat:
         return seat if seat.member in members else msgspec.structs.replace(seat, opening=None)
@@ -650,7 +659,8 @@ def _only(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
 
 
 def _check_bounds(case: Case, settlement: Settlement) -> None:
-    """No more than the escrow, to nobody but drawn members and the requester, nothing twice, none above its offer."""
+    """Check that the payments empty the escrow, go only to the parties, and respect the agreed prices, once per
+    member."""
     terms = case.agreement
     out = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
     whole = spend_at_most(terms) + (case.job.core.call.deposit_micro if case.job.core.call else 0)
@@ -667,7 +677,7 @@ def _check_bounds(case: Case, settlement: Settlement) -> None:
 def _check_payment(case: Case, item: Payment) -> None:
     terms, requester = case.agreement, case.agreement.requester
     if item.reason in ("deposit", "transfer"):
-        return  # held to the outcome of the call before
+        return  # `effect_of` has checked these against the call's outcome.
     if item.reason == "refund":
         require((item.source, item.account) == (requester, requester), "a refund to somebody else")
         return
@@ -687,8 +697,7 @@ NOT_OURS = ("conflict", "unpayable")
 
 
 class CallEffect(NamedTuple):
-    """What a settlement says of its call, with the payments that follow from it. `refund_micro` of the deposit went
-    back."""
+    """A contract call's settled result, its payments, and the part of its deposit that was refunded."""
 
     settled: CallSettled | None
     payments: tuple[Payment, ...]
@@ -696,7 +705,7 @@ class CallEffect(NamedTuple):
 
 
 def effect_of(case: Case, settlement: Settlement) -> CallEffect:
-    """The effect, as far as the receipt can tell that it is right. Raises Fault."""
+    """Check the settlement of a contract call as far as the receipt allows, and return its effect. Raises Fault."""
     call, settled = case.job.core.call, settlement.call
     if call is None:
         require(settled is None, "the settlement is of a call, and the job is none")
@@ -732,13 +741,13 @@ def _possible(case: Case, call: ContractCall, settlement: Settlement) -> tuple[s
 
 
 def _outcome(case: Case) -> CallOutcome | None:
-    """The outcome that was voted on, if the call succeeded. Raises Fault when it is another one."""
+    """Return the call's outcome if the call succeeded. Raises Fault if it is not the one that was voted on."""
     check_outcome(case)
     return succeeded(case.receipt.outcome) if case.receipt.outcome else None
 
 
 def check_outcome(case: Case) -> None:
-    """The outcome in the receipt is the one that the members agreed on."""
+    """Check that the call outcome in the receipt is the one that the members agreed on."""
     vote, outcome = case.receipt.verdict.vote, case.receipt.outcome
     if case.job.core.call is None:
         require(not outcome, "an outcome of a call, and the job is none")
@@ -747,8 +756,7 @@ def check_outcome(case: Case) -> None:
 
 
 def _payments(case: Case, call: ContractCall, outcome: CallOutcome, settlement: Settlement) -> tuple[Payment, ...]:
-    """The deposit and the transfers as the settlement has them, each to an account of the id that the contract
-    named."""
+    """Return the settlement's deposit and transfers, after checking them against the call and its outcome."""
     account = NodeId(call.contract)
     paid_in = tuple(payment for payment in settlement.payments if payment.reason == "deposit")
     expected = Payment(case.job.core.requester, account, call.deposit_micro, "deposit")
@@ -771,7 +779,7 @@ def _is_of(payment: Payment, transfer: ContractTransfer, contract: NodeId) -> bo
 
 
 def succeeded(output: bytes) -> CallOutcome | None:
-    """The outcome in the output of a call that succeeded; None for any other output, agreed on or not."""
+    """Decode the outcome of a successful call from its output. Return None for any other output."""
     try:
         ended = decode(output, Output)
         outcome = decode(ended.stdout, CallOutcome) if ended.status == "success" else None
