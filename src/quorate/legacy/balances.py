@@ -166,9 +166,9 @@ class Books:
         row = self._store.load("past_escrow", agreement)
         return _ESCROW_ROW.decode(row)[2] if row else None
 
-    def _require(self, holds: bool, why: str) -> None:
+    def _require(self, holds: bool, reason: str) -> None:
         if not holds:
-            raise damaged("the ledger", why)
+            raise damaged("the ledger", reason)
 
     def _amounts(self) -> Iterable[int]:
         yield from (head.balance_micro for head in self.contracts.values())
@@ -228,14 +228,16 @@ class Books:
     def _punish(self, posted: Posted) -> None:
         """Take the bond of a party that signed two contradictory statements. Do nothing if the escrow is still open."""
         proof = decode(posted.body, Equivocation)
-        said = [decode(signed.body, _CONTRADICTED[signed.noun]) for signed in (proof.first, proof.second)]
-        if (escrow := self._escrow(said[0].agreement)) is None:
+        signed_values = [decode(signed.body, _CONTRADICTED[signed.noun]) for signed in (proof.first, proof.second)]
+        if (escrow := self._escrow(signed_values[0].agreement)) is None:
             return
         terms = escrow.terms.agreement
-        if isinstance(said[0], Commit):
-            self._move(said[0].member, terms.requester, self._free_stake(said[0].member, terms.bond_micro))
+        if isinstance(signed_values[0], Commit):
+            self._move(
+                signed_values[0].member, terms.requester, self._free_stake(signed_values[0].member, terms.bond_micro)
+            )
             return
-        named = {member for one in said if isinstance(one, RoundClose) for member in one.members}
+        named = {member for one in signed_values if isinstance(one, RoundClose) for member in one.members}
         harmed = [member for member in escrow.terms.members if member in named] or [posted.signer]
         share, rest = divmod(escrow.kept_micro or self._free_stake(terms.requester, terms.bond_micro), len(harmed))
         for place, member in enumerate(harmed):

@@ -36,7 +36,7 @@ class CarriedClient(Client):
             archive.close()
         await super().close()
 
-    async def _old(self, job: str) -> JobRow | None:
+    async def _find_old_job(self, job: str) -> JobRow | None:
         """Return the archived job with this id or id prefix, or None. Raises InvalidField if the prefix is
         ambiguous."""
         require_job_id(text := job.strip().lower())
@@ -51,24 +51,24 @@ class CarriedClient(Client):
             raise InvalidField(f"more than one job begins with {text}", field="job", fix="give more of the id")
         return self._archive.row(found[0])
 
-    def _submitted(self, draft: Draft, key: str) -> str:
+    def _find_submitted(self, draft: Draft, key: str) -> str:
         """Return the id of the archived job with this idempotency key if it had the same program and input, or else
         ""."""
         job = self._keyring.job_under(key) if key else None
         if job is None or not self._archive.beginning(job.hex()):
             return ""
-        then, keys = self._archive.row(job).value, self._keyring.old_keys(job)
+        old_job, keys = self._archive.row(job).value, self._keyring.old_keys(job)
         given = salted(keys.secret.salt, draft.input) if keys else blob_digest(draft.input)
         now = (draft.program.digest, draft.program.entry, draft.arguments, draft.private, given)
-        core, had = then.core, then.salted or then.input_digest
-        is_same = now == (core.program.digest, core.program.entry, core.arguments, then.private, had)
+        core, had = old_job.core, old_job.salted or old_job.input_digest
+        is_same = now == (core.program.digest, core.program.entry, core.arguments, old_job.private, had)
         return job.hex() if is_same and not (draft.call or draft.data) else ""
 
     async def knows(self, key: str, draft: Draft) -> bool:
-        return bool(self._submitted(draft, key)) or await super().knows(key, draft)
+        return bool(self._find_submitted(draft, key)) or await super().knows(key, draft)
 
     async def submit(self, draft: Draft, key: str = "") -> str:
-        return self._submitted(draft, key) or await super().submit(draft, key)
+        return self._find_submitted(draft, key) or await super().submit(draft, key)
 
     async def page(
         self, limit: int = 100, *, state: str = "", text: str = "", since_ms: int = 0, cursor: str = ""
@@ -81,48 +81,48 @@ class CarriedClient(Client):
         return JobList(counted, next=_place(views[limit - 1]).hex() if has_more else "")
 
     async def status(self, job: str) -> JobView:
-        if row := await self._old(job):
+        if row := await self._find_old_job(job):
             return await self._run_counter.count(view_of(row))
         return await super().status(job)
 
     async def cancel(self, job: str) -> JobView:
-        return view_of(row) if (row := await self._old(job)) else await super().cancel(job)
+        return view_of(row) if (row := await self._find_old_job(job)) else await super().cancel(job)
 
     async def explain(self, job: str) -> Explanation:
-        return explanation_of(row) if (row := await self._old(job)) else await super().explain(job)
+        return explanation_of(row) if (row := await self._find_old_job(job)) else await super().explain(job)
 
     async def watch(self, job: str) -> AsyncIterator[JobView]:
-        if row := await self._old(job):
+        if row := await self._find_old_job(job):
             yield await self._run_counter.count(view_of(row))
         else:
             async for view in super().watch(job):
                 yield view
 
     async def _when(self, job: str, timeout_s: float | None, *, final: bool, results: bool) -> JobList:
-        if row := await self._old(job):
+        if row := await self._find_old_job(job):
             return JobList((view_of(row),))
         return await super()._when(job, timeout_s, final=final, results=results)
 
     async def wait_all(self, jobs: Sequence[str]) -> tuple[JobView, ...]:
-        old = {job: view_of(row, notes=False) for job in jobs if (row := await self._old(job))}
+        old = {job: view_of(row, notes=False) for job in jobs if (row := await self._find_old_job(job))}
         new = iter(await super().wait_all([job for job in jobs if job not in old]))
         return tuple(old.get(job) or next(new) for job in jobs)
 
     async def _result(self, view: JobView, ready: Sequence[Ready]) -> Result:
-        row = await self._old(view.job)
+        row = await self._find_old_job(view.job)
         return result_of(self._archive, row, self._keyring) if row else await super()._result(view, ready)
 
     async def _opened(self, view: JobView, ready: Sequence[Ready]) -> Result:
-        row = await self._old(view.job)
+        row = await self._find_old_job(view.job)
         return result_of(self._archive, row, self._keyring) if row else await super()._opened(view, ready)
 
     async def element_logs(self, job: str) -> tuple[bytes, ...]:
-        row = await self._old(job)
+        row = await self._find_old_job(job)
         return logs_of(self._archive, row, self._keyring) if row else await super().element_logs(job)
 
     async def receipt(self, job: str) -> Receipt:
         """Return the receipt, in the 0.1.0 format for an old job. `quorate.receipt.verify` handles both formats."""
-        row = await self._old(job)
+        row = await self._find_old_job(job)
         return cast(Receipt, self._archive.receipt(row)) if row else await super().receipt(job)
 
     async def timeline(self, job: str) -> Timeline:
@@ -134,7 +134,7 @@ class CarriedClient(Client):
         return await super()._for_evm(job, refuted=refuted)
 
     async def _refuse_old(self, job: str, lacking: str) -> None:
-        if await self._old(job):
+        if await self._find_old_job(job):
             fix = f"quorate explain {job[:12]} and quorate receipt {job[:12]} show what it has"
             raise InvalidField(f"it is of release 0.1.0, which made no {lacking}", field="job", fix=fix)
 

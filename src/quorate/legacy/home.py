@@ -48,7 +48,7 @@ def carry_over(old: Path, new: Path) -> None:
     """
     with reading(old / "network.cbor"):
         first = decode((old / "network.cbor").read_bytes(), values.Genesis)
-    users, providers = _numbered(old, "client"), _numbered(old, "provider")
+    users, providers = _list_numbered(old, "client"), _list_numbered(old, "provider")
     _carry_keys(old, new, first, [*users, "sequencer", "node", *providers])
     archive = new / FIRST_JOBS
     _carry_node(old, archive)
@@ -74,7 +74,7 @@ def carry_over(old: Path, new: Path) -> None:
     replace_file(new / REPORT, "".join(f"{line}\n" for line in report).encode())
 
 
-def _numbered(home: Path, name: str) -> list[str]:
+def _list_numbered(home: Path, name: str) -> list[str]:
     found = (path.name for path in home.iterdir() if re.fullmatch(rf"{name}(-[0-9]+)?", path.name))
     return sorted(found, key=lambda folder: (len(folder), folder))
 
@@ -85,8 +85,8 @@ def _carry_keys(old: Path, new: Path, first: values.Genesis, folders: list[str])
     for name in folders:
         identity = identity_in(old / name)
         if identity.node_id not in known:
-            said = f"{old / name / 'identity.key'} is of no founder of this network"
-            raise WrongKey(said, field="key", fix="restore it from a copy, or move its folder out of the home")
+            text = f"{old / name / 'identity.key'} is of no founder of this network"
+            raise WrongKey(text, field="key", fix="restore it from a copy, or move its folder out of the home")
         write_secret(new / name / "identity.key", identity.to_bytes())
         if name.startswith("provider"):
             write_secret(new / name / "seal.key", read_secret(old / name / "seal.key"))
@@ -134,7 +134,7 @@ def _with_books(genesis: Genesis, books: Books) -> Genesis:
         balance, stake = MicroCredits(holder.balance_micro), MicroCredits(holder.stake_micro)
         absent = GenesisAccount(holder.bundle.today(), holder.role, f"account-{key.hex()[:8]}", "", "", balance, stake)
         accounts.append(replace(founders.get(key, absent), balance_micro=balance, stake_micro=stake))
-    proof = method_of(_proof(sum(bool(one.operator) for one in accounts))).agreed(genesis)
+    proof = method_of(_choose_proof(sum(bool(one.operator) for one in accounts))).agreed(genesis)
     contracts = (
         GenesisContract(
             contract=Digest(key),
@@ -148,7 +148,7 @@ def _with_books(genesis: Genesis, books: Books) -> Genesis:
     return replace(genesis, accounts=tuple(accounts), contracts=tuple(contracts))
 
 
-def _proof(providers: int) -> Proof:
+def _choose_proof(providers: int) -> Proof:
     """Return the strongest proof method that the providers allow. Contracts now need one; in 0.1.0 callers chose it."""
     return next((one for one in (QUORUM, SMALL_QUORUM, PAIR) if one.replicas <= providers), TRUST)
 

@@ -43,8 +43,8 @@ class Slot(msgspec.Struct, frozen=True):
     @property
     def said(self) -> str:
         """The last message received from the member, or the reason why it dropped out."""
-        heard = {"opening": self.opening, "commit": self.commit, "started": self.started_ms, "ack": self.ack}
-        return self.gone or next((word for word, it in heard.items() if it), "nothing")
+        received = {"opening": self.opening, "commit": self.commit, "started": self.started_ms, "ack": self.ack}
+        return self.gone or next((word for word, it in received.items() if it), "nothing")
 
 
 class Round(msgspec.Struct, frozen=True):
@@ -180,14 +180,14 @@ def view_of(row: JobRow, *, notes: bool = True) -> JobView:
         settled=True,
         needs_wraps=False,
         agreed=len(row.agreed),
-        setbacks=tuple(_setback(slot, row) for slot in slots if row.agreed and slot.member not in row.agreed),
+        setbacks=tuple(_describe_setback(slot, row) for slot in slots if row.agreed and slot.member not in row.agreed),
         notes=row.notes if notes else (),
         requester=core.requester.hex(),
         is_call=core.call is not None,
     )
 
 
-def _setback(slot: Slot, row: JobRow) -> str:
+def _describe_setback(slot: Slot, row: JobRow) -> str:
     last = cast(Verdict, row.verdict).rounds[-1]
     if slot.member in last.dissented:
         return "gave another result"

@@ -117,21 +117,21 @@ def check(
     pins = Pins(network, checkpoint)
     steps = []
     for number, (name, step) in enumerate(STEPS):
-        holds, sentence = _held(step, case, pins)
+        holds, sentence = _run_step(step, case, pins)
         steps.append(StepResult(number, name, holds, sentence))
         if not holds:
-            return _invalid(number, f"step {number}, {name}: {sentence}", tuple(steps), receipt.simulated)
-    return _consistent(case, pins, tuple(steps), now_ms)
+            return _report_invalid(number, f"step {number}, {name}: {sentence}", tuple(steps), receipt.simulated)
+    return _report_consistent(case, pins, tuple(steps), now_ms)
 
 
-def _held(step: Step, case: Case, pins: Pins) -> tuple[bool, str]:
+def _run_step(step: Step, case: Case, pins: Pins) -> tuple[bool, str]:
     try:
         return True, step(case, pins)
-    except (Fault, QuorateError) as fault:
-        return False, str(fault)
+    except (Fault, QuorateError) as error:
+        return False, str(error)
 
 
-def _invalid(
+def _report_invalid(
     number: int, sentence: str, steps: tuple[StepResult, ...], simulated: tuple[str, ...] = ()
 ) -> ReceiptCheck:
     line = f"{_simulated_first(simulated)}INVALID: {sentence}"
@@ -142,7 +142,7 @@ def _simulated_first(simulated: tuple[str, ...]) -> str:
     return f"SIMULATED PARTS: {', '.join(simulated)}. " if simulated else ""
 
 
-def _consistent(case: Case, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
+def _report_consistent(case: Case, pins: Pins, steps: tuple[StepResult, ...], now_ms: Millis | None) -> ReceiptCheck:
     simulated, settlement = case.receipt.simulated, case.settlement
     result = steps[10].sentence
     if pins.network is None or settlement is None:
@@ -165,13 +165,13 @@ def _consistent(case: Case, pins: Pins, steps: tuple[StepResult, ...], now_ms: M
         height=decode(proven.checkpoint.body, Checkpoint).height,
         simulated=simulated,
         trust=case.receipt.trust,
-        notes=_notes(case, now_ms),
+        notes=_list_notes(case, now_ms),
     )
     program = case.job.core.program
     return add_program(report, program.kind, program.entry, program.digest)
 
 
-def _notes(case: Case, now_ms: Millis | None) -> tuple[str, ...]:
+def _list_notes(case: Case, now_ms: Millis | None) -> tuple[str, ...]:
     last = (case.settlement or case.opened).time_ms
     if now_ms is None or last <= now_ms + CLOCK_SKEW_MS:
         return ()
@@ -185,8 +185,8 @@ def _check_trust(case: Case) -> str:
 
 def _check_simulated(case: Case) -> str:
     found = simulated_list(case.receipt)
-    named, due = ", ".join(case.receipt.simulated) or "nothing", ", ".join(found) or "nothing"
-    require(case.receipt.simulated == found, f"it names {named} as simulated, its offers {due}")
+    named, actual = ", ".join(case.receipt.simulated) or "nothing", ", ".join(found) or "nothing"
+    require(case.receipt.simulated == found, f"it names {named} as simulated, its offers {actual}")
     return f"simulated: {', '.join(found)}" if found else "nothing simulated"
 
 
@@ -237,8 +237,8 @@ def from_json(data: bytes) -> Receipt:
         require_same_values(data, _plain_json(receipt))
     except MalformedBytes:
         raise
-    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as fault:
-        raise MalformedBytes(f"not a receipt: {fault}", field="receipt", evidence=data[:256]) from None
+    except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:
+        raise MalformedBytes(f"not a receipt: {error}", field="receipt", evidence=data[:256]) from None
     return receipt
 
 
@@ -252,8 +252,8 @@ def check_json(
     """Check a receipt file, and return the report. Data that is not a receipt fails step 0."""
     try:
         receipt = from_json(data)
-    except MalformedBytes as fault:
-        return _invalid(0, f"step 0, form: {fault}", (StepResult(0, "form", False, str(fault)),))
+    except MalformedBytes as error:
+        return _report_invalid(0, f"step 0, form: {error}", (StepResult(0, "form", False, str(error)),))
     return check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
 
 
@@ -283,11 +283,11 @@ def check_form(case: Case) -> str:
     return f"a receipt of {len(data)} bytes, {len(numbers)} round(s)"
 
 
-def check_network(case: Case, pinned: Digest | None) -> str:
+def check_network(case: Case, trusted: Digest | None) -> str:
     """Step 1: check that the genesis in the receipt is that of the trusted network."""
-    if pinned is None:
+    if trusted is None:
         return f"it speaks of network {case.network.hex()}, which nothing vouches for: no network id was given"
-    require(case.network == pinned, f"it is of network {case.network.hex()}, not of {pinned.hex()}")
+    require(case.network == trusted, f"it is of network {case.network.hex()}, not of {trusted.hex()}")
     return f"of network {case.network.hex()}"
 
 
@@ -313,8 +313,8 @@ def check_signatures(case: Case) -> str:
     unused."""
     for signed in case.signed:
         case.verify(signed)
-    idle = {value_digest(stamp) for stamp in case.receipt.stamps} - {signed.stamp for signed in case.signed}
-    require(not idle, f"stamp {short(min(idle, default=b''))} signs nothing")
+    unused = {value_digest(stamp) for stamp in case.receipt.stamps} - {signed.stamp for signed in case.signed}
+    require(not unused, f"stamp {short(min(unused, default=b''))} signs nothing")
     return f"{len(case.signed)} statements under {len(case.receipt.stamps)} signatures"
 
 
@@ -395,9 +395,9 @@ def _check_offer(case: Case, signed: Signed, entry: RosterEntry | None) -> None:
     lacking = offer.lacks(core.resources)
     require(not lacking, f"{name} has {lacking}")
     require(not core.regions or offer.region in core.regions, f"{name} is in {offer.region}, which the job excludes")
-    dear = price(offer.prices, core.fuel_most) > terms.price_max_micro
-    dear = dear or offer.prices.attempt_micro > terms.attempt_max_micro
-    require(not dear, f"{name} asks for more than the agreement covers")
+    is_costly = price(offer.prices, core.fuel_most) > terms.price_max_micro
+    is_costly = is_costly or offer.prices.attempt_micro > terms.attempt_max_micro
+    require(not is_costly, f"{name} asks for more than the agreement covers")
     _check_policy(case, offer)
 
 
@@ -411,21 +411,21 @@ def _check_policy(case: Case, offer: Offer) -> None:
     require(not weak, f"{name} signs with {bundle.suite}, the job demands post-quantum signatures")
 
 
-def checkpoint_of(case: Case, proven: Proven, pinned: Checkpoint | None) -> Checkpoint:
+def checkpoint_of(case: Case, proven: Proven, trusted: Checkpoint | None) -> Checkpoint:
     """Verify that an event is in the ledger's log, and return the checkpoint that proves it. Raises otherwise."""
     require(proven.checkpoint.signer in case.ledger, "the checkpoint is not signed by the ledger")
     checkpoint = body_of(proven.checkpoint, Checkpoint)
     require(checkpoint.network == case.network, "the checkpoint is of another network")
     require(checkpoint.sequencer in case.ledger, "the checkpoint names another sequencer")
     merkle.verify(checkpoint.root, digest("ledger event", proven.event), proven.index, checkpoint.size, proven.path)
-    if pinned is not None and pinned.size == checkpoint.size:
-        require(pinned.root == checkpoint.root, f"the ledger has shown another log of {pinned.size} events")
+    if trusted is not None and trusted.size == checkpoint.size:
+        require(trusted.root == checkpoint.root, f"the ledger has shown another log of {trusted.size} events")
     return checkpoint
 
 
-def check_escrow(case: Case, pinned: Checkpoint | None) -> str:
+def check_escrow(case: Case, trusted: Checkpoint | None) -> str:
     """Step 7: check that the ledger opened this agreement's escrow before the job and the offers expired."""
-    checkpoint = checkpoint_of(case, case.receipt.escrow, pinned)
+    checkpoint = checkpoint_of(case, case.receipt.escrow, trusted)
     opened = case.opened
     terms = case.agreement
     named = (opened.network, opened.agreement, opened.job)
@@ -466,14 +466,14 @@ def _check_asked(case: Case, record: RoundRecord, asked: Sequence[Assignment], f
         placed = (item.network, item.agreement, item.round) == (case.network, case.agreement_id, number)
         require(placed, f"round {number}: an assignment of another agreement or round")
         require(bool(item.wrap) == case.job.private, f"round {number}: an assignment with a wrong wrap")
-    due = [member for member in case.terms.members if member not in former]
+    remaining = [member for member in case.terms.members if member not in former]
     members = [item.member for item in asked]
-    require(members == due[: len(members)], f"round {number}: members were asked out of the order of the draw")
-    cohort = _cohort(case, record, due)
+    require(members == remaining[: len(members)], f"round {number}: members were asked out of the order of the draw")
+    cohort = _hash_cohort(case, record, remaining)
     require({item.cohort for item in asked} == {cohort or asked[0].cohort}, f"round {number}: another cohort root")
 
 
-def _cohort(case: Case, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
+def _hash_cohort(case: Case, record: RoundRecord, remaining: Sequence[NodeId]) -> bytes:
     """Recompute the digest of the round's drawn cohort with the closing's salt. Return b"" if there is no closing."""
     close = body_of(record.close, RoundClose) if record.close else None
     if close is None:
@@ -482,7 +482,7 @@ def _cohort(case: Case, record: RoundRecord, due: Sequence[NodeId]) -> bytes:
     # The method "rerun" starts with one member. Whether a second is added is decided after the first commitment.
     first = proof.method == "rerun" and record.round == 1
     width = 1 if first else width_of(proof, record.round, b"", b"")
-    return digest("cohort", close.salt, *due[:width])
+    return digest("cohort", close.salt, *remaining[:width])
 
 
 def _check_acks(case: Case, record: RoundRecord) -> None:
@@ -518,8 +518,8 @@ def _check_round(record: RoundRecord) -> None:
     ends = [body_of(record.close, RoundClose)] if record.close else []
     aborts = [body_of(record.abort, RoundAbort)] if record.abort else []
     committed = [body_of(signed, Commit) for signed in record.commits]
-    said = [item.round for group in (ends, aborts, committed, record.openings) for item in group]
-    require(set(said) <= {number}, f"round {number}: a statement of another round")
+    rounds = [item.round for group in (ends, aborts, committed, record.openings) for item in group]
+    require(set(rounds) <= {number}, f"round {number}: a statement of another round")
     asked = {body_of(signed, Assignment).member for signed in record.assignments}
     members = [item.member for item in committed]
     opened = [opening.member for opening in record.openings]
@@ -568,12 +568,12 @@ def check_delivery(case: Case) -> str:
 # Step 12: the settlement ----------------------------------------------------------------------------------------------
 
 
-def check_settlement(case: Case, pinned: Checkpoint | None) -> str:
+def check_settlement(case: Case, trusted: Checkpoint | None) -> str:
     check_outcome(case)
     settlement, proven = case.settlement, case.receipt.settlement
     if settlement is None or proven is None:
         return PENDING
-    checkpoint = checkpoint_of(case, proven, pinned)
+    checkpoint = checkpoint_of(case, proven, trusted)
     _check_one_log(case, checkpoint)
     named = (settlement.network, settlement.agreement, settlement.job)
     require(named == (case.network, case.agreement_id, case.job_id), "the settlement is of another agreement")
@@ -583,7 +583,7 @@ def check_settlement(case: Case, pinned: Checkpoint | None) -> str:
     require(within, "the settlement is dated after its checkpoint")
     paid = sum(item.amount_micro for item in settlement.payments if item.reason in ("price", "attempt"))
     effect = effect_of(case, settlement)
-    how = _how(case, settlement, effect)
+    how = _check_amounts(case, settlement, effect)
     called = f"; the call is {effect.settled.result}" if effect.settled else ""
     return f"{settlement.cause}: {paid} micro-credits paid, {how}, as of checkpoint {checkpoint.height}{called}"
 
@@ -596,8 +596,8 @@ def _check_one_log(case: Case, checkpoint: Checkpoint) -> None:
     require(ordered or first.size == checkpoint.size, "the ledger's log shrank")
 
 
-def _how(case: Case, settlement: Settlement, effect: CallEffect) -> str:
-    if any(settlement == expected for expected in _rulings(case, settlement, effect)):
+def _check_amounts(case: Case, settlement: Settlement, effect: CallEffect) -> str:
+    if any(settlement == expected for expected in _list_rulings(case, settlement, effect)):
         return "recomputed to the unit"
     open_to_others = settlement.cause == "force" or (
         settlement.cause in ("cancel", "settle") and not settlement.accepted and not case.receipt.verdict.accepted
@@ -607,13 +607,13 @@ def _how(case: Case, settlement: Settlement, effect: CallEffect) -> str:
     return "within the agreement, on evidence that others posted"
 
 
-def _rulings(case: Case, settlement: Settlement, effect: CallEffect) -> Iterator[Settlement]:
+def _list_rulings(case: Case, settlement: Settlement, effect: CallEffect) -> Iterator[Settlement]:
     """Yield each settlement that the ledger could have computed from this receipt's evidence.
 
     Each comes with and without the requester's bond, which is forfeited if its node signed two closings.
     """
     terms = case.terms
-    for ballots in _postings(case, settlement):
+    for ballots in _list_evidence(case, settlement):
         ruling = judged(terms, ballots, pay_commits=settlement.cause == "cancel")
         for bond in (terms.agreement.bond_micro, 0):
             back = bond + effect.refund_micro
@@ -622,31 +622,31 @@ def _rulings(case: Case, settlement: Settlement, effect: CallEffect) -> Iterator
             yield settlement_value(terms, ruling, all_paid, settlement, effect.settled)
 
 
-def _postings(case: Case, settlement: Settlement) -> Iterator[Ballots]:
+def _list_evidence(case: Case, settlement: Settlement) -> Iterator[Ballots]:
     if settlement.cause == "expire":
         yield NOTHING
     elif settlement.cause == "cancel":
-        yield _only(case.ballots, frozenset())
+        yield _keep_openings(case.ballots, frozenset())
     else:
         yield case.ballots
         for ballot in case.ballots.rounds:
-            yield from _postings_of_member(case, ballot, settlement)
+            yield from _list_member_evidence(case, ballot, settlement)
 
 
-def _postings_of_member(case: Case, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
+def _list_member_evidence(case: Case, ballot: Ballot, settlement: Settlement) -> Iterator[Ballots]:
     """Yield the evidence that a member may have posted: only its own round, with the openings that it had received.
 
     Those are the openings of the members that the settlement names, with or without those that claim a failure.
     """
     if ballot.close is None:
         return
-    spoken_of = frozenset(event.account for event in settlement.reputation)
+    named = frozenset(event.account for event in settlement.reputation)
     failed = frozenset(seat.member for seat in ballot.seats if seat.opening and vote_of(seat.opening) is None)
-    for members in (spoken_of | failed, spoken_of - failed):
-        yield _only(msgspec.structs.replace(case.ballots, rounds=(ballot,)), members)
+    for members in (named | failed, named - failed):
+        yield _keep_openings(msgspec.structs.replace(case.ballots, rounds=(ballot,)), members)
 
 
-def _only(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
+def _keep_openings(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
     """Return the ballots with only the openings of `members`."""
 
     def kept(seat: Seat) -> Seat:
@@ -689,8 +689,8 @@ def _check_payment(case: Case, item: Payment) -> None:
     require(offer is not None and item.source == requester, f"{short(item.account)} is paid and was not drawn")
     assert offer is not None
     attempt = item.reason == "attempt"
-    most = attempt_pay(offer.prices, terms.attempt_max_micro) if attempt else terms.price_max_micro
-    require(item.amount_micro <= most, f"{short(item.account)} is paid more than was agreed")
+    paid_max = attempt_pay(offer.prices, terms.attempt_max_micro) if attempt else terms.price_max_micro
+    require(item.amount_micro <= paid_max, f"{short(item.account)} is paid more than was agreed")
 
 
 NOT_OURS = ("conflict", "unpayable")
@@ -714,33 +714,33 @@ def effect_of(case: Case, settlement: Settlement) -> CallEffect:
         require(False, "the settlement says nothing of the call")
         return CallEffect(None, (), 0)
     require(settled.contract == call.contract, "the settlement is of a call of another contract")
-    allowed = _possible(case, call, settlement)
+    allowed = _list_call_results(case, call, settlement)
     require(settled.result in allowed, f"the call was settled as {settled.result}, not as {' or '.join(allowed)}")
     if settled.result == "conflict":
         head = (settled.state, settled.version)
         require(head != (call.state, call.version), "the head is the one of the call, and there is no conflict")
     if settled.result != "applied":
         return CallEffect(settled, (), call.deposit_micro)
-    outcome = _outcome(case)
+    outcome = _read_outcome(case)
     assert outcome is not None
     after = (outcome.state, call.version + 1)
     require((settled.state, settled.version) == after, "the head is not the one that the outcome leads to")
-    return CallEffect(settled, _payments(case, call, outcome, settlement), 0)
+    return CallEffect(settled, _check_call_payments(case, call, outcome, settlement), 0)
 
 
-def _possible(case: Case, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
+def _list_call_results(case: Case, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
     if not settlement.accepted:
         return ("void",)
     if settlement.cause != "settle" and not case.receipt.outcome:
         return ("unseen", "failed", "read", "conflict", "unpayable")
-    outcome = _outcome(case)
+    outcome = _read_outcome(case)
     if outcome is None:
         return ("failed", "unseen") if settlement.cause != "settle" else ("failed",)
     found = ("read",) if changes_nothing(call, outcome) else ("applied", *NOT_OURS)
     return found if settlement.cause == "settle" else (*found, "unseen")
 
 
-def _outcome(case: Case) -> CallOutcome | None:
+def _read_outcome(case: Case) -> CallOutcome | None:
     """Return the call's outcome if the call succeeded. Raises Fault if it is not the one that was voted on."""
     check_outcome(case)
     return succeeded(case.receipt.outcome) if case.receipt.outcome else None
@@ -755,7 +755,9 @@ def check_outcome(case: Case) -> None:
         require(vote is not None and public_result_tag(outcome) == vote.tag, "the outcome is not the one agreed on")
 
 
-def _payments(case: Case, call: ContractCall, outcome: CallOutcome, settlement: Settlement) -> tuple[Payment, ...]:
+def _check_call_payments(
+    case: Case, call: ContractCall, outcome: CallOutcome, settlement: Settlement
+) -> tuple[Payment, ...]:
     """Return the settlement's deposit and transfers, after checking them against the call and its outcome."""
     account = NodeId(call.contract)
     paid_in = tuple(payment for payment in settlement.payments if payment.reason == "deposit")
@@ -764,13 +766,13 @@ def _payments(case: Case, call: ContractCall, outcome: CallOutcome, settlement: 
     out = tuple(payment for payment in settlement.payments if payment.reason == "transfer")
     wanted = tuple(transfer for transfer in outcome.transfers if transfer.amount_micro)
     named = len(out) == len(wanted) and all(
-        _is_of(payment, transfer, account) for payment, transfer in zip(out, wanted, strict=True)
+        _matches_transfer(payment, transfer, account) for payment, transfer in zip(out, wanted, strict=True)
     )
     require(named, "the transfers are not those of the outcome")
     return (*paid_in, *out)
 
 
-def _is_of(payment: Payment, transfer: ContractTransfer, contract: NodeId) -> bool:
+def _matches_transfer(payment: Payment, transfer: ContractTransfer, contract: NodeId) -> bool:
     return (payment.source, payment.account[:ID_BYTES], payment.amount_micro) == (
         contract,
         transfer.to,
