@@ -46,7 +46,7 @@ FORWARDED = {
     "agent.process": ("products.clauses.agent.process", "main"),
     "doors.process": ("api.node_process", "main"),
 }
-"""Each old path below `quorate`, with today's module and the names that it provides. `OLD=NEW` is a renamed one."""
+"""Maps each old path below `quorate` to the current module and its exported names. `OLD=NEW` marks a renamed name."""
 
 
 def list_exports(path: str) -> dict[str, str]:

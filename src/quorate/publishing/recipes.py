@@ -39,7 +39,7 @@ from quorate.texts.strict_parsers import moment_of
 
 DEFAULTS = {field.name: field.default for field in msgspec.structs.fields(SavedCommand)}
 PROJECT_SEED = 0
-"""A seed that followed from the files would change the numbers with each edit."""
+"""The seed is fixed, because one derived from the files would change the random numbers with each edit."""
 HOURS_MIN = 0.001
 HOURS_MAX = 24
 OWN_HOURS_MAX = 24 * 365
@@ -82,7 +82,7 @@ def make_recipe(command: SavedCommand, purpose: Purpose, *, is_own: bool) -> Run
         folders=command.dir,
         data=command.data,
         environment=dict(map(_read_variable, command.env)) | variables_for(command.render_to, command.octave),
-        # Only the runtime native has a seed that an edit of the files leaves alone, which `rerun --from` needs.
+        # Only the native runtime has a seed that survives an edit of the files, which `rerun --from` needs.
         runtime=command.runtime or ("" if purpose == "job" else NATIVE),
         cores=None if command.cores is None else require_amount("cores", command.cores),
         without=command.without,
@@ -138,7 +138,7 @@ def choose_saved_command(words: Sequence[str]) -> SavedCommand:
 
 
 def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progress: Progress) -> SavedCommand:
-    """Return a command that is not to be saved, with what `quorate.toml` says about its results.
+    """Return a command that will not be saved, with the options of `quorate.toml` that affect its results.
 
     Any program gets the project's seed and clock. The saved program also gets its files, packages and limits.
     """
@@ -152,7 +152,7 @@ def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progres
     names = list(_OF_PROJECT)
     if os.path.abspath(saved.program) == os.path.abspath(words[0]):
         options = [name for name in DEFAULTS if name not in ("program", *_OF_SAVED_STEPS, *_OF_DELIVERY)]
-        # Earlier releases ran this command without them, so they must not stop it.
+        # Earlier releases ran this command without the saved options, so unusable ones must not stop it.
         if obstacle := _find_obstacle(SavedCommand(**{name: getattr(saved, name) for name in options}), typed):
             said = f"only the seed and the clock of {SAVED_COMMAND_FILE} are used, because {obstacle}"
             progress("note", ImportantNote(printable(f"{said}; quorate publish uses all its options")))
@@ -168,7 +168,7 @@ def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progres
 
 
 def _find_obstacle(saved: SavedCommand, typed: Mapping[str, Any]) -> str:
-    """Return why the saved options cannot be used without a question, or an empty text."""
+    """Return why the saved options cannot be used without asking the user, or an empty string."""
     if missing := list_missing(saved, list(list_permissions(SavedCommand(**typed)))):
         return f"you have not allowed {quote_words(missing[0].words)}"
     paths = [placed(name)[1] for name in (*saved.file, *saved.dir, *filter(None, [saved.packages_from]))]

@@ -1,4 +1,4 @@
-"""Saves the results of a project run, remembers that they are no inputs, and says which old ones have mattered."""
+"""Saves the results of a project run, records that they are not inputs, and reports old results that affected it."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ _NUMBER_OF_COPY = re.compile(r"\.\d+(?=(\.[^./]*)?$)")
 
 
 class ProjectRun(NamedTuple):
-    """A run that lacked nothing. It may have failed.
+    """A run for which no file or package was missing. It may have failed.
 
     `usual` is its draft with the usual limits, and `draft` has those of this machine. `task` has the whole `view`.
     """
@@ -61,7 +61,7 @@ class ProjectRun(NamedTuple):
 
     @property
     def input_names(self) -> set[str]:
-        """The places of those files, from the current directory."""
+        """The paths of the `inputs`, relative to the current directory."""
         return {os.path.relpath(self.view.sources[path]) for path in self.inputs if path in self.view.sources}
 
     @property
@@ -101,7 +101,7 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
     sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
 
     def is_own(place: Path) -> bool:
-        """A failed step must not replace its good results, nor a step the rows that other arguments appended."""
+        """Return whether the file is a replaceable old result. A failed step or other arguments may protect it."""
         name = os.path.relpath(place)
         path = job.path_of(name) if job else ""
         if path in disposable:
@@ -113,14 +113,14 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         return name not in failed and name not in equivalent and (name not in sought or has_same_arguments)
 
     def remember(planned: Sequence[SavedFile]) -> None:
-        """This comes first, so that no interruption leaves a result that passes for the user's own file."""
+        """Record the results before they are written, so that none is mistaken for a user's file after a crash."""
         record.state.sources |= _list_sources(run)
         for file in planned:
             name = os.path.relpath(file.place)
             path = file.path if file.path in contents else paths[file.path]
             if file.how != "withheld" and name not in read:
                 sha256 = hash_content(contents[path])
-                # The user's file is an old result as soon as the step writes another.
+                # The user's equivalent file counts as an old result once the step writes different content.
                 held = hash_file(name) if file.how == "equivalent" else sha256
                 record.add_own_file(name, writers[path], held, commands[writers[path]])
                 record.state.files[name].equivalent = () if held == sha256 else (held, sha256)
@@ -132,7 +132,7 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
         record.save()
 
     def is_expected(path: str) -> bool:
-        """A result may go into any directory that git tracks, such as `../figures`."""
+        """Return whether the result may be saved there. Any directory that git tracks is allowed."""
         folder = os.path.dirname(os.path.abspath(name_of(path)))
         return checked.is_expected(path) or folder in list_tracked_folders()
 
@@ -152,9 +152,9 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
 
 
 def check_links(record: ProjectRecord, request: RunRequest, draft: Draft, runner: LocalRunner) -> None:
-    """Get the permission for links to directories of results before the run. Raises InvalidField.
+    """Get permission for symlinks to result directories before the run. Raises InvalidField.
 
-    Earlier results show that the steps write there. If only their text names such a directory, they may never use it.
+    A refusal is an error only if earlier results show that a step writes there, and otherwise a note.
     """
     assert draft.origin is not None
     remember_links(request.folders)
@@ -243,7 +243,7 @@ def _list_sources(run: ProjectRun) -> dict[str, list[str]]:
     for step in run.steps:
         result = step.result
         seen = {*result.read, *result.tested, *result.list_matches(result.visible)}
-        if step.folder:  # an element's folder has the name of its input
+        if step.folder:  # an element's directory is named after its input
             seen |= run.view.sources.keys() & step.task.args
         names = sources.setdefault(step.name, set())
         names.update(map(name_of, seen), [STANDARD_INPUT] if step.task.stdin else [])

@@ -65,7 +65,8 @@ def _locate_own(names: Collection[str], supplied: Collection[str]) -> Iterator[P
 
 
 def _may_be_offered(place: Path) -> bool:
-    """A job searches the project only where TeX does by default. A link in the project may lead anywhere."""
+    """Return whether to offer a copy. Project files qualify only outside TeX's default search path, and not as
+    links."""
     if not place.is_relative_to(Path.cwd()):
         return True
     return place == place.resolve() and place.parent not in (Path.cwd(), Path.cwd() / TEX_INPUTS)
@@ -78,8 +79,7 @@ def _ask_kpsewhich(*words: str) -> list[str]:
 
 
 def list_lacked_by_products(run: ProjectRun) -> set[str]:
-    """Return the hidden by-products that the run has looked for and has not made, such as the labels of a supplement
-    for the package xr, or the .bbl file if no step runs BibTeX."""
+    """Return the hidden by-products that the run sought and did not create, such as a .bbl file without BibTeX."""
     rewritten = {path for step in run.steps for path in step.outputs}
     stems = {path.removesuffix(".aux") for path in rewritten if path.endswith(".aux")}
     cleaned = {stem for stem, suffix in map(os.path.splitext, rewritten) if suffix in (".pdf", ".dvi")} - stems

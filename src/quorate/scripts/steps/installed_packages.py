@@ -1,4 +1,4 @@
-"""Makes the activated environment the lock of a job, and says what differs where that is impossible."""
+"""Uses the activated environment as the lock of a job, and reports the differences where that is impossible."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ DIFFERENCES_SHOWN = 3
 
 
 class Obstacle(Exception):
-    """The job cannot have exactly the activated environment. Readers get the `public` cause, which names no package."""
+    """Raised if a job cannot match the activated environment. `public` is the cause without package names."""
 
     def __init__(self, cause: str, fix: str = "", public: str = "") -> None:
         self.cause = cause
@@ -195,7 +195,7 @@ def add_environment(
     declared.required, declared.overrides = [], []
     declared.entries = {name: entry._replace(needs=None) for name, entry in declared.entries.items() if name in pinned}
     published = _find_public(pinned, declared, catalog)
-    for name in published:  # what a package needs is installed too, or the user's own runs do without it
+    for name in published:  # its dependencies are installed too, or the user's runs do not need them
         declared.entries[name] = declared.entries.get(name, LockEntry(name, pinned[name].version, "{}"))._replace(
             needs=()
         )
@@ -208,7 +208,7 @@ def add_environment(
     add_guessed(wanted, environment, [one.name for one in others], needs)
     add_opened(wanted, environment, needs)
     add_runner_needs(wanted, needs)
-    # Readers reject a bundle with start-up code of its author's, so such code alone is no reason to carry a package.
+    # Readers reject a bundle with its author's start-up code, so such code alone is no reason to include a package.
     absent = (one for one in others if one.name not in {*wanted.carried, *wanted.extras})
     if names := some([*(one.name for one in absent if runs_at_start(one)), *environment.list_loose_start_files()]):
         said = f"code of {names} runs when your Python starts, but not in the job"
@@ -296,7 +296,7 @@ def describe_installed(environment: ActivatedEnvironment, locked: LockedPackages
         HEADLESS.get(name, name) for name in environment.distributions.keys() - environment.conda_distributions.keys()
     }
     installed |= {one.name for one in environment.conda_records.values()}
-    # The job's Python and shell tools stand in for those of the system, which are no part of a virtual environment.
+    # The job's Python and shell tools replace those of the system, which are no part of a virtual environment.
     present = {
         one.package for one in (locked.lock.packages if environment.is_conda else locked.lock.wheels)
     } | locked.local.keys()
@@ -311,8 +311,7 @@ def describe_installed(environment: ActivatedEnvironment, locked: LockedPackages
 def list_differences(
     environment: ActivatedEnvironment, versions: Mapping[str, str], python: str
 ) -> list[tuple[str, str, str]]:
-    """Return the name, the job's version and the installed version of each package for which they differ. `python` is
-    the job's minor version, if it has one."""
+    """Return (name, job's version, installed version) for each difference. `python` is the job's minor version."""
     of_python = {HEADLESS.get(name, name): one.version for name, one in environment.distributions.items()}
     installed = of_python | environment.conda_versions
     # A name such as tzdata has one version on conda-forge, and another on PyPI.

@@ -1,4 +1,4 @@
-"""The record of LaTeX. Its programs come from one pinned TeX Live, whatever other packages a job has."""
+"""Defines the LaTeX language. Its programs come from one locked TeX Live, whatever other packages a job has."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LATEX_PROGRAMS = frozenset(
 LATEX_HELPERS = frozenset({"perl"})
 """The programs that a job with LaTeX takes from conda-forge. latexmk is written in Perl."""
 _PASS_SUFFIXES = (".aux", ".toc", ".lof", ".lot", ".out", ".nav", ".snm", ".vrb", ".idx", ".bcf", ".run.xml", ".xdv")
-"""One pass writes these for the next. So is a .bbl file, unless it replaces the .bib file, as on arXiv."""
+"""One pass writes these files for the next. A .bbl file counts too, unless it replaces the .bib file, as on arXiv."""
 TEXT_SUFFIXES = (".aux", ".toc", ".lof", ".lot")
 """These by-products repeat parts of the typeset text."""
 _MARKS = (".aux", ".fls", ".fdb_latexmk")

@@ -30,7 +30,7 @@ _FIX = "see that `Rscript -e 1` ends without an error, or take it off PATH"
 
 
 class Library(NamedTuple):
-    """The user's R. `packages` says by name where each one came from, and `broken` has the folder of each other one."""
+    """The user's R. `packages` maps each package to its origin, and `broken` each damaged package to its directory."""
 
     r_version: str
     packages: dict[str, SourceWish]
@@ -66,7 +66,7 @@ def _has_own_profile(project: Path) -> bool:
 
 
 def _list_variables() -> tuple[tuple[str, str], ...]:
-    """Return the user's variables for an R that runs in an empty folder, and loads no package from their libraries."""
+    """Return the environment for an R that runs in an empty directory and loads none of the user's packages."""
     variables = {**os.environ, "R_DEFAULT_PACKAGES": "NULL", "R_ENABLE_JIT": "0"}
     for name in variables.keys() & _LIBRARY_VARIABLES:
         folders = variables[name].split(os.pathsep)
@@ -76,9 +76,9 @@ def _list_variables() -> tuple[tuple[str, str], ...]:
 
 @lru_cache(maxsize=1)
 def _ask_r(command: tuple[str, ...], variables: tuple[tuple[str, str], ...], period: int) -> tuple[list[str], str]:
-    """Return R's version and its libraries, or why it did not tell them.
+    """Return R's version and library paths, or the cause of the failure.
 
-    One command locks several times, so the answer is kept for the `period`. It is written to a file, because a profile
+    The result is cached per `period`, because one command locks several times. R writes it to a file, because a profile
     may print anything.
     """
     with tempfile.TemporaryDirectory(prefix="quorate-") as folder:
@@ -137,6 +137,6 @@ def _locate(name: str, fields: dict[str, str], release: str) -> SourceWish:
     if record.repository in CRAN_LABELS:
         record.remote_repos = None  # asking that mirror would only delay the job
     wish = locate_record(name, record, release, {})
-    if wish.obstacle:  # a public package of the same version comes nearest to it
+    if wish.obstacle:  # fall back to a public package of the same version
         wish = SourceWish(name, version=record.version, recorded="your own installation")
     return replace(wish, is_installed=True)

@@ -1,4 +1,4 @@
-"""Pins R and its packages to the versions in the user's library, and says where a job has others."""
+"""Locks R and its packages to the versions in the user's library, and reports where a job has other versions."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ OWN_LIBRARY = "your R library"
 
 
 class LibraryPins:
-    """The installed versions that the project leaves open. It has `stated` requirements, and `wishes` for sources.
+    """The installed versions that the project's `stated` requirements and source requests (`wishes`) leave open.
 
-    Unlike the pins of a project, these give way if they cannot be met. All mappings are by conda's names.
+    Unlike the project's own versions, these are dropped if they cannot be met. All mappings are keyed by conda name.
     """
 
     def __init__(self, library: Library, stated: Sequence[Requirement], wishes: Mapping[str, SourceWish]) -> None:
@@ -51,7 +51,7 @@ class LibraryPins:
             yield r_requirement(wish.package, "constraint", OWN_LIBRARY, f"=={wish.version}")
 
     def give_way(self, fault: QuorateError) -> bool:
-        """Give up the packages that the fault names. Any other fault costs R's patch release, then R, and then all."""
+        """Unlock the packages that the error names. Other errors unlock R's patch level, then R, then everything."""
         if isinstance(fault, UnmetInstalled):
             self._causes |= fault.causes
             return True
@@ -65,7 +65,7 @@ class LibraryPins:
         return True
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:
-        """Return name, locked version and installed version of each locked package that is installed in another."""
+        """Return the name, locked version and installed version of each package for which the two differ."""
         installed = {R_BASE: SourceWish("R", version=self._library.r_version), **self._installed}
         return [
             (wish.package, versions[name].replace("_", "-"), wish.version)
@@ -74,7 +74,7 @@ class LibraryPins:
         ]
 
     def warn(self, versions: Mapping[str, str]) -> Iterator[VersionNote]:
-        """Name the packages of the job that are not the user's. A package that the job lacks is never named."""
+        """Yield notes on the job's packages that differ from the user's. Packages outside the job are never named."""
         changes = {name: f"{name} {locked} for {own}" for name, locked, own in self.list_differences(versions)}
         for name in sorted(self._causes.keys() & self._installed.keys() & versions.keys()):
             wish = self._installed[name]

@@ -1,4 +1,4 @@
-"""Turns what a lock or an installed package records about its origin into a wish for its source."""
+"""Turns the origin that a lock or an installed R package records into a `SourceWish`, a request for its source."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def _add_addresses(wish: SourceWish, record: PackageRecord, repositories: Mappin
     addresses = [one for one in named if isinstance(one, str) and "/" in one][:1]
     is_doubtful = label != "CRAN"
     if not addresses and label in ("", "RSPM"):
-        # Posit's server marks its packages so under any name of the repository, and renv then tries each one.
+        # Posit's server writes this label whatever the repository is called, and renv then tries each repository.
         addresses = [str(one) for name, one in repositories.items() if "/" in str(one) and not name.startswith("BioC")]
         is_doubtful = False
     mirror = os.environ.get("QUORATE_CRAN_MIRROR", "")
