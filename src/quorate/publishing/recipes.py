@@ -106,11 +106,11 @@ def name_limits(command: SavedCommand, *, is_own: bool) -> NamedLimits:
     if command.run_seconds is not None:
         limits["run_ms"] = require_milliseconds("run-seconds", command.run_seconds)
     if command.hours is not None:
-        most = OWN_HOURS_MAX if is_own else HOURS_MAX
-        if not HOURS_MIN <= command.hours <= most:
-            said = f"a time limit of {command.hours:g} hours is out of range"
-            limit = f"{HOURS_MIN} to {most} hours"
-            raise InvalidField(said, field="hours", limit=limit, fix="pass a number of hours in this range")
+        limit_max = OWN_HOURS_MAX if is_own else HOURS_MAX
+        if not HOURS_MIN <= command.hours <= limit_max:
+            message = f"a time limit of {command.hours:g} hours is out of range"
+            limit = f"{HOURS_MIN} to {limit_max} hours"
+            raise InvalidField(message, field="hours", limit=limit, fix="pass a number of hours in this range")
         limits["run_ms"] = round(command.hours * HOUR_MS)
     return NamedLimits(**limits)
 
@@ -118,8 +118,8 @@ def name_limits(command: SavedCommand, *, is_own: bool) -> NamedLimits:
 def _choose_versions(command: SavedCommand) -> VersionOptions:
     """Return the options that decide on the versions of Python and of the packages. Raises a UserError."""
     if command.python_version and not re.fullmatch(r"\d\.\d\d?", command.python_version):
-        said = f"{command.python_version[:40]!r} is not a Python version of the form MAJOR.MINOR"
-        raise InvalidField(said, field="python-version", fix="pass a version such as --python-version 3.8")
+        message = f"{command.python_version[:40]!r} is not a Python version of the form MAJOR.MINOR"
+        raise InvalidField(message, field="python-version", fix="pass a version such as --python-version 3.8")
     source = None if command.packages_from is None else Path(command.packages_from)
     given = version_options(command.as_of, command.nearest_versions, source, Path(command.program).parent)
     return given._replace(python=command.python_version, packages=command.package)
@@ -144,26 +144,26 @@ def choose_named_command(words: Sequence[str], typed: Mapping[str, Any], progres
     """
     try:
         saved = read_command() or SavedCommand()
-    except UserError as fault:
+    except UserError as error:
         if mentions_private_files():
             raise
-        progress("note", ImportantNote(f"the options of {SAVED_COMMAND_FILE} are not used: {fault.message}"))
+        progress("note", ImportantNote(f"the options of {SAVED_COMMAND_FILE} are not used: {error.message}"))
         saved = SavedCommand()
     names = list(_OF_PROJECT)
     if os.path.abspath(saved.program) == os.path.abspath(words[0]):
         options = [name for name in DEFAULTS if name not in ("program", *_OF_SAVED_STEPS, *_OF_DELIVERY)]
         # Earlier releases ran this command without the saved options, so unusable ones must not stop it.
         if obstacle := _find_obstacle(SavedCommand(**{name: getattr(saved, name) for name in options}), typed):
-            said = f"only the seed and the clock of {SAVED_COMMAND_FILE} are used, because {obstacle}"
-            progress("note", ImportantNote(printable(f"{said}; quorate publish uses all its options")))
+            message = f"only the seed and the clock of {SAVED_COMMAND_FILE} are used, because {obstacle}"
+            progress("note", ImportantNote(printable(f"{message}; quorate publish uses all its options")))
         else:
             names = options
     kept = {name: getattr(saved, name) for name in names}
     command = SavedCommand(program=words[0], arguments=tuple(words[1:]), **kept)
     joined = add_typed_options(command, typed)
     used = [name for name in names if name != "clock" and kept[name] and kept[name] == getattr(joined, name)]
-    if told := [name.replace("_", "-") for name in used if name not in typed]:
-        progress("options", f"{some(told)} from {SAVED_COMMAND_FILE}")
+    if shown := [name.replace("_", "-") for name in used if name not in typed]:
+        progress("options", f"{some(shown)} from {SAVED_COMMAND_FILE}")
     return command
 
 
@@ -204,8 +204,8 @@ def _read_variable(entry: str) -> tuple[str, str]:
     if not name:
         raise InvalidField("the environment variable has no name", field="env", fix="pass --env NAME=value")
     if not equals and name not in os.environ:
-        said = f"the environment variable {name[:40]} is not set in this shell"
-        raise InvalidField(said, field="env", fix="pass --env NAME=value")
+        message = f"the environment variable {name[:40]} is not set in this shell"
+        raise InvalidField(message, field="env", fix="pass --env NAME=value")
     return name, value if equals else _require_text("env", os.environ[name])
 
 
@@ -213,6 +213,6 @@ def _require_text(option: str, word: str) -> str:
     try:
         word.encode()
     except UnicodeEncodeError:
-        said = "the value contains bytes that are not valid UTF-8"
-        raise InvalidField(said, field=option, fix="send these bytes in a file") from None
+        message = "the value contains bytes that are not valid UTF-8"
+        raise InvalidField(message, field=option, fix="send these bytes in a file") from None
     return word

@@ -164,10 +164,10 @@ def check_links(record: ProjectRecord, request: RunRequest, draft: Draft, runner
         try:
             if os.path.islink(name) and os.path.isdir(name):
                 require_link_permission(Path(name), runner.ask)
-        except InvalidField as fault:
+        except InvalidField as error:
             if name in written:
                 raise
-            runner.progress("note", ImportantNote(f"{fault.message}; if a step writes there, {fault.fix}"))
+            runner.progress("note", ImportantNote(f"{error.message}; if a step writes there, {error.fix}"))
 
 
 def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None, progress: Progress) -> None:
@@ -189,20 +189,20 @@ def review_old_results(record: ProjectRecord, run: ProjectRun, out: Path | None,
             progress("note", printable(f"{old} is gone, so {new} takes over its results"))
     scripts = {step.name for step in run.steps} | run.view.named
     if names := sorted(name for name in wanted & left if files[name].step not in scripts):
-        said = f"a step looks for {some(names)}, from {printable(files[names[0]].step)}, which is no longer a step"
+        text = f"a step looks for {some(names)}, from {printable(files[names[0]].step)}, which is no longer a step"
         folder = os.path.commonpath(names) if names[1:] else ""
         option = Options(dirs=[folder]) if folder else Options(files=names[:1])
         fix = Fix("delete the old results, or make them inputs with ", option)
         if is_complete:
-            raise PolicyRefused(said, fix=fix)
-        progress("note", ImportantNote(f"{said}; {fix.for_command_line()}"))
+            raise PolicyRefused(text, fix=fix)
+        progress("note", ImportantNote(f"{text}; {fix.for_command_line()}"))
     if not is_complete:
         return
     if run.steps[0].folder:  # an array reports its own directory
         left = {name for name in left if ELEMENTS_FOLDER not in Path(name).parts}
     if left:
-        said = f"no step writes these old results any more, so the steps do not see them: {some(sorted(left))}"
-        progress("note", ImportantNote(f"{said}; delete them, or pass an input with --file"))
+        text = f"no step writes these old results any more, so the steps do not see them: {some(sorted(left))}"
+        progress("note", ImportantNote(f"{text}; delete them, or pass an input with --file"))
     if names := sorted((wanted - left) & record.claimed):
         progress("note", ImportantNote(f"the steps did not see {some(names)}, which {LOCK_FILE} lists as old results"))
     if names := sorted(name for name, path in paths.items() if path in run.inputs and path not in run.view.named):

@@ -43,15 +43,15 @@ def find_tex_files(run: ProjectRun, progress: Progress) -> OutsideFiles:
             found = _locate_own(sorted(filter(_INPUT_NAME.fullmatch, sought)), supplied)
             sources = {f"{TEX_INPUTS}/{path.name}": path for path in found if os.path.relpath(path) not in known}
         except (OSError, subprocess.SubprocessError):
-            said = "kpsewhich did not answer, so it is unknown whether your own TeX tree has files for this run"
-            progress("note", ImportantNote(f"{said}; if it does, copy them into {TEX_INPUTS}/"))
+            text = "kpsewhich did not answer, so it is unknown whether your own TeX tree has files for this run"
+            progress("note", ImportantNote(f"{text}; if it does, copy them into {TEX_INPUTS}/"))
     for path, source in sources.items():
         if isinstance(copy := run.view.tree.files.get(path), bytes) and copy != source.read_bytes():
-            said = f"the steps use {path}, which differs from your {source}; copy yours there to use it"
-            progress("note", ImportantNote(printable(said)))
+            text = f"the steps use {path}, which differs from your {source}; copy yours there to use it"
+            progress("note", ImportantNote(printable(text)))
     lacked = {path: source for path, source in sources.items() if path not in run.view.tree.files}
-    said = f"LaTeX ran without your {', '.join(map(os.path.realpath, lacked.values()))}"
-    return OutsideFiles(lacked, TEX_INPUTS, said, any(path.endswith((".otf", ".ttf")) for path in lacked))
+    text = f"LaTeX ran without your {', '.join(map(os.path.realpath, lacked.values()))}"
+    return OutsideFiles(lacked, TEX_INPUTS, text, any(path.endswith((".otf", ".ttf")) for path in lacked))
 
 
 def _locate_own(names: Collection[str], supplied: Collection[str]) -> Iterator[Path]:

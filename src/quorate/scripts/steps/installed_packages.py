@@ -66,8 +66,8 @@ class Obstacle(Exception):
 
     def describe(self, environment: ActivatedEnvironment, result: str = "") -> str:
         """Return the line for the author. `result` says what the job has instead."""
-        said = f'the job does not have exactly your environment "{environment.name}", because {self.cause}'
-        return "; ".join(filter(None, (said, result, self.fix and f"fix: {self.fix}")))
+        text = f'the job does not have exactly your environment "{environment.name}", because {self.cause}'
+        return "; ".join(filter(None, (text, result, self.fix and f"fix: {self.fix}")))
 
 
 def find_environment(needs: JobNeeds) -> ActivatedEnvironment | None:
@@ -211,9 +211,9 @@ def add_environment(
     # Readers reject a bundle with its author's start-up code, so such code alone is no reason to include a package.
     absent = (one for one in others if one.name not in {*wanted.carried, *wanted.extras})
     if names := some([*(one.name for one in absent if runs_at_start(one)), *environment.list_loose_start_files()]):
-        said = f"code of {names} runs when your Python starts, but not in the job"
+        text = f"code of {names} runs when your Python starts, but not in the job"
         public = "local code runs when the author's Python starts, but not in the job"
-        wanted.warnings.append(VersionNote(f"{said}; if the result depends on it, put that code in the script", public))
+        wanted.warnings.append(VersionNote(f"{text}; if the result depends on it, put that code in the script", public))
     if names := some([name for name in published if pinned[name].was_compiled_here]):
         wanted.warnings.append(VersionNote(f"the job has the index's wheel of {names}, in place of a local build"))
 
@@ -347,9 +347,9 @@ def warn_of_changed_files(environment: ActivatedEnvironment, locked: LockedPacka
     changed = [(name, environment.distributions[name].find_changed_file()) for name in names if name not in locked.own]
     changed += [(name, path) for name, path in environment.find_changed_files() if name in locked.versions]
     if listed := some([f"{name} ({Path(path).name})" for name, path in changed if path], DIFFERENCES_SHOWN):
-        said = f"installed files of {listed} were edited or removed, but the job has the published ones"
+        text = f"installed files of {listed} were edited or removed, but the job has the published ones"
         yield VersionNote(
-            f"{said}; fix: install that package again, from your own directory if you need the edit", said
+            f"{text}; fix: install that package again, from your own directory if you need the edit", text
         )
 
 

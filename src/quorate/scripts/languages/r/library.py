@@ -93,8 +93,8 @@ def _ask_r(command: tuple[str, ...], variables: tuple[tuple[str, str], ...], per
                 stderr=subprocess.DEVNULL,
                 start_new_session=True,
             )
-        except OSError as fault:
-            return [], f"cannot be started ({fault.strerror})"
+        except OSError as error:
+            return [], f"cannot be started ({error.strerror})"
         try:
             process.wait(TIMEOUT_S)
         except subprocess.TimeoutExpired:
@@ -136,7 +136,7 @@ def _locate(name: str, fields: dict[str, str], release: str) -> SourceWish:
     record = read_record(fields, source)
     if record.repository in CRAN_LABELS:
         record.remote_repos = None  # asking that mirror would only delay the job
-    wish = locate_record(name, record, release, {})
-    if wish.obstacle:  # fall back to a public package of the same version
-        wish = SourceWish(name, version=record.version, recorded="your own installation")
-    return replace(wish, is_installed=True)
+    origin = locate_record(name, record, release, {})
+    if origin.obstacle:  # fall back to a public package of the same version
+        origin = SourceWish(name, version=record.version, recorded="your own installation")
+    return replace(origin, is_installed=True)

@@ -23,7 +23,7 @@ class LibraryPins:
 
     def __init__(self, library: Library, stated: Sequence[Requirement], wishes: Mapping[str, SourceWish]) -> None:
         self._library = library
-        self._installed = {f"r-{name.lower()}": wish for name, wish in sorted(library.packages.items())}
+        self._installed = {f"r-{name.lower()}": source for name, source in sorted(library.packages.items())}
         for one in stated:
             if one.name in self._installed and not _leaves_open(one, self._installed[one.name].version):
                 del self._installed[one.name]
@@ -42,57 +42,57 @@ class LibraryPins:
     @property
     def wishes(self) -> dict[str, SourceWish]:
         """The packages that are still pinned."""
-        return {name: wish for name, wish in self._installed.items() if name not in self._causes}
+        return {name: source for name, source in self._installed.items() if name not in self._causes}
 
     def list_requirements(self) -> Iterator[Requirement]:
         for version in filter(None, self._r_choices[:1]):
             yield r_requirement("R", "declared", OWN_LIBRARY, version)
-        for wish in self.wishes.values():
-            yield r_requirement(wish.package, "constraint", OWN_LIBRARY, f"=={wish.version}")
+        for source in self.wishes.values():
+            yield r_requirement(source.package, "constraint", OWN_LIBRARY, f"=={source.version}")
 
-    def give_way(self, fault: QuorateError) -> bool:
+    def give_way(self, error: QuorateError) -> bool:
         """Unlock the packages that the error names. Other errors unlock R's patch level, then R, then everything."""
-        if isinstance(fault, UnmetInstalled):
-            self._causes |= fault.causes
+        if isinstance(error, UnmetInstalled):
+            self._causes |= error.causes
             return True
         if not self._r_choices:
             return False
         del self._r_choices[0]
         # Another R may have builds of the packages that were given up for this one.
-        self._causes = {R_BASE: self._causes.get(R_BASE, fault)}
+        self._causes = {R_BASE: self._causes.get(R_BASE, error)}
         if not self._r_choices:
-            self._causes |= dict.fromkeys(self._installed, fault)
+            self._causes |= dict.fromkeys(self._installed, error)
         return True
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:
         """Return the name, locked version and installed version of each package for which the two differ."""
         installed = {R_BASE: SourceWish("R", version=self._library.r_version), **self._installed}
         return [
-            (wish.package, versions[name].replace("_", "-"), wish.version)
-            for name, wish in installed.items()
-            if name in versions and disagree(_pin(name, versions[name]), _pin(name, wish.version))
+            (source.package, versions[name].replace("_", "-"), source.version)
+            for name, source in installed.items()
+            if name in versions and disagree(_pin(name, versions[name]), _pin(name, source.version))
         ]
 
     def warn(self, versions: Mapping[str, str]) -> Iterator[VersionNote]:
         """Yield notes on the job's packages that differ from the user's. Packages outside the job are never named."""
         changes = {name: f"{name} {locked} for {own}" for name, locked, own in self.list_differences(versions)}
         for name in sorted(self._causes.keys() & self._installed.keys() & versions.keys()):
-            wish = self._installed[name]
-            if wish.is_binding or wish.recorded:
-                changes.setdefault(wish.package, f"{wish.package} {wish.version} from another source")
+            source = self._installed[name]
+            if source.is_binding or source.recorded:
+                changes.setdefault(source.package, f"{source.package} {source.version} from another source")
         if changes:
             listed = list(changes.values())
-            said = f"the job differs from {OWN_LIBRARY}: it has {some(listed)}"
+            text = f"the job differs from {OWN_LIBRARY}: it has {some(listed)}"
             names = (r_requirement(package, "optional", "").name for package in reversed(changes))
-            if fault := next((self._causes[name] for name in names if name in self._causes), None):
-                said += f"; {fault.message}; fix: install the job's versions, or accept that results may differ"
+            if error := next((self._causes[name] for name in names if name in self._causes), None):
+                text += f"; {error.message}; fix: install the job's versions, or accept that results may differ"
             public = f"the job differs from the author's R library: it has {some(listed)}"
-            yield VersionNote(said, public, tuple(listed[5:]))
+            yield VersionNote(text, public, tuple(listed[5:]))
         if broken := sorted(name for name in self._library.broken if f"r-{name.lower()}" in versions):
             public = f"the author's version of {some(broken)} is unknown"
             folder = printable(str(self._library.broken[broken[0]]))
-            said = f"{OWN_LIBRARY} has a damaged {some(broken)} ({folder}), so the job may have another version"
-            yield VersionNote(f"{said}; fix: install it again", public, tuple(broken[5:]))
+            text = f"{OWN_LIBRARY} has a damaged {some(broken)} ({folder}), so the job may have another version"
+            yield VersionNote(f"{text}; fix: install it again", public, tuple(broken[5:]))
 
 
 def _pin(name: str, version: str) -> Requirement:

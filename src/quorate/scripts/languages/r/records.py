@@ -50,22 +50,22 @@ def locate_record(name: str, record: PackageRecord, release: str, repositories: 
     source = record.source.lower()
     label = record.repository or ""
     stated = re.search(r"(\d+)[._](\d+)", f"{record.git_branch} {'' if '/' in label else label} {release}")
-    wish = SourceWish(name, version=record.version, release=".".join(stated.groups()) if stated else "")
+    origin = SourceWish(name, version=record.version, release=".".join(stated.groups()) if stated else "")
     if source == "url" and (record.remote_url or "").endswith(".tar.gz"):
         address = str(record.remote_url)
         title = _show_address(address)
-        return replace(wish, addresses={address: title}, recorded=title, is_binding=True)
+        return replace(origin, addresses={address: title}, recorded=title, is_binding=True)
     # renv long wrote this source for every package with `biocViews`, also for those of CRAN.
     if _BIOCONDUCTOR_LABEL.fullmatch(label) or (source == "bioconductor" and label not in CRAN_LABELS):
-        wish = replace(wish, origin="bioconductor", is_binding=True)
+        origin = replace(origin, origin="bioconductor", is_binding=True)
     elif source in _REPOSITORY_SOURCES:
-        wish = _add_addresses(wish, record, repositories)
+        origin = _add_addresses(origin, record, repositories)
     else:
-        wish = replace(wish, is_binding=True)
+        origin = replace(origin, is_binding=True)
     if commit := _find_commit(record):
-        return replace(wish, origin=commit.origin, reference=commit.reference, folder=commit.folder)
-    if source in _REPOSITORY_SOURCES or wish.origin == "bioconductor":
-        return wish
+        return replace(origin, origin=commit.origin, reference=commit.reference, folder=commit.folder)
+    if source in _REPOSITORY_SOURCES or origin.origin == "bioconductor":
+        return origin
     return SourceWish(name, is_binding=True, obstacle=f"its source is {record.source[:40]!a}, without a public commit")
 
 
@@ -81,11 +81,11 @@ def _find_commit(record: PackageRecord) -> SourceWish | None:
     if is_own_host or not (commit and place):
         return None
     folder = f":{record.remote_subdir}" if record.remote_subdir else ""
-    wish = parse_remote(f"{place}{folder}@{commit}", source)
-    return None if wish.obstacle else wish
+    origin = parse_remote(f"{place}{folder}@{commit}", source)
+    return None if origin.obstacle else origin
 
 
-def _add_addresses(wish: SourceWish, record: PackageRecord, repositories: Mapping[str, object]) -> SourceWish:
+def _add_addresses(origin: SourceWish, record: PackageRecord, repositories: Mapping[str, object]) -> SourceWish:
     """Add the addresses that the `Repository` of the record may stand for, unless the user has declared them public."""
     label = record.repository or ""
     named = (label, record.remote_repos, repositories.get(label))
@@ -97,9 +97,9 @@ def _add_addresses(wish: SourceWish, record: PackageRecord, repositories: Mappin
         is_doubtful = False
     mirror = os.environ.get("QUORATE_CRAN_MIRROR", "")
     if any(is_declared_public(one) or is_same_index(one, mirror) for one in addresses[:1]):
-        return wish
+        return origin
     recorded = _show_address(addresses[0] if addresses else label) if is_doubtful else ""
-    return replace(wish, addresses={one: _show_address(one) for one in addresses}, recorded=recorded)
+    return replace(origin, addresses={one: _show_address(one) for one in addresses}, recorded=recorded)
 
 
 def _show_address(address: str) -> str:
