@@ -1,4 +1,4 @@
-"""`quorate request review`: serves the page on which a checker decides what may leave."""
+"""`quorate request review`: serves the web page on which a checker decides which outputs to release."""
 
 import os
 from pathlib import Path

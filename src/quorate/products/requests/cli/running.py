@@ -78,8 +78,6 @@ run_app = App(
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class RunOptions:
-    """What the owner approves and allows."""
-
     yes: bool = False
     """Approve the request without being asked."""
     digest: str = ""
@@ -202,8 +200,8 @@ def _ask_approval(opened: OpenedRequest, own: OwnDescription) -> None:
 
 
 def require_approval(question: str, show: Callable[[], None], *, verb: str, field: str, fix: str) -> None:
-    """Call `show`, and raise PolicyRefused unless the user then types yes. `fix` is for a user without a terminal."""
-    show()  # also without a terminal, because the user then approves by an option
+    """Call `show`, and raise PolicyRefused unless the user then types yes. `fix` is shown if there is no terminal."""
+    show()  # also without a terminal, where the user reads this and then approves with an option
     if (ask := confirmation.asker(default=False)) is None:
         raise errors.PolicyRefused(f"nothing was {verb}, because this needs your approval", field=field, fix=fix)
     if not ask(question):
@@ -211,7 +209,7 @@ def require_approval(question: str, show: Callable[[], None], *, verb: str, fiel
 
 
 def _locate_shown_digest(path: Path) -> Path:
-    """Return the file that has the digest which `show` last saw at `path`."""
+    """Return the cache file that holds the digest of the request that `request show` last displayed from `path`."""
     return find_held_folder().with_name("shown") / sha256_of(os.fsencode(os.path.abspath(path)))
 
 

@@ -40,7 +40,7 @@ audit_app = App(
 
 
 class _Finding(NamedTuple):
-    """What a consistent file says. `owner` is the owner of its data if that has signed, and `signers` are all."""
+    """The summary of a consistent file. `owner` is the data's owner if it signed, and `signers` lists all signers."""
 
     sentence: str
     owner: str
@@ -135,7 +135,7 @@ def _examine_answer(answer: OpenedAnswer) -> _Finding:
     description = decision.description
     is_release = bool(decision.files)
     run = f"{'; '.join(answer.request.report.steps)} on {description.name}"
-    # This follows from the request and the release alone, so it does not tell whether such a file was produced.
+    # This list depends only on the request and the release, so it does not reveal which files the run produced.
     withheld = [name for name in decision.request.asked if name not in answer.outputs]
     has_failed = LOG_NAME in answer.outputs  # only a failed run can release its log
     sentence = f"{run} (withheld) {'FAILED, and gave only its' if has_failed else 'gave'} {', '.join(answer.outputs)}"

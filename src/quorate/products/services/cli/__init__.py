@@ -1,1 +1,1 @@
-"""`quorate serve`, `quorate service` and `quorate gateway`."""
+"""The commands `quorate serve`, `quorate service` and `quorate gateway`."""

@@ -1,4 +1,4 @@
-"""`quorate service`: everything after `quorate serve`."""
+"""`quorate service`: lists, inspects and manages the services that `quorate serve` has deployed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate gateway`: shows the services of the network to visitors without Quorate, until it is interrupted."""
+"""`quorate gateway`: serves the network's services over HTTP to visitors who have not installed Quorate."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def _allowed(allow: Sequence[str]) -> dict[str, str]:
 
 
 def _proxy(address: str) -> str:
-    """In the form in which a socket names it."""
+    """Validate the proxy's IP address, and normalize it so that it compares equal to a socket's peer address."""
     try:
         return address and str(ipaddress.ip_address(address))
     except ValueError:

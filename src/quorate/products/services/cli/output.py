@@ -1,4 +1,4 @@
-"""How the commands of services print records and logs."""
+"""Formats and prints the records, traffic and logs of services."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def standing(found: ServiceStanding) -> str:
 
 
 def warn_of_end(found: ServiceStanding) -> None:
-    """For a service that will be deleted although its owner has not asked for that."""
+    """Warn if a service that its owner has not stopped is due to be deleted, and print how to keep it."""
     record, name = found.record, found.record.name
     if record.status == "running" and compute_end_ms(record):
         owed, day = record.meter.owed_micro, record.terms.spend_day_micro
@@ -84,7 +84,7 @@ def version(serving: Serving) -> str:
 
 
 async def address(services: Services, name: str) -> str:
-    """Empty if the node opens no gateway for this user."""
+    """Return the service's URL at the node's gateway, or "" if the node opens no gateway for this user."""
     if (gateway := await services.gateway()) is None:
         return ""
     if gateway.note:
@@ -115,7 +115,7 @@ def plain_record(record: ServiceRecord) -> dict[str, Any]:
 
 
 def plain_standing(found: ServiceStanding) -> dict[str, Any]:
-    """`status` is only what the owner has asked for."""
+    """Return the record for JSON output. `status` is what the owner requested, and `state` is the actual state."""
     return {**plain_record(found.record), "state": found.state}
 
 
@@ -177,7 +177,7 @@ def say_search(found: LogSearch, output: OutputOptions) -> None:
 
 
 def say_line(line: MessageLine, output: OutputOptions, *, with_day: bool = False) -> None:
-    """A tick that has nothing to say is left out: a game has twenty of them in a second."""
+    """Print one log entry. Timer ticks with nothing to report are skipped, because a game has twenty per second."""
     if line.is_quiet_tick:
         return
     if output.json:
@@ -189,5 +189,5 @@ def say_line(line: MessageLine, output: OutputOptions, *, with_day: bool = False
     day = f"{moment:%Y-%m-%d} " if with_day else ""
     render.say(f"{number:>6}  {day}{moment:%H:%M:%S}  {line.status}  {render.printable(request)}")
     for printed in line.log.splitlines():
-        # Visitors write into logs, and `| tail` ends on a terminal too.
+        # Visitors can put text into logs, so escape codes are filtered even when piped: `| tail` prints to a terminal.
         render.say(" " * 8 + render.only_coloured(printed))

@@ -1,4 +1,4 @@
-"""`quorate serve`: puts a web app, a site or a game up, on the network or on this machine."""
+"""`quorate serve`: deploys a web app, a site or a game, on the network or on this machine."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ app = App(
 @Parameter(name="*", group=OF_SERVICE)
 @dataclass(frozen=True, kw_only=True)
 class HostingOptions:
-    """What the ledger keeps."""
+    """The service settings that are stored on the ledger."""
 
     days: int | None = None
     """Top up the balance to cover this many days (default for a new service: 30). Unused money is refunded."""
@@ -79,8 +79,6 @@ class HostingOptions:
 @Parameter(name="*", group=Group("On this machine", sort_key=3))
 @dataclass(frozen=True, kw_only=True)
 class HereOptions:
-    """For a try without a network."""
-
     here: bool = False
     """Run on this machine only, for free, until Ctrl-C. Each saved change becomes a new version. The state is kept."""
     port: int | None = None

@@ -1,4 +1,4 @@
-"""`quorate serve --here`: one service behind a gateway of its own, with a new version after each saved change."""
+"""`quorate serve --here`: runs one service locally behind its own gateway, and redeploys it when a file changes."""
 
 from __future__ import annotations
 
@@ -37,14 +37,14 @@ OWN_HOSTS = ("localhost", "127.0.0.1")
 
 
 async def serve_here(target: str, name: str, version: VersionOptions, port: int | None, output: OutputOptions) -> int:
-    """Runs until it is interrupted. `--migrate` and `--force` hold for the first version, and not for saved changes."""
+    """Serve until interrupted. `--migrate` and `--force` apply only to the first version, not to later reloads."""
     options, public = version.packing(target), version.public
     asked = version.asked_edition()
     require_service_name(name := name or name_for(target))
     path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
 
     async def name_at(host: str) -> str | None:
-        return name if host in OWN_HOSTS else None  # not every resolver knows NAME.localhost
+        return name if host in OWN_HOSTS else None  # some DNS resolvers cannot resolve NAME.localhost
 
     with _listener(port) as listener, contextlib.closing(HereStore(path)) as store:
         async with contextlib.AsyncExitStack() as stack:
@@ -84,7 +84,8 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
 
 
 def name_for(target: str) -> str:
-    """The name chooses the state and the cookies. So `shop/app.py` and `blog/app.py` must not get the same."""
+    """Derive a service name from the path. Names select state and cookies, so generic ones such as `app` are
+    skipped."""
     path = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
     labels = (re.sub("[^a-z0-9]+", "-", one.lower())[:63].strip("-") for one in (path.stem, *path.parent.parts[::-1]))
     return next((label for label in labels if label not in USUAL_NAMES), "app")
@@ -102,7 +103,7 @@ def _listener(port: int | None) -> socket.socket:
 async def _watch(
     service: HereService, target: str, options: PackOptions, seen: set[tuple[str, int, int]], public: tuple[str, ...]
 ) -> None:
-    """A change that does not reach the release gives no new version, and an error is said once."""
+    """Deploy a new version whenever a file change alters the packed release. A repeated error is printed only once."""
     quiet = options._replace(note=lambda line: None)
     said = ""
     while True:
@@ -124,7 +125,7 @@ async def _watch(
 
 
 def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
-    """Path, time and size of the files that may belong to the app."""
+    """Return the path, modification time and size of each file that may belong to the app."""
     first = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
     roots = [str(package_root(first / "_" if first.is_dir() else first))]
     roots += [os.fspath(one).rpartition("=")[2] for one in options.files]
