@@ -41,8 +41,8 @@ def rerun(
     if not answer.decision.files:
         raise errors.InvalidField("a refusal has no run to repeat", field="bundle", fix="check it with quorate verify")
     if (opening := inputs.opening) is None:
-        said = "nothing was run, because an answer can be repeated only with the owner's opening and real files"
-        raise errors.MissingKey(said, field="opening", fix="add --file NAME=PATH --opening FILE")
+        message = "nothing was run, because an answer can be repeated only with the owner's opening and real files"
+        raise errors.MissingKey(message, field="opening", fix="add --file NAME=PATH --opening FILE")
     if "sign" in given:
         require_zip_place(path, field="bundle")
     found = foreground.run(lambda: rerun_answer(answer, dict(map(placed, inputs.file)), opening))

@@ -111,8 +111,8 @@ def show(
     held = open_held(request) if request.isalnum() and not os.path.lexists(request) else None
     opened = held.request if held else open_request(Path(request))
     if checks and not held:
-        said = "only a held run has outputs to check"
-        raise errors.ContradictoryOptions(said, field="checks", fix="pass the id that quorate request run prints")
+        message = "only a held run has outputs to check"
+        raise errors.ContradictoryOptions(message, field="checks", fix="pass the id that quorate request run prints")
     facts = _describe_request(opened, held)
     saved = save_files(opened.bundle.read_inputs(), destination(out).folder) if out else []
     if not held:
@@ -155,8 +155,8 @@ def run(
     earlier = [held for held in list_held() if held.facts.request_sha256 == opened.sha256]
     is_repeated = bool(earlier) and not options.again
     if is_repeated and (options.memory_mib, options.hours) != (None, None):
-        said = f"the request is already held as {earlier[-1].id}, so other limits would have no effect"
-        raise errors.ContradictoryOptions(said, field="again", fix="add --again")
+        message = f"the request is already held as {earlier[-1].id}, so other limits would have no effect"
+        raise errors.ContradictoryOptions(message, field="again", fix="add --again")
     held = earlier[-1] if is_repeated else _run_approved(opened, own, options, output)
     if output.json:
         render.say_json({"digest": opened.sha256, "repeated": is_repeated, **_describe_held(held)})
@@ -172,16 +172,16 @@ def _run_approved(opened: OpenedRequest, own: OwnDescription, options: RunOption
         if not output.json:
             render.note_field("note", line)
 
-    asked = limits_of(JobOptions(memory_mib=options.memory_mib, hours=options.hours))
-    limits = real_runs.choose_owner_limits(opened, asked.memory_bytes, asked.run_ms or HOUR_MS)
+    given = limits_of(JobOptions(memory_mib=options.memory_mib, hours=options.hours))
+    limits = real_runs.choose_owner_limits(opened, given.memory_bytes, given.run_ms or HOUR_MS)
     stamp_real_tables(own)
     if not options.yes:
         _ask_approval(opened, own)
     foreground.run(lambda: real_runs.prepare_request(opened, note))
     if unknown := list_unknown_wheels(opened.bundle.recipe, options.allow_package):
-        said = f"nothing was run, because these packages are not well-known: {some(unknown)}"
+        message = f"nothing was run, because these packages are not well-known: {some(unknown)}"
         fix = f"if you trust their code, add --allow-package {unknown[0]}"
-        raise errors.PolicyRefused(said, field="packages", fix=fix)
+        raise errors.PolicyRefused(message, field="packages", fix=fix)
     foreground.run(lambda: real_runs.confirm_mock(opened, limits))
     if not output.json:
         _say("mock", "the same bytes as the analyst got")
@@ -202,9 +202,9 @@ def _ask_approval(opened: OpenedRequest, own: OwnDescription) -> None:
 def require_approval(question: str, show: Callable[[], None], *, verb: str, field: str, fix: str) -> None:
     """Call `show`, and raise PolicyRefused unless the user then types yes. `fix` is shown if there is no terminal."""
     show()  # also without a terminal, where the user reads this and then approves with an option
-    if (ask := confirmation.asker(default=False)) is None:
+    if (confirm := confirmation.asker(default=False)) is None:
         raise errors.PolicyRefused(f"nothing was {verb}, because this needs your approval", field=field, fix=fix)
-    if not ask(question):
+    if not confirm(question):
         raise errors.PolicyRefused(f"nothing was {verb}, because you did not approve", field=field)
 
 
@@ -219,8 +219,8 @@ def _require_shown_digest(path: Path, opened: OpenedRequest, digest: str) -> Non
         raise errors.InvalidField("the digest is too short", field="digest", limit=limit, fix="copy all of it")
     shown = _locate_shown_digest(path)
     if not opened.sha256.startswith(digest or (shown.read_text() if shown.exists() else "")):
-        said = f"nothing was run, because {path} is not the request that was shown"
-        raise errors.PolicyRefused(said, field="request", fix="read it again with quorate request show")
+        message = f"nothing was run, because {path} is not the request that was shown"
+        raise errors.PolicyRefused(message, field="request", fix="read it again with quorate request show")
 
 
 def _describe_request(opened: OpenedRequest, held: HeldRun | None) -> dict[str, Any]:
@@ -311,8 +311,8 @@ def _print_held(held: HeldRun, *, is_detailed: bool = False) -> None:
     if absent := [name for name in asked if name not in held.outputs]:
         _say("absent", f"the real run did not give {some(absent)}")
     _print_checks(held, is_detailed)
-    for said in find_held_refusals(record, held).values():
-        _say("refused", said)
+    for refusal in find_held_refusals(record, held).values():
+        _say("refused", refusal)
     if is_detailed:
         for statement in _build_held_checklist(held):
             _say("confirm", statement)

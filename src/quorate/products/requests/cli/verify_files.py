@@ -93,8 +93,8 @@ def _report(examine: Callable[[], _Finding], signers: Sequence[str], output: Out
             raise BadBundle(f"{absent[0]} has not signed this file{role}", field="signer")
         outcome = "valid" if signers else "unauthenticated"
         line = f"{'valid' if signers else 'UNAUTHENTICATED'}: {found.sentence}"
-    except (PeerError, BadText, TooFewSignatures) as fault:
-        found, outcome, line = _Finding("", "", (), [], {}), "invalid", f"INVALID: {fault}"
+    except (PeerError, BadText, TooFewSignatures) as error:
+        found, outcome, line = _Finding("", "", (), [], {}), "invalid", f"INVALID: {error}"
     if output.json:
         render.say_json({"outcome": outcome, "line": render.printable(line), **found.facts})
         return CODES[outcome]
@@ -174,8 +174,8 @@ def _examine_record(files: dict[str, bytes], answers: Sequence[Path]) -> _Findin
         if answer.decision.description.owner != record.owner or not answer.entry:
             raise BadBundle("the file is not an answer of the owner of this record", field=str(path))
         if decisions.get(answer.entry) != answer.decision.text.digest:
-            said = "the record lacks the entry of this answer, so it was rewritten, or exported before the answer"
-            raise BadBundle(said, field=str(path), fix="ask the owner for a new export")
+            message = "the record lacks the entry of this answer, so it was rewritten, or exported before the answer"
+            raise BadBundle(message, field=str(path), fix="ask the owner for a new export")
     releases = sum(bool(entry.decision.files) for entry in record.entries)
     counts = f"{render.plural(releases, 'release')} and {render.plural(len(record.entries) - releases, 'refusal')}"
     compared = f"{render.plural(len(answers), 'answer')}, each with its entry"

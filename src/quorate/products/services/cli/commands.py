@@ -41,23 +41,23 @@ app = App(
 )
 
 
-def _ask(work: Callable[[Services], Awaitable[T]]) -> T:
+def _run(work: Callable[[Services], Awaitable[T]]) -> T:
     return foreground.with_client(lambda client: work(client.services))
 
 
 def _change(name: str, work: Callable[[Services], Awaitable[T]]) -> T:
     foreground.on_interruption(f"interrupted; run quorate service show {name} to see whether the change was made")
-    return _ask(work)
+    return _run(work)
 
 
-def _done(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
+def _show(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
     return output.answer(lines.plain_record(record), sentence)
 
 
 @app.command(name="list", help_epilogue=epilogue("quorate service list", *WORLD))
 def list_(*, output: OutputOptions = PLAIN) -> int:
     """List your services. A service counts as running only if enough members respond and it has the money to run."""
-    found = _ask(lambda services: services.standings())
+    found = _run(lambda services: services.standings())
     for one in found:
         lines.warn_of_end(one)
     data = {"services": [lines.plain_standing(one) for one in found]}
@@ -83,7 +83,7 @@ def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
         found = await services.standing(serving.record)
         return serving, found, await lines.address(services, name), await services.traffic(name)
 
-    serving, found, url, traffic = _ask(shown)
+    serving, found, url, traffic = _run(shown)
     lines.warn_of_end(found)
     if output.json:
         render.say_json({**lines.plain_serving(serving, url), "state": found.state, "traffic": traffic})
@@ -129,11 +129,11 @@ def send(
     usual = "application/json" if data.lstrip()[:1] in (b"{", b"[") else "application/x-www-form-urlencoded"
     headers = ({"content-type": usual} if data else {}) | dict(map(_header, header))
     foreground.on_interruption("interrupted; the request may have reached the service")
-    reply = _ask(lambda services: services.send(name, data, path, method.upper(), headers))
+    reply = _run(lambda services: services.send(name, data, path, method.upper(), headers))
     number, text = header_of(reply, "quorate-message"), reply.body.decode(errors="replace")
     if reply.status >= 400:
-        said = f"{name} responded with status {reply.status}{f' to message {number}' if number else ''}: {text[:300]}"
-        raise errors.JobFailed(render.printable(" ".join(said.split())), field="service")
+        error = f"{name} responded with status {reply.status}{f' to message {number}' if number else ''}: {text[:300]}"
+        raise errors.JobFailed(render.printable(" ".join(error.split())), field="service")
     if output.json:
         shown = {one.name: one.value for one in reply.headers}
         render.say_json(
@@ -198,9 +198,9 @@ def logs(
             )
         return _search_log(name, search, last, output)
     if follow:
-        _ask(lambda services: broken_pipe.while_read(followed(services), 0))
+        _run(lambda services: broken_pipe.while_read(followed(services), 0))
         return 0
-    found = [line for line in _ask(lambda services: services.logs(name, last)) if not line.is_quiet_tick]
+    found = [line for line in _run(lambda services: services.logs(name, last)) if not line.is_quiet_tick]
     if output.json:
         render.say_json({"messages": found})
         return 0
@@ -214,16 +214,16 @@ def logs(
 
 
 def _search_log(name: str, text: str, last: int, output: OutputOptions) -> int:
-    told_at = time.monotonic()
+    shown_at = time.monotonic()
 
     def report_progress(left: int) -> bool:
-        nonlocal told_at
-        if time.monotonic() - told_at >= PROGRESS_S:
-            told_at = time.monotonic()
+        nonlocal shown_at
+        if time.monotonic() - shown_at >= PROGRESS_S:
+            shown_at = time.monotonic()
             render.note_field("searching", f"{render.plural(left, 'message')} left")
         return True
 
-    lines.say_search(_ask(lambda services: services.search(name, text, last, None, report_progress)), output)
+    lines.say_search(_run(lambda services: services.search(name, text, last, None, report_progress)), output)
     return 0
 
 
@@ -243,13 +243,13 @@ def export_metrics(name: OfService, /, *, off: bool = False, output: OutputOptio
     off
         Remove the service from /metrics again.
     """
-    _ask(lambda services: services.export_metrics(name, off=off))
-    said = (
+    _run(lambda services: services.export_metrics(name, off=off))
+    message = (
         f"{name} is not in your node's /metrics"
         if off
         else f"{name} is in your node's /metrics, as quorate_service_*; your tokens with metrics:read can read it"
     )
-    return output.answer({"name": name, "exported": not off}, said)
+    return output.answer({"name": name, "exported": not off}, message)
 
 
 @app.command(
@@ -270,7 +270,7 @@ def receipt(name: OfService, number: int, /, *, out: Path = RECEIPT, output: Out
     from quorate.receipt.service import encode_service_receipt
 
     require_place(out)
-    found = _ask(lambda services: services.receipt(name, number))
+    found = _run(lambda services: services.receipt(name, number))
     write_whole(out, data := encode_service_receipt(found), secret=True)
     if output.json:
         render.say_json({"service": name, "message": number, "receipt": str(out), "bytes": len(data)})
@@ -301,15 +301,15 @@ def replay(name: OfService, /, *, to: int | None = None, out: Path | None = None
     out
         Write the files of /state, as they were after that message, to this new directory.
     """
-    told_at = time.monotonic()
+    shown_at = time.monotonic()
 
     def progress(count: int, total: int) -> None:
-        nonlocal told_at
-        if time.monotonic() - told_at >= PROGRESS_S:
-            told_at = time.monotonic()
+        nonlocal shown_at
+        if time.monotonic() - shown_at >= PROGRESS_S:
+            shown_at = time.monotonic()
             render.note_field("replayed", f"{count:,} of {render.plural(total, 'message')}")
 
-    done = _ask(lambda services: services.replay(name, to, out, progress))
+    done = _run(lambda services: services.replay(name, to, out, progress))
     if output.json:
         plain = {"service": name, "message": done.number, "state": done.state, "signed_by": done.operators}
         render.say_json({**plain, "out": out and str(out), "undone": done.undone})
@@ -343,7 +343,7 @@ def pay(name: OfService, /, *, days: int = 0, spend_day: SpendDay = None, output
             "neither --days nor --spend-day was passed", field="days", fix=f"run quorate service pay {name} --days 30"
         )
     record = _change(name, lambda services: services.pay(name, days, spend_day))
-    return _done(record, f"{name} has {lines.funds(record)}", output)
+    return _show(record, f"{name} has {lines.funds(record)}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service stop book\nquorate service stop book --remove", *FOUND))
@@ -361,8 +361,8 @@ def stop(name: OfService, /, *, remove: bool = False, output: OutputOptions = PL
 
     found = _change(name, stopped)
     if remove:
-        return _done(found.record, f"{name} was removed; its remaining balance is refunded with the last bill", output)
-    return _done(
+        return _show(found.record, f"{name} was removed; its remaining balance is refunded with the last bill", output)
+    return _show(
         found.record, f"{name} is {lines.standing(found)}; restart it with quorate service start {name}", output
     )
 
@@ -375,7 +375,7 @@ def start(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
         return await services.standing(await services.start(name)), await lines.address(services, name)
 
     found, url = _change(name, started)
-    return _done(found.record, f"{name} is {lines.standing(found)}; {lines.place(url)}", output)
+    return _show(found.record, f"{name} is {lines.standing(found)}; {lines.place(url)}", output)
 
 
 @app.command(help_epilogue=epilogue("quorate service rollback book", errors.InvalidField, errors.BadScript, *CALLED))

@@ -65,7 +65,7 @@ def gateway(
         The IP address of a reverse proxy. It must append each visitor's address to X-Forwarded-For.
     """
     if listen:
-        return _public(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), _proxy(proxy), output)
+        return _serve(listen, domain.lower() or "localhost", _allowed(allow), _pairs(cert, key), _proxy(proxy), output)
     if domain or cert or key or allow or proxy:
         raise errors.ContradictoryOptions(
             "--domain, --cert, --key, --allow and --proxy apply only to a public gateway",
@@ -126,18 +126,18 @@ def _tls(address: str, domain: str, hosts: Sequence[str], pairs: Sequence[tuple[
     if not pairs:
         if is_loopback(address.rpartition(":")[0] + ":1"):
             return None
-        said, fix = (
+        message, fix = (
             "without a certificate, visitors' requests would cross the network unencrypted",
             "add --cert FILE --key FILE",
         )
-        raise errors.ContradictoryOptions(said, field="listen", limit="a loopback address, or TLS", fix=fix)
+        raise errors.ContradictoryOptions(message, field="listen", limit="a loopback address, or TLS", fix=fix)
     certificates = Certificates(pairs)
     for host in (f"*.{domain}", *hosts):
         certificates.require(host)
     return certificates.context
 
 
-def _public(
+def _serve(
     listen: str,
     domain: str,
     allowed: Mapping[str, str],

@@ -131,21 +131,23 @@ def serve(
     from quorate.products.services.client.release_builder import packed
 
     require_service_name(name)
-    wish, options = hosting.wish(), version.packing(target)
-    asked = version.asked_edition()
+    settings, options = hosting.wish(), version.packing(target)
+    requested = version.asked_edition()
 
     async def served(client: Client) -> tuple[Serving, str]:
-        edition = await client.services.fixed_edition(name, asked)
+        edition = await client.services.fixed_edition(name, requested)
         release = packed(target, options, public=version.public, edition=edition, migrate=version.migrate)
         foreground.on_interruption("interrupted; repeat the command to resume, and nothing is paid twice")
-        serving = await client.services.serve(release, name, wish, render.note, force=version.force, edition=asked)
+        serving = await client.services.serve(
+            release, name, settings, render.note, force=version.force, edition=requested
+        )
         return serving, await lines.address(client.services, name)
 
     serving, url = foreground.with_client(served)
     if output.json:
         render.say_json({**lines.plain_serving(serving, url), "is_new_version": serving.is_new_version})
     else:
-        _say_served(serving, url)
+        _print_deployed(serving, url)
     return 0
 
 
@@ -156,10 +158,10 @@ def _serve_here(
 
     for option, given in vars(hosting).items():
         if given != getattr(NO_HOSTING_OPTIONS, option):
-            said = (
+            text = (
                 f"--{option.replace('_', '-')} cannot be combined with --here, which has no members and costs nothing"
             )
-            raise errors.ContradictoryOptions(said, field=option.replace("_", "-"), fix="omit one of the two options")
+            raise errors.ContradictoryOptions(text, field=option.replace("_", "-"), fix="omit one of the two options")
     if port is not None and not 0 <= port <= PORT_MAX:
         raise errors.InvalidField(
             f"{port} is not a port number",
@@ -170,7 +172,7 @@ def _serve_here(
     return foreground.run(lambda: serve_here(target, name, version, port, output))
 
 
-def _say_served(serving: Serving, url: str) -> None:
+def _print_deployed(serving: Serving, url: str) -> None:
     record, head = serving.record, serving.head
     if not serving.is_new_version:
         render.say(f"{record.name} already runs this program: {lines.version(serving)}")

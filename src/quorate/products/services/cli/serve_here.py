@@ -39,9 +39,9 @@ OWN_HOSTS = ("localhost", "127.0.0.1")
 async def serve_here(target: str, name: str, version: VersionOptions, port: int | None, output: OutputOptions) -> int:
     """Serve until interrupted. `--migrate` and `--force` apply only to the first version, not to later reloads."""
     options, public = version.packing(target), version.public
-    asked = version.asked_edition()
+    requested = version.asked_edition()
     require_service_name(name := name or name_for(target))
-    path, seen = home_folder() / "here" / f"{name}.sqlite", _marks(target, options)
+    path, seen = home_folder() / "here" / f"{name}.sqlite", _scan(target, options)
 
     async def name_at(host: str) -> str | None:
         return name if host in OWN_HOSTS else None  # some DNS resolvers cannot resolve NAME.localhost
@@ -51,11 +51,11 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
             runner = local_runner()
             stack.push_async_callback(runner.close)
             service = HereService(name, store, runner, lambda line: lines.say_line(line, output))
-            edition = (past := await service.past()).fixed_edition(asked)
+            edition = (past := await service.past()).fixed_edition(requested)
             first = packed(target, options, public=public, edition=edition, migrate=version.migrate)
-            require_python(asked, is_python=first.release.kind == "python")
+            require_python(requested, is_python=first.release.kind == "python")
             if first.release.kind == "python":
-                past.tell(asked, render.note)
+                past.tell(requested, render.note)
             render.note("starting the service")
             await attempt_with_fallback(
                 first,
@@ -105,10 +105,10 @@ async def _watch(
 ) -> None:
     """Deploy a new version whenever a file change alters the packed release. A repeated error is printed only once."""
     quiet = options._replace(note=lambda line: None)
-    said = ""
+    last_error = ""
     while True:
         await asyncio.sleep(POLL_S)
-        if (now := await asyncio.to_thread(_marks, target, options)) == seen:
+        if (now := await asyncio.to_thread(_scan, target, options)) == seen:
             continue
         seen = now
         try:
@@ -116,24 +116,24 @@ async def _watch(
             new = await asyncio.to_thread(packed, target, quiet, public=public, edition=edition)
             has_default_memory = not options.memory_bytes
             is_new = await service.release(new.release, new.pieces, render.note, has_default_memory=has_default_memory)
-            if is_new or said:
+            if is_new or last_error:
                 render.note(f"{version_name(service.version, options.label)} is running")
-            said = ""
-        except UserError as fault:
-            if said != str(fault):
-                render.note(f"version {service.version} keeps running: {(said := str(fault))}")
+            last_error = ""
+        except UserError as error:
+            if last_error != str(error):
+                render.note(f"version {service.version} keeps running: {(last_error := str(error))}")
 
 
-def _marks(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
+def _scan(target: str, options: PackOptions) -> set[tuple[str, int, int]]:
     """Return the path, modification time and size of each file that may belong to the app."""
     first = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
     roots = [str(package_root(first / "_" if first.is_dir() else first))]
     roots += [os.fspath(one).rpartition("=")[2] for one in options.files]
-    marks = set[tuple[str, int, int]]()
+    stats = set[tuple[str, int, int]]()
     for path in (path for root in roots for path in islice(_files(root), WATCHED_MAX)):
         with contextlib.suppress(OSError):
-            marks.add((path, (facts := os.stat(path)).st_mtime_ns, facts.st_size))
-    return marks
+            stats.add((path, (facts := os.stat(path)).st_mtime_ns, facts.st_size))
+    return stats
 
 
 def _files(root: str) -> Iterator[str]:
