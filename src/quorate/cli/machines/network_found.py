@@ -1,4 +1,5 @@
-"""`quorate network card | found`: several organisations begin a network as equals."""
+"""`quorate network card | found`: several organisations exchange public keys ("cards") and found a network as
+equals."""
 
 from __future__ import annotations
 
@@ -115,9 +116,9 @@ def found(*cards: Path, threshold: int | None = None, output: OutputOptions = PL
 
 
 def _describe_providers(providers: list[str]) -> str:
-    """Return one line about the founders that run jobs, and whether they are enough for a vote."""
+    """Return a line that lists the founders that run jobs and states whether they are enough for a vote."""
     listed = f"providers: {', '.join(providers) or 'none'}"
-    if len(providers) > OPERATORS_MIN:  # a node never runs its own owner's voted jobs
+    if len(providers) > OPERATORS_MIN:  # A node does not vote on its owner's jobs, so one extra is needed.
         return f"{listed}; jobs can be voted on"
     fix = "invite more after the start, or create the cards with --provider"
     return f"{listed}; a vote needs {OPERATORS_MIN} besides the machine that submits the job, so {fix}"

@@ -1,4 +1,4 @@
-"""`quorate network upgrade`, and the releases in `quorate network members`."""
+"""`quorate network upgrade`, and helpers that show the members' releases in `quorate network members`."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def upgrade(
 
 
 def asked_releases() -> ReleasesView | None:
-    """None for a tenant, and at a node of release 0.2.0."""
+    """Fetch the members' releases. Return None if the caller is a tenant or the node runs release 0.2.0."""
     try:
         return foreground.ask(upgrades.releases, None)
     except errors.UserError:
@@ -93,7 +93,7 @@ def say_protocol(view: ReleasesView | None) -> None:
     is_behind = view.protocol < min((one.protocol or 0 for one in view.members if one.reachable), default=0)
     render.note(f"protocol {view.protocol} is in force" + ("; next: quorate network upgrade" if is_behind else ""))
     if silent := [one for one in view.members if one.reachable and not one.release]:
-        # Release 0.2.0 speaks only protocol 9, and reports no problems either.
+        # Release 0.2.0 supports only protocol 9, and reports neither its release nor any problems.
         may_be_old = view.protocol <= 9 and not all(one.problems for one in silent)
         ending = ", which 0.2.0 cannot do" if may_be_old else "; see quorate node status there"
         render.note(f"? means that a member has not reported its release{ending}")

@@ -1,4 +1,4 @@
-"""`quorate node start`, `status` and `stop`: the processes that this machine has in a network."""
+"""`quorate node start | status | stop`: controls the processes that this machine runs as a member of a network."""
 
 from __future__ import annotations
 
@@ -162,7 +162,7 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
 def _own_site() -> Path:
     from quorate.node.deployment.localnet import require_no_tenant
 
-    home = home_of_any_age()  # all but `stop` then load the genesis, which refuses a home of 0.1.0
+    home = home_of_any_age()  # Accept a home of release 0.1.0 for `stop`; other commands reject it later.
     require_no_tenant(home)
     return home
 

@@ -1,4 +1,4 @@
-"""`quorate node install`: lets systemd start the node with the machine."""
+"""`quorate node install`: writes a systemd unit that starts the node at boot."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def install(*, to: Path | None = None, system: bool = False, output: OutputOptio
     whole, name = shlex.quote(str(path)), shlex.quote(path.name)
     if is_root:
         steps += [f"systemctl enable --now {whole if to else name}"]
-    elif system:  # a copy, because whoever can edit a unit of the system can become root
+    elif system:  # Install a root-owned copy, because whoever can edit a system unit can become root.
         steps += [f"sudo cp {whole} /etc/systemd/system/", f"sudo systemctl enable --now {name}"]
     else:
         steps += [f"systemctl --user enable --now {whole if to else name}", "loginctl enable-linger"]

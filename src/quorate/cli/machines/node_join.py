@@ -55,7 +55,7 @@ join_app = App(
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class JoinOptions(ListenerOptions, CapOptions):
-    """The options that describe the newcomer."""
+    """The options that describe the joining machine."""
 
     role: Literal["provider", "requester", "both"] = "provider"
     """A provider runs the jobs of others. A requester's node submits your jobs. With both, your jobs run on this
@@ -84,7 +84,8 @@ class JoinOptions(ListenerOptions, CapOptions):
     """Promised uptime in percent of all hours, such as 99. Missing it costs score and stake (default: no promise)."""
 
     def has_own_workers(self) -> bool:
-        """A requester's node runs what it can. A small board buys, and so does a machine without a jail."""
+        """Return whether the node runs its owner's jobs itself (default: a requester does, unless small or
+        jail-less)."""
         from quorate.execute.machine_report import machine_report
 
         if self.role == "both" and self.runs_jobs is not None:
@@ -155,7 +156,7 @@ def join(
         render.note_field("starting", "self-test, then the offer" if is_new_provider else "your node")
         control.start(home)
         view = control.await_service(home, render.note)
-    # The node runs first, so that it can get a runtime from its peers if this machine reaches no package index.
+    # Start the node first, so that it can fetch a runtime from its peers if no package index is reachable.
     runtimes = add_runtimes(home, plan.runtimes)
     voting = request_voting() if view else None
     report = {
@@ -177,7 +178,6 @@ def join(
 
 
 def _build_settings(options: JoinOptions) -> JoinSettings:
-    """Check the options that describe the newcomer, and return them as its settings."""
     from quorate.node.deployment import configs, external_services
     from quorate.node.deployment.join import JoinSettings
 
@@ -199,7 +199,7 @@ def _build_settings(options: JoinOptions) -> JoinSettings:
 
 
 def become_member(home: Path, invited: Invitation, settings: JoinSettings) -> Welcome:
-    """Joins in any role, and says at each step what an interruption leaves."""
+    """Join the network in any role, print the progress, and return the admission response."""
     from quorate.node.deployment import join as joining
 
     foreground.on_interruption("interrupted; run the same command with the same invitation to finish joining")
@@ -211,7 +211,7 @@ def become_member(home: Path, invited: Invitation, settings: JoinSettings) -> We
 
 
 def read_invitation(given: str) -> Invitation:
-    """Removes the variable, so that the processes of the node do not inherit the secret."""
+    """Parse `given`, or else QUORATE_INVITATION. Unset that variable so that child processes do not inherit it."""
     inherited = os.environ.pop(INVITATION_VARIABLE, "")
     line = given or inherited
     if line.lower() in ("main", "mainnet", "testnet"):

@@ -1,4 +1,4 @@
-"""`quorate node drain`, `resume`, `leave`, `backup`, `restore` and `seal-key`."""
+"""Commands that maintain a node: `quorate node drain`, `resume`, `leave`, `backup`, `restore` and `seal-key`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate node migrate`: brings the home of an earlier release to today's format."""
+"""`quorate node migrate`: converts the home directory of an earlier release to the current format."""
 
 from __future__ import annotations
 

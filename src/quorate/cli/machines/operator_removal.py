@@ -1,7 +1,6 @@
 """`quorate network remove --operator`: one governor's approval to remove all members of an organisation.
 
-The ledger knows only removals of single members, so this approves one for each. It keeps no state: a repetition
-approves what is still present.
+The ledger removes members only one by one, so each gets an approval. Repeating the command approves those that remain.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ def remove_operator(operator: str, *, keep_invitation: bool, output: OutputOptio
     approved: set[str] = set()
     # The list is read again, because the operator may have used an open invitation meanwhile.
     while due := [one for one in members if one.state != "removed" and one.id not in approved]:
-        # Providers read jobs, so they go first. The governor goes last, because its approvals end with it.
+        # Remove providers first, since they read jobs, and the governor last, since its approvals end with it.
         for member in sorted(
             due, key=lambda one: (one.id in governors, one.role == "validator", one.role != "provider")
         ):
@@ -41,7 +40,7 @@ def remove_operator(operator: str, *, keep_invitation: bool, output: OutputOptio
         members = _fetch_members(operator)
     if all(one.state == "removed" for one in members):
         for member in (one for one in members if one.id not in approved):
-            _approve_removal(member, keep_invitation)  # one that has left by itself may still have an open invitation
+            _approve_removal(member, keep_invitation)  # A member that left may still have an open invitation.
     return _report(operator, members, output)
 
 
@@ -69,7 +68,7 @@ def _require_removable(operator: str, members: Sequence[MemberView], view: Gover
 
 
 def _require_ledger_survives(operator: str, ledger: LedgerView) -> None:
-    """Raise PolicyRefused if the validators that stay could not make a block. No vote could undo such a removal."""
+    """Raise PolicyRefused if the remaining validators could not make a block, since no vote could then undo that."""
     staying = [one for one in ledger.validators if one.power and one.operator != operator]
     if not any(one.power and one.operator == operator for one in ledger.validators):
         return
@@ -83,7 +82,7 @@ def _require_ledger_survives(operator: str, ledger: LedgerView) -> None:
 
 
 def _approve_removal(member: MemberView, keep_invitation: bool) -> None:
-    """Record this governor's approval. It is no error that the removal still waits for other governors."""
+    """Record this governor's approval. Ignore the error that reports that more approvals are needed."""
     try:
         foreground.ask(admission.remove_member, RemovalOrder(member.id, keep_invitation))
     except errors.PolicyRefused as refusal:
@@ -92,7 +91,6 @@ def _approve_removal(member: MemberView, keep_invitation: bool) -> None:
 
 
 def _report(operator: str, members: Sequence[MemberView], output: OutputOptions) -> int:
-    """Print which of the operator's `members` are removed, and which still wait for approvals."""
     removed = [one.name for one in members if one.state == "removed"]
     waiting = [one.name for one in members if one.state != "removed"]
     view = foreground.ask(governance.governors, None)
@@ -106,7 +104,7 @@ def _report(operator: str, members: Sequence[MemberView], output: OutputOptions)
         lines.append(f"the operator {operator} has no members any more")
         if any(one.role == "validator" and one.state == "removed" for one in members):
             render.note("if its validator still runs, stop it only after it has left the set: quorate ledger status")
-    # The list of members does not say who admitted each, so the user must find these.
+    # The member list does not show who admitted each member, so the user must find these machines.
     note = (
         f"machines that {operator} added under other operator names remain members; "
         f"find them with quorate network members, and {ONE_BY_ONE}"

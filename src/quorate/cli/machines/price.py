@@ -1,4 +1,4 @@
-"""`quorate node price`: shows and sets what a provider asks."""
+"""`quorate node price`: shows and sets a provider's prices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tells the user of a command when the network has too few operators for a vote."""
+"""Warns the user when the network has too few operators to vote on a job."""
 
 from __future__ import annotations
 
@@ -11,22 +11,20 @@ from quorate.model.responses.voting_capacity import VotingCapacity, assess_votin
 
 
 def assess_voting_here(members: list[MemberView]) -> VotingCapacity:
-    """Count the votes among `members` for this machine's jobs. If it only provides, count them for those of others."""
+    """Count the votes available for this machine's jobs or, if it submits none, for other members' jobs."""
     config = home_folder() / "node" / "config.json"
     return assess_voting(members, submits_jobs=not config.exists() or "requester" in load_config(config).roles)
 
 
 def request_voting() -> VotingCapacity | None:
-    """Count the operators that this machine's node knows. Return None if it does not respond, because the command
-    that reports this has already done its work."""
+    """Count the votes among the node's known members. Return None on error, since this is only for a warning."""
     try:
-        # Otherwise each newcomer would exchange keys with every member.
+        # Use `contacts`, because `members` would make each newcomer exchange keys with every member.
         return assess_voting_here(foreground.ask(admission.contacts, None))
     except errors.QuorateError:
         return None
 
 
 def note_voting(voting: VotingCapacity | None) -> None:
-    """Print the cause and the fix if the network cannot vote."""
     if voting and not voting.can_vote:
         render.note(f"{voting.summary}; fix: {voting.fix}")

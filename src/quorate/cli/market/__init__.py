@@ -1,1 +1,1 @@
-"""The commands of the market, and what `--buy` adds to `quorate run`."""
+"""Market commands (channels, disputes, functions, reservations), and the support for `quorate run --buy`."""

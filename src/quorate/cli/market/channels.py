@@ -1,4 +1,4 @@
-"""`quorate channel`: puts credits aside for one provider, shows what it has earned of them, and takes the rest back."""
+"""`quorate channel`: opens, lists and closes payment channels, which set credits aside for one provider."""
 
 from __future__ import annotations
 

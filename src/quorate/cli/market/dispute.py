@@ -1,4 +1,4 @@
-"""`quorate dispute`: has a result judged by a jury."""
+"""`quorate dispute`: requests that a jury of other providers reruns a settled job and judges its result."""
 
 from __future__ import annotations
 

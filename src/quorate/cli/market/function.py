@@ -1,4 +1,4 @@
-"""`quorate function`: the functions that the providers of this machine sell."""
+"""`quorate function`: manages the functions and models that this machine's providers sell."""
 
 from __future__ import annotations
 
@@ -113,12 +113,12 @@ def add(
 
 
 def _is_directory(name: str) -> bool:
-    """A plain word is never a directory, so that none can take the place of a function or a model."""
+    """Return whether `name` is a directory path. A plain name never is, so a directory cannot shadow a function."""
     return not NAME.fullmatch(name) and os.path.isdir(name)
 
 
 def _model_for(name: str) -> CatalogueModel | None:
-    """Return the model that a name, a reference to the hub or a directory stands for."""
+    """Resolve a catalogue name, a Hugging Face reference or a directory to a model, or return None."""
     from quorate.execute.functions.added.names import HUB_PREFIX
     from quorate.execute.functions.added.records import recall_model
     from quorate.execute.functions.added.sources import describe_directory, describe_hub_model
@@ -223,7 +223,7 @@ def remove(name: str, /, *, purge: bool = False, yes: bool = False, output: Outp
             yes=yes,
             as_json=output.json,
         )
-    if model and name not in _store().changed_ns():  # else a package that is gone may have sold a task's name
+    if model and name not in _store().changed_ns():  # An uninstalled package's function may have the name of a task.
         name = model.name
     if removed := _store().remove(name):
         _wait_for_offers(name, None)
@@ -295,7 +295,7 @@ def _model_row(model: dict[str, Any], sale: FunctionOffer | None) -> tuple[str, 
 
 
 def _delete(model: CatalogueModel) -> int:
-    """Providers unload it when its last call has ended."""
+    """Delete a model's files once all providers have unloaded it, and return the number of bytes freed."""
     from quorate.execute.functions.added.records import forget_model
     from quorate.execute.functions.model_install import delete_model
 
@@ -312,7 +312,8 @@ def _delete(model: CatalogueModel) -> int:
 
 
 def _local_sales(name: str) -> Iterator[list[FunctionView | None]]:
-    """Again and again, how each provider of the local network offers the function. Nothing if none is up."""
+    """Poll the local network, if it is up, and yield each ready provider's offer of the function (or None) as a
+    list."""
     from quorate import connect
 
     if is_local(str(home_folder())):
@@ -324,8 +325,8 @@ def _local_sales(name: str) -> Iterator[list[FunctionView | None]]:
 
 
 def _wait_for_offers(name: str, function: FunctionOffer | None, load_s: float = 0) -> None:
-    """Waits until the local node has the new offers, because the next command may be `quorate run`. Each provider may
-    need `load_s`, and they share the cores."""
+    """Wait until the offers are updated, since `quorate run` may follow. Allow `load_s` per provider, as they share
+    cores."""
     began_s, wanted = time.monotonic(), function and (function.build.hex(), function.prices)
     for sales in _local_sales(name):
         behind = sum((sale and (sale.build, sale.prices)) != wanted for sale in sales)
