@@ -78,9 +78,9 @@ def card(
     foreground.on_interruption(f"interrupted; {file} is written: run the same command again to add the runtimes")
     added = add_runtimes(home, plan.runtimes)
     note_runtimes(added)
-    said = f"wrote {file}, which contains no secret\nsend it to the others, then: quorate network found *.card"
+    message = f"wrote {file}, which contains no secret\nsend it to the others, then: quorate network found *.card"
     written = {"file": file, "address": made.address, "provider": provider}
-    return output.answer(written | {"runtimes": [runtime._asdict() for runtime in added]}, said)
+    return output.answer(written | {"runtimes": [runtime._asdict() for runtime in added]}, message)
 
 
 @found_app.default

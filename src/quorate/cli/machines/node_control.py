@@ -183,7 +183,7 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions, **more_js
         _say("node", f"{view.name} ({view.node[:8]}), {' and '.join(view.roles)}{operator}")
         _say("network", view.network)
         _say("peers", f"{view.peers}; " + (f"listens at {listen}" if listen else "outgoing connections only"))
-        _say("state", f"{_state(view)}; {render.plural(view.jobs_open, 'job')} in progress")
+        _say("state", f"{_describe_state(view)}; {render.plural(view.jobs_open, 'job')} in progress")
         for problem in select_unreported(view.problems):
             _say("problem", f"{problem.cause}; fix: {problem.fix}")
         for url in listener_json(home).values():
@@ -206,7 +206,7 @@ def say_node(home: Path, view: NodeView | None, output: OutputOptions, **more_js
             render.note_field("next", f"quorate runtime add python{where}: until then it runs no Python scripts")
 
 
-def _state(view: NodeView) -> str:
+def _describe_state(view: NodeView) -> str:
     if view.removed:
         return "no longer a member"
     if view.waits_for:

@@ -67,13 +67,13 @@ def install(*, to: Path | None = None, system: bool = False, output: OutputOptio
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(text.encode())
     steps = ["quorate node stop"] if control.is_up(home) else []
-    whole, name = shlex.quote(str(path)), shlex.quote(path.name)
+    quoted, name = shlex.quote(str(path)), shlex.quote(path.name)
     if is_root:
-        steps += [f"systemctl enable --now {whole if to else name}"]
+        steps += [f"systemctl enable --now {quoted if to else name}"]
     elif system:  # Install a root-owned copy, because whoever can edit a system unit can become root.
-        steps += [f"sudo cp {whole} /etc/systemd/system/", f"sudo systemctl enable --now {name}"]
+        steps += [f"sudo cp {quoted} /etc/systemd/system/", f"sudo systemctl enable --now {name}"]
     else:
-        steps += [f"systemctl --user enable --now {whole if to else name}", "loginctl enable-linger"]
+        steps += [f"systemctl --user enable --now {quoted if to else name}", "loginctl enable-linger"]
     lines = [f"wrote {path}; to turn it on:", *(f"  {step}" for step in steps)]
     if settings:
         lines.append(f"saved for every start, in {home / FILE}: {', '.join(settings)}")

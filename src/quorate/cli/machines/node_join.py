@@ -89,11 +89,11 @@ class JoinOptions(ListenerOptions, CapOptions):
         from quorate.execute.machine_report import machine_report
 
         if self.role == "both" and self.runs_jobs is not None:
-            what, fix = (
+            message, fix = (
                 "--runs-jobs does not apply with --role both, because your jobs share the provider's workers",
                 "omit the option; pass --away to send a job to other providers",
             )
-            raise errors.ContradictoryOptions(what, field="runs-jobs", fix=fix)
+            raise errors.ContradictoryOptions(message, field="runs-jobs", fix=fix)
         if self.runs_jobs is not None:
             return self.runs_jobs
         is_small = not tiers_of(self.device_class) or any(map(profile_named, self.caps().profiles))

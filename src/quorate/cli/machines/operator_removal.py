@@ -30,10 +30,10 @@ def remove_operator(operator: str, *, keep_invitation: bool, output: OutputOptio
     governors = {one.id for one in view.governors}
     approved: set[str] = set()
     # The list is read again, because the operator may have used an open invitation meanwhile.
-    while due := [one for one in members if one.state != "removed" and one.id not in approved]:
+    while todo := [one for one in members if one.state != "removed" and one.id not in approved]:
         # Remove providers first, since they read jobs, and the governor last, since its approvals end with it.
         for member in sorted(
-            due, key=lambda one: (one.id in governors, one.role == "validator", one.role != "provider")
+            todo, key=lambda one: (one.id in governors, one.role == "validator", one.role != "provider")
         ):
             _approve_removal(member, keep_invitation)
             approved.add(member.id)
@@ -41,7 +41,7 @@ def remove_operator(operator: str, *, keep_invitation: bool, output: OutputOptio
     if all(one.state == "removed" for one in members):
         for member in (one for one in members if one.id not in approved):
             _approve_removal(member, keep_invitation)  # A member that left may still have an open invitation.
-    return _report(operator, members, output)
+    return _report_removals(operator, members, output)
 
 
 def _fetch_members(operator: str) -> list[MemberView]:
@@ -90,7 +90,7 @@ def _approve_removal(member: MemberView, keep_invitation: bool) -> None:
             raise
 
 
-def _report(operator: str, members: Sequence[MemberView], output: OutputOptions) -> int:
+def _report_removals(operator: str, members: Sequence[MemberView], output: OutputOptions) -> int:
     removed = [one.name for one in members if one.state == "removed"]
     waiting = [one.name for one in members if one.state != "removed"]
     view = foreground.ask(governance.governors, None)

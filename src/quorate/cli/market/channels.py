@@ -71,9 +71,9 @@ def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN
     views = foreground.ask(channels, None, process=of).channels
     named = [view.channel for view in views if view.payee_name == channel] or [channel]
     if len(named) > 1:
-        said = f"{channel} has {len(named)} channels, so the provider's name does not identify one payment channel"
+        message = f"{channel} has {len(named)} channels, so the provider's name does not identify one payment channel"
         fix = "use an id from quorate channel list"
-        raise errors.UnknownChannel(said, field="channel", fix=fix)
+        raise errors.UnknownChannel(message, field="channel", fix=fix)
     require_channel_id(named[0])
     foreground.on_interruption("interrupted; the node continues to close the channel: quorate channel list")
     view = foreground.ask(close_channel, ChannelName(named[0]), process=of)
@@ -83,7 +83,7 @@ def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN
     if view.stage == "ended":
         shares = f"{_payee(view)} got {render.money(view.paid_micro)}, {in_credits(view.left_micro)} went back"
         return output.answer(view, f"channel {_id(view)} has ended: {shares}")
-    return output.answer(view, f"channel {_id(view)} is {_state(view)}; the node continues by itself")
+    return output.answer(view, f"channel {_id(view)} is {_format_state(view)}; the node continues by itself")
 
 
 def _id(view: ChannelView) -> str:
@@ -97,10 +97,10 @@ def _payee(view: ChannelView) -> str:
 def _row(view: ChannelView) -> tuple[str, ...]:
     other = f"to {_payee(view)}" if view.side == "payer" else f"from {view.payer[:8]}"
     owed = f", owes {in_credits(view.owed_micro)}" if view.owed_micro else ""
-    return _id(view), other, in_credits(view.paid_micro), in_credits(view.left_micro), _state(view) + owed
+    return _id(view), other, in_credits(view.paid_micro), in_credits(view.left_micro), _format_state(view) + owed
 
 
-def _state(view: ChannelView) -> str:
+def _format_state(view: ChannelView) -> str:
     if view.ends_ms:
         end = datetime.fromtimestamp(view.ends_ms / 1000, UTC).astimezone()
         return f"closing until {end.day} {end:%B, %H:%M}"

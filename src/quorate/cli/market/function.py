@@ -143,7 +143,7 @@ def _prepare(model: CatalogueModel, folder: Path | None, prices: Prices) -> None
         fix = "add it as hf:OWNER/NAME@REVISION, or by the path of its directory"
         raise errors.NoSuchFunction(f"the files of {name} are not on this machine", field="function", fix=fix)
     _store().check(name, prices)
-    install_model(model, folder, max(1, next(_local_sales(name), []).count(None)))
+    install_model(model, folder, max(1, next(_poll_offers(name), []).count(None)))
     render.note("testing it against its known answer")
 
 
@@ -152,8 +152,8 @@ def _gpu_for(name: str, index: int) -> str:
     from quorate.node.roles.provider.functions import model_named
 
     if model_named(name):
-        said = f"{name} is a catalogue model, and those give exact results only on the CPU"
-        raise errors.InvalidField(said, field="gpu", fix="omit --gpu")
+        message = f"{name} is a catalogue model, and those give exact results only on the CPU"
+        raise errors.InvalidField(message, field="gpu", fix="omit --gpu")
     uuid = gpu_uuid(index)
     render.note(f"testing on {uuid}, in a weaker jail; this part of Quorate was never run on a GPU before its release")
     return uuid
@@ -311,7 +311,7 @@ def _delete(model: CatalogueModel) -> int:
     return freed_bytes
 
 
-def _local_sales(name: str) -> Iterator[list[FunctionView | None]]:
+def _poll_offers(name: str) -> Iterator[list[FunctionView | None]]:
     """Poll the local network, if it is up, and yield each ready provider's offer of the function (or None) as a
     list."""
     from quorate import connect
@@ -328,7 +328,7 @@ def _wait_for_offers(name: str, function: FunctionOffer | None, load_s: float = 
     """Wait until the offers are updated, since `quorate run` may follow. Allow `load_s` per provider, as they share
     cores."""
     began_s, wanted = time.monotonic(), function and (function.build.hex(), function.prices)
-    for sales in _local_sales(name):
+    for sales in _poll_offers(name):
         behind = sum((sale and (sale.build, sale.prices)) != wanted for sale in sales)
         if not behind:
             return
