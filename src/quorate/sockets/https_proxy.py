@@ -1,6 +1,6 @@
 """Connects to a hub or an admission endpoint, directly or through the proxy of HTTPS_PROXY (RFC 9110, CONNECT).
 
-The direct connection is tried first. Many machines have the variable for downloads, and their network on the LAN.
+The direct connection is tried first, because many machines set the variable for downloads but have their hub nearby.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _VARIABLES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
 
 @dataclass(frozen=True)
 class Proxy:
-    """The value of `variable`. It is parsed late, because a wrong one must not stop a node that needs no proxy."""
+    """The proxy in `variable`. The URL is parsed on use, so an invalid one does not stop a node that needs none."""
 
     variable: str
     url: str = field(repr=False)
@@ -139,7 +139,7 @@ async def _open_socket(address: NodeAddress, timeout_s: float) -> socket.socket:
 
 
 async def _request_tunnel(connection: socket.socket, target: NodeAddress, login: bytes) -> int:
-    """Return the status of the response, or 0 if it is not HTTP. No data follows it, because TLS clients begin."""
+    """Return the response's status, or 0 if it is not HTTP. No data follows it, because the TLS client sends first."""
     loop = asyncio.get_running_loop()
     lines = [f"CONNECT {target} HTTP/1.1", f"Host: {target}"]
     if login:

@@ -15,7 +15,7 @@ _TCP_NOTSENT_LOWAT = getattr(socket, "TCP_NOTSENT_LOWAT", 25)  # the Python of c
 
 
 async def relay(first: socket.socket, second: socket.socket, idle_s: float = IDLE_S) -> None:
-    """Take over two non-blocking sockets, and close both when one ends or a direction stands still for `idle_s`."""
+    """Relay between two non-blocking sockets, and close both when one ends or a direction is idle for `idle_s`."""
     await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(_copy_both(first, second, idle_s), _start_loop()))
 
 

@@ -1,8 +1,8 @@
-"""Reads a table that spaces separate by the positions of its cells.
+"""Reads a space-separated table by the character positions of its cells.
 
-A split at runs of spaces shifts a row that has an empty cell or a name of two words, and a header that has no name for
-the row labels. Positions correct that only if all rows agree on them. Otherwise the split stays, and `UnevenRows`
-judges it. pandas' `read_fwf` cannot serve here, because it returns columns whether or not the rows are aligned.
+Splitting at spaces misplaces cells after an empty cell or a name of two words, and in a header without a name for the
+row labels. Positions correct that only if all rows agree on them. Otherwise the split stays, and `UnevenRows` checks
+it. pandas' `read_fwf` is unsuitable, because it returns columns whether or not the rows are aligned.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ Rows = list[list[str]]
 _QUOTED = re.compile(r'(?<!\S)"(?:[^"]|"")*"(?!\S)')
 _RULE = re.compile(r"[-=+_ ]*[-=_]{3}[-=+_ ]*")
 _FILLER = "\ufdd0"
-"""Stands for the further positions of a wide character. Unicode reserves this code and the next for internal use."""
+"""Pads a wide character to its width. Unicode reserves this code and the next for internal use."""
 _QUOTED_SPACE = "\ufdd1"
 
 
@@ -60,7 +60,7 @@ def align_grid(data: bytes, grid: Grid, header: Header, rows: Any, name: str, op
 
 
 def _drop_remark(row: list[str]) -> None:
-    """Remove the words after a number, as in `10 estimated`, where reading from the left also finds just the number."""
+    """Remove the words after a number, as in `10 estimated`, where splitting at spaces also gives just the number."""
     for index, cell in enumerate(row):
         first, _, rest = cell.partition(" ")
         if rest and kind_of(first) is Kind.NUMBER:
@@ -163,7 +163,7 @@ def _cut_columns(lines: list[str], header_lines: int) -> Rows | None:
     # R and pandas continue a wide table below itself, with the names of other columns.
     if has_row_labels and not all(row[0] for row in body):
         return None
-    # Without names, only a row of single words shows that no column was joined or split, and so renumbered.
+    # Without a header, only a full row of single words proves that no columns were joined or split.
     if not header_lines and not any(all(row) and " " not in "".join(row) for row in body[1:] or body):
         return None
     return None if _has_joined_numbers(body) else rows

@@ -1,9 +1,8 @@
-"""Decides which packages of the activated environment a job gets only if its run opens them.
+"""Decides which packages of the activated environment a job gets only if its run uses ("opens") them.
 
-A private or local package must not be named by a lock or a bundle unless the run has used it. The text of the code
-only gives the first guess. The starter records what the run asks for, as lookups such as `module numpy`,
-`group pytest11`, `name tqdm` or `program black`, and the client compares those with the lookups that each package
-answers.
+A lock or a bundle must not name a private or local package that the run did not use, and the source code only gives a
+first guess. So the job records its *lookups*, such as `module numpy`, `group pytest11`, `name tqdm` or `program black`,
+and the client compares them with the lookups that each package satisfies.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 
 OWN_MODULES_FILE = PACKAGES + "own-modules"
 _OF_UV = re.compile(r"-info/uv_\w+\.json$")
-"""These files have the time of the installation."""
+"""uv writes the time of the installation into these files."""
 
 
 def list_foreign_modules(needs: JobNeeds) -> set[str]:
@@ -66,7 +65,7 @@ def add_opened(wanted: WantedPackages, environment: ActivatedEnvironment, needs:
 
 
 def add_installed(wanted: WantedPackages, environment: ActivatedEnvironment, one: Distribution) -> None:
-    """Add an installed package. No index can replace one from a directory or a repository, so its files travel."""
+    """Add an installed package. If it came from a directory or a repository, its files are sent with the job."""
     if one.name in wanted.unopened:
         return
     if not one.is_direct:
@@ -89,7 +88,7 @@ def runs_at_start(one: Distribution) -> bool:
 
 
 def list_lookups(environment: ActivatedEnvironment, one: Distribution) -> set[str]:
-    """Return the lookups that the package answers."""
+    """Return the lookups that the package satisfies."""
     points = one.list_entry_points()
     paths = [path for path, *_ in one.list_files()]
     modules = set(_list_modules(paths) if paths else text_of(one.record / "top_level.txt").split())
@@ -106,7 +105,7 @@ def list_lookups(environment: ActivatedEnvironment, one: Distribution) -> set[st
 def watch_packages(
     locked: LockedPackages, environment: ActivatedEnvironment, needs: JobNeeds, *, offers_all: bool = True
 ) -> LockedPackages:
-    """Return the packages with the lookups by which a run adds one of the environment's, or keeps one of the user's.
+    """Return the packages with the lookups that make a run add an installed package, or keep a private one.
 
     Without `offers_all`, the environment is not the locked one, and so must not add anything.
     """
@@ -138,7 +137,7 @@ def warn_of_absent(locked: LockedPackages, needs: JobNeeds) -> Iterator[VersionN
 
 
 def _is_kept_unseen(one: Distribution, needs: JobNeeds) -> bool:
-    """Return whether a run can use the package without a lookup. The start of a program is seen only if it fails."""
+    """Return whether a run can use the package without a lookup. A program's start is recorded only if it fails."""
     programs = _list_programs(one) - {name for _, name, _ in one.list_entry_points()}
     if one.name in needs.recalled:  # the code may have changed since, so only a program that it still names counts
         programs &= set(needs.programs or ())
@@ -151,7 +150,7 @@ def _list_programs(one: Distribution) -> set[str]:
 
 
 def _list_modules(paths: Collection[str]) -> Iterator[str]:
-    """Yield the outermost modules among these files. Several packages share a namespace, so it is looked into."""
+    """Yield the outermost modules among these files. For a shared namespace package, yield the modules inside."""
     packages = {path.removesuffix("/__init__.py") for path in paths if path.endswith("/__init__.py")}
     for path in paths:
         if path.endswith((".py", ".so")):

@@ -1,4 +1,4 @@
-"""Describes what a project asks of its packages, in terms that are the same in each copy and on each machine."""
+"""Describes a project's package requirements, in terms that are the same in each copy and on each machine."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from quorate.scripts.steps.step_projects import StepProjects
 
 
 class PackageRequest(NamedTuple):
-    """What decides on the packages of a job.
+    """The inputs that determine the packages of a job.
 
-    `stated` has the requirements, the options and the imports of the steps. `needs` names all packages, modules and
-    programs that the job asks for. They grow while a run finds more code. `repositories` are those of git that the
-    project names. The job also gets the `files` and the `warnings`, whichever packages it has.
+    `stated` has the requirements, options and imports of the steps. `needs` names all packages, modules and programs
+    that the job requires, and grows as a run finds more code. `repositories` are the git repositories that the project
+    names. The job also gets the `files` and the `warnings`, whichever packages it has.
     """
 
     stated: list[object]
@@ -71,8 +71,8 @@ def _add_python(request: PackageRequest, needs: JobNeeds, projects: StepProjects
     declared = declarations.for_python(python)
     request.stated.append(sorted(one.versions for one in declarations.python_requests))
     request.stated.append(_describe_declared(declared))
-    wanted = WantedPackages(declared, [], [])  # what is installed here must not count
-    with suppress(UserError):  # a package from a directory is only found there
+    wanted = WantedPackages(declared, [], [])  # ignore what is installed on this machine
+    with suppress(UserError):  # fails for a package that only a local directory has
         add_needs(wanted, needs)
     request.needs.update(wanted.extras, _name_imports(scripts))
     version = tuple(map(int, python.split(".")[:2]))
@@ -97,7 +97,8 @@ def _add_languages(request: PackageRequest, needs: JobNeeds, conda: CondaProject
         project = conda._replace(folder=None)
         of_all = language.find_needs(files, project, needs.options)
         of_all.add_sought(needs.r_packages)
-        request.needs.update(f"sought {name}" for name in needs.r_packages)  # a lock may lack what the text names
+        # a lock may lack a package that the code names
+        request.needs.update(f"sought {name}" for name in needs.r_packages)
         request.needs.update(one.name + one.version for one in of_all.list_requirements() if one.need != "constraint")
         wishes = (*of_all.sources.values(), *of_all.other_sources)
         request.repositories.update(name_repository(wish.origin, wish.reference) for wish in wishes)
@@ -111,10 +112,9 @@ def _add_languages(request: PackageRequest, needs: JobNeeds, conda: CondaProject
 def compare_with_installed(
     needs: JobNeeds, versions: Mapping[str, str]
 ) -> tuple[list[tuple[str, str, str]], tuple[str, ...]]:
-    """Compare locked versions with the user's library of R, unless the project decides on the versions itself.
+    """Compare locked versions with the user's R library, unless the project sets the versions itself.
 
-    Return name, locked version and installed version of each package that differs, and the packages that the job gets
-    if its run probes for them.
+    Return each difference as (name, locked, installed), and the packages that the job gets if its run looks for them.
     """
     differences: list[tuple[str, str, str]] = []
     spare: list[str] = []
@@ -150,7 +150,7 @@ def _name_packages(modules: Iterable[str]) -> set[str]:
 
 
 def _name_programs(needs: JobNeeds) -> set[str]:
-    """Return those programs of the job that decide on packages."""
+    """Return those programs of the job that affect its packages."""
     if needs.programs is None:
         return set()
     known = {*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *C_LIBRARIES}

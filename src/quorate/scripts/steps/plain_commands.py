@@ -46,14 +46,14 @@ def read_command_step(request: RunRequest, program: str, arguments: Sequence[str
     read = read_script(script._replace(versions=request.versions), sent, request.note)
     modules = {one: content for one, content in read.sources.files.items() if one != path}
     start, parts = start_of(script, read.sources.own)
-    if modules and not is_one_liner:  # the project's own package is sent as its sources, so no wheel brings the script
+    if modules and not is_one_liner:  # the project is sent as sources, so no wheel installs the script
         modules[f"{PACKAGES}bin/{program}"] = code
         start = start._replace(folders=("", *start.folders))  # the script's own directory replaces the first one
     return step._replace(files={**step.files, **modules}, start=start, parts=parts, read=read)
 
 
 def _find_console_script(program: str) -> bytes:
-    """Return the code of a console script, or nothing. pyproject.toml serves a clone that has no environment."""
+    """Return the code of a console script, or empty bytes. Without an environment, pyproject.toml is used."""
     installed = [each for each in environments(Path.cwd()) if each.name][:1]
     declared = [text_of(record / "entry_points.txt") for each in installed for record in each.records.values()]
     with suppress(ValueError, LookupError, TypeError, RecursionError):  # a faulty file is reported with the packages
