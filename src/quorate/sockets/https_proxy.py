@@ -113,10 +113,10 @@ async def connect(target: NodeAddress, proxy: Proxy | None, timeout_s: float) ->
                     _check_status(await _request_tunnel(connection, target, proxy.parse()[1]), target, proxy)
                 on_failure.pop_all()
             return connection
-    except OSError as fault:
+    except OSError as error:
         if proxy is None:
             raise
-        problem = f"did not open a connection to {target}: {fault.strerror or 'timed out'}"
+        problem = f"did not open a connection to {target}: {error.strerror or 'timed out'}"
         raise proxy.build_error(problem, "check both addresses, and that both machines run") from None
 
 
@@ -131,8 +131,8 @@ async def _open_socket(address: NodeAddress, timeout_s: float) -> socket.socket:
                 connection.setblocking(False)
                 result.set_result(connection)
                 if_cancelled.pop_all()
-            except OSError as fault:
-                result.set_exception(fault)
+            except OSError as error:
+                result.set_exception(error)
 
     threading.Thread(target=run, name="connect", daemon=True).start()
     return await asyncio.wrap_future(result)

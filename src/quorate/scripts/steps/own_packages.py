@@ -132,8 +132,8 @@ def warn_of_absent(locked: LockedPackages, needs: JobNeeds) -> Iterator[VersionN
     """Yield a note if the job lacks a package that a run has opened."""
     opened = (name for name, is_opened in needs.opened.items() if is_opened)
     if names := some(sorted(name for name in opened if HEADLESS.get(name, name) not in locked.versions)):
-        said = f"the job lacks {names}, which the steps have used in the author's environment"
-        yield VersionNote(f"{said}; fix: install that, and activate its environment", said)
+        text = f"the job lacks {names}, which the steps have used in the author's environment"
+        yield VersionNote(f"{text}; fix: install that, and activate its environment", text)
 
 
 def _is_kept_unseen(one: Distribution, needs: JobNeeds) -> bool:
@@ -183,7 +183,7 @@ def _carry_module(wanted: WantedPackages, module: str, place: Path) -> None:
 def _read_package(package: Package, files: dict[str, Path]) -> Package:
     try:
         contents = {path: file.read_bytes() for path, file in sorted(files.items()) if os.path.isfile(file)}
-    except OSError as fault:
-        what = f"{fault.filename}: {fault.strerror}"
+    except OSError as error:
+        what = f"{error.filename}: {error.strerror}"
         raise UnreadableFile(what, field="dependencies", fix=f"install {package.name} again") from None
     return replace(package, sizes={path: len(content) for path, content in contents.items()}, read=contents.copy)

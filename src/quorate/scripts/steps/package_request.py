@@ -100,9 +100,9 @@ def _add_languages(request: PackageRequest, needs: JobNeeds, conda: CondaProject
         # a lock may lack a package that the code names
         request.needs.update(f"sought {name}" for name in needs.r_packages)
         request.needs.update(one.name + one.version for one in of_all.list_requirements() if one.need != "constraint")
-        wishes = (*of_all.sources.values(), *of_all.other_sources)
-        request.repositories.update(name_repository(wish.origin, wish.reference) for wish in wishes)
-        request.needs.update(f"{wish.origin} {wish.reference}" for wish in wishes if wish.reference)
+        sources = (*of_all.sources.values(), *of_all.other_sources)
+        request.repositories.update(name_repository(source.origin, source.reference) for source in sources)
+        request.needs.update(f"{source.origin} {source.reference}" for source in sources if source.reference)
         request.needs.update(["compilers"] if of_all.needs_compilers else [])
         steps = {path: code for path, code in files.items() if path in needs.step_paths}
         of_steps = language.find_needs(steps, project, needs.options)
@@ -124,7 +124,7 @@ def compare_with_installed(
             found = language.find_needs(files, conda, needs.options)
             found.list_requirements()  # it fills `sources`
             differences += found.list_differences(versions)
-            spare += (wish.package for name, wish in found.sources.items() if name not in versions)
+            spare += (source.package for name, source in found.sources.items() if name not in versions)
     return differences, tuple(spare)
 
 
