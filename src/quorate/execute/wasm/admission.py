@@ -111,7 +111,6 @@ def validate(module: bytes, settings: Mapping[str, Any]) -> None:
 
 
 def describe_invalid(cause: wasmtime.WasmtimeError) -> MalformedModule:
-    """Return the error for a module that wasmtime has refused."""
     reason = str(cause).strip().rpartition("\n")[2].strip()[:200] or "no reason"
     error = MalformedModule(f"the module does not validate: {reason}", field="module")
     error.reason = reason

@@ -164,7 +164,6 @@ def _waive(state: State, escrow: Escrow, member: NodeId, unpaid_micro: int) -> t
 
 
 def _get_deposit(state: State, agreement: Digest, key: NodeId) -> Deposit:
-    """Return the deposit of account `key` in an escrow, or an empty one."""
     deposits = state.escrows[agreement].deposits or ()
     return next((deposit for deposit in deposits if deposit.account == key), Deposit(account=key))
 
@@ -218,7 +217,6 @@ def _split_debit(state: State, key: NodeId, most_micro: int) -> tuple[int, int]:
 
 
 def _add_funds(state: State, key: NodeId, balance_micro: int, stake_micro: int) -> State:
-    """Add amounts, which may be negative, to the balance and the stake of account `key`."""
     account = state.accounts[key]
     return with_account(
         state, key, balance_micro=account.balance_micro + balance_micro, stake_micro=account.stake_micro + stake_micro

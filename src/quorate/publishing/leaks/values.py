@@ -268,7 +268,6 @@ def _probe_matrices(source: str, samples: Sequence[ColumnSample]) -> Iterator[_P
 
 
 def count_searched_columns(table_count: int) -> int:
-    """Return how many columns of each table are searched for."""
     return max(5, min(COLUMNS_MAX, 10 * COLUMNS_MAX // max(1, table_count)))
 
 

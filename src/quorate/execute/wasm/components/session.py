@@ -59,7 +59,6 @@ class ComponentSession(WasiSession):
         return self.operands.buffers[RESULT]
 
     def add_resource(self, resource: Resource) -> int:
-        """Keep `resource` until it is removed, and return its number."""
         if len(self.resources) >= HANDLES_MAX:
             reason = f"the program held more than {HANDLES_MAX:,} handles of WASI; drop each handle after its use"
             raise GuestStopped(RunStatus.ABORTED, reason)
