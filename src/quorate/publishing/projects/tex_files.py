@@ -111,8 +111,8 @@ def explain_tex_failure(run: ProjectRun) -> str:
         return ""
     if not done.exit_code:
         if names := _list_later_labels(run):
-            said = f"a document lacks the labels of {some(names)}, which only a later step writes"
-            return f"{said}; typeset that document again at the end"
+            cause = f"a document lacks the labels of {some(names)}, which only a later step writes"
+            return f"{cause}; typeset that document again at the end"
         last_pass = done.output.rpartition(b"LaTeX2e <")[2]
         is_unfinished = run.view.by_products and b"Rerun to get cross-references right" in last_pass
         return "TeX did not see your old .aux file, and needs another pass; use latexmk" if is_unfinished else ""
