@@ -1,1 +1,1 @@
-"""The dashboard: web pages that the user's own process makes with a client. Keys and plaintext pass no node."""
+"""The dashboard: web pages served by the user's own process through a client, so no node sees keys or plaintext."""

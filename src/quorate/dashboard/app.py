@@ -1,4 +1,4 @@
-"""The paths of the dashboard."""
+"""The routes of the dashboard."""
 
 from __future__ import annotations
 
@@ -59,9 +59,9 @@ BUTTONS: dict[str, PageMaker] = {
     "/access/grants/end": access.end_grant,
 }
 DOWNLOADS: list[PageMaker] = [job.save_result, job.save_log, job.save_receipt, job.save_proof]
-"""The pages that the cookie alone does not get."""
+"""The routes that need the session's form key as well as its cookie."""
 OPENING: dict[PageMaker, str] = dict.fromkeys((job.show, team.show_copy), "Opening the job")
-"""What the cookie alone gets for a page with private results. The script then asks again with the form key."""
+"""Pages with private results, and the placeholder shown until the browser's script resends with the form key."""
 JOBS_KEPT = 32
 TROUBLES: dict[type[QuorateError], str] = {
     NoNetwork: "Your node does not respond",

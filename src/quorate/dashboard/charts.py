@@ -1,4 +1,4 @@
-"""The geometry of charts. It goes into attributes of SVG, because the content policy allows no inline style."""
+"""Computes chart geometry for SVG attributes, because the Content Security Policy allows no inline style."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ GRID_LINES = 4
 
 
 def along(value: float, low: float, high: float, length: float = 100) -> float:
-    """Where `value` lies on a line of this length. It stays on the line."""
+    """Scale `value` from the range `low` to `high` to the range 0 to `length`, and clamp it."""
     return round(length * min(1, max(0, (value - low) / (high - low))), 1) if high > low else 0
 
 
 def top(values: Sequence[int | None]) -> int:
-    """The end of an axis that holds the values, and has a round number at each line of the grid."""
+    """Return an axis maximum that covers the values, and gives a round number at each grid line."""
     most, power = max(filter(None, values), default=0), 1
     while GRID_LINES * 5 * power < most:
         power *= 10
@@ -21,9 +21,9 @@ def top(values: Sequence[int | None]) -> int:
 
 
 def line(values: Sequence[int | None], width: int, height: int, end: int | None = None) -> str:
-    """A path through the values. None leaves a gap, and a value between two gaps becomes a dot.
+    """Return an SVG path through the values. None leaves a gap, and a value between two gaps becomes a dot.
 
-    `end` is the top of the axis, if the values share it with others.
+    `end` is the axis maximum, if the values share their axis with others.
     """
     end, parts = end or top(values), []
     for at, value in enumerate(values):
@@ -34,6 +34,6 @@ def line(values: Sequence[int | None], width: int, height: int, end: int | None 
 
 
 def brief(number: int) -> str:
-    """A round number for an axis: 40, 1.5k, 20M."""
+    """Format a round number for an axis label, such as 40, 1.5k or 20M."""
     units = (("G", 10**9), ("M", 10**6), ("k", 10**3))
     return next((f"{number / factor:g}{unit}" for unit, factor in units if number >= factor), str(number))

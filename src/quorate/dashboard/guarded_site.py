@@ -1,4 +1,4 @@
-"""The one way in which a request for a page is checked and answered, so that only the signed-in browser gets it."""
+"""Checks and answers every request for a page, so that only the signed-in browser is served."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ HEADERS = {
     "cross-origin-resource-policy": "same-origin",
     "cross-origin-opener-policy": "same-origin",
     "referrer-policy": "same-origin",
-    "cache-control": "no-store",  # pages hold plaintext, which must not reach the browser's files
+    "cache-control": "no-store",  # Pages hold plaintext, which must not be cached on disk.
 }
 FORM_BYTES_MAX = 2 * INPUT_BYTES_MAX
 R = TypeVar("R")
@@ -44,11 +44,11 @@ Handler = Callable[[R], Awaitable[PageAnswer]]
 
 @dataclass(frozen=True)
 class Site(Generic[R]):
-    """The pages and buttons of one server, by path. `build_request` turns the fields of a request into the argument of
-    their functions. `render` gets a page and the entry of the menu that it belongs to.
+    """The GET routes (`pages`) and POST routes (`buttons`) of one server, by path.
 
-    The cookie alone does not get `downloads`. For a page in `opening` it gets only the given sentence, and the script
-    then repeats the request with the form key. `troubles` has the headlines of errors.
+    `build_request` turns a request's fields into a handler's argument. `render` takes a page and its menu entry.
+    `downloads` need the session's form key as well as its cookie. Without that key, a page in `opening` shows only the
+    given placeholder, until its script resends the request with the key. `troubles` has the headline for each error.
     """
 
     build_request: Callable[[Fields], R]
@@ -61,7 +61,6 @@ class Site(Generic[R]):
 
 
 def build_app(site: Site[R], session: BrowserSession) -> ASGIApp:
-    """Build the app that serves `site` to the browser of `session`."""
     guard = _Guard(site, session)
     routes = [Route("/enter", guard.enter, methods=["POST"])]
     routes += [Route(f"/static/{name}", partial(_static, name)) for name in STATIC]
@@ -118,7 +117,7 @@ class _Guard(Generic[R]):
 
 
 def _cookie_name(request: Request) -> str:
-    """Two dashboards on one machine must not replace each other's cookie."""
+    """Return a cookie name that includes the port, so that two dashboards on one machine do not share a cookie."""
     return f"quorate-{request.scope['server'][1]}"
 
 

@@ -1,4 +1,4 @@
-"""Turns a page into HTML. Every value is escaped, because programs, providers and other people chose many of them."""
+"""Renders a page as HTML. Every value is escaped, because many come from programs, providers and other people."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def _moment(time_ms: int, form: str = "%d %b %Y, %H:%M:%S") -> str:
 
 
 def _escape_invisible(text: str) -> str:
-    """Escape all that a reader would not see. A carriage return also breaks the line, as it does in a script."""
+    """Escape invisible characters. A carriage return also starts a new line, as it does in a script."""
     broken = text.replace("\r", "\r\n")
     return "".join(one if one.isprintable() or one in "\t\n" else ascii(one)[1:-1] for one in broken)
 
@@ -52,13 +52,14 @@ _templates.globals.update(command="quorate dashboard", is_standalone=False)
 
 
 def load_standalone_templates(directory: Path, command: str, menu: list[str]) -> jinja2.Environment:
-    """Load the templates of pages that `command` serves without a node. They share the dashboard's frame and parts."""
+    """Load the templates of pages that `command` serves without a node. They share the dashboard's layout and
+    macros."""
     templates = _templates.overlay(loader=jinja2.FileSystemLoader([_DIRECTORY, directory]))
     templates.globals = {**_templates.globals, "command": command, "menu": menu, "is_standalone": True}
     return templates
 
 
 def html_of(page: Page, section: str = "", templates: jinja2.Environment = _templates) -> bytes:
-    """`section` is the entry of the menu that the page belongs to."""
+    """Render a page as HTML. `section` is the menu entry that the page belongs to."""
     text = templates.get_template(f"{page.template}.html").render(page.facts, page=page, section=section)
     return UNSEEN.sub(lambda found: ascii(found[0])[1:-1], text).encode()

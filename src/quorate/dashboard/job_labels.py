@@ -20,7 +20,7 @@ from quorate.privacy.tiers import tier_in_view
 from quorate.verify.methods import method_named
 
 KEY_LATE_MS = 5_000
-"""The client that sent a job hands out its key at once. After this time, it has probably gone."""
+"""A client normally sends a job's key at once. If the key is this late, the client has probably exited."""
 WENT_WRONG = {"failed": "The job failed", "timed_out": "The job timed out", "rejected": "The job was rejected"}
 STEPS_OF_BUYING = ("match", "distribute", "verify", "settle")
 LIMITS = {
@@ -47,7 +47,7 @@ SPOT_MARKS = {
 
 
 def name(client: Client, job: JobView) -> str:
-    """Without a name from its sender, a job is called by what it runs."""
+    """Return the job's name: the one its sender gave it, or else a description of what it runs."""
     if given := job.name or client.name_of(job.job):
         return given
     if job.contract:
@@ -66,7 +66,7 @@ def is_script(job: JobView) -> bool:
 
 
 def is_overtaken(job: JobView) -> bool:
-    """Callers of one contract race as a matter of course. The loser is told, and its call has changed nothing."""
+    """Return whether a contract call lost a race with another call. That is routine, and the call changes nothing."""
     return job.error == StateConflict.__name__
 
 
@@ -95,7 +95,7 @@ def state(job: JobView) -> str:
 
 
 def headline(job: JobView, caps: JobLimits, error: str = "") -> Headline:
-    """`error` is the program's own last word. It is private, so lists lack it."""
+    """Return the job's headline. `error` is the program's own error message. It is private, so lists omit it."""
     if error and job.program_failed and job.outcome == "nonzero_exit":
         return Headline(tone(job), "The script failed" if is_script(job) else "The program failed", error)
     return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
@@ -143,7 +143,8 @@ def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
 
 
 def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
-    """For the node, a program that fails has been executed well. Its user sees that step fail."""
+    """Return the job's steps for display. If the program failed, "execute" shows as failed, unlike in the node's
+    view."""
     job = timeline.job
     tier = tier_in_view(job.privacy)
     sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"
@@ -165,14 +166,14 @@ def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
 
 
 def with_names(note: str, timeline: Timeline) -> str:
-    """The node's notes name providers by eight digits of their ids."""
+    """Replace the eight-digit provider ids in a node's note with the providers' names."""
     for place in timeline.places:
         note = note.replace(place.node[:8], place.name or place.node[:8])
     return note
 
 
 class Sight(NamedTuple):
-    """What somebody gets of the program, and of input and result: own, read, could, share or sealed."""
+    """A party's access to a job's program, input and result: own, read, could (read), share, part or sealed."""
 
     who: str
     program: str
@@ -181,7 +182,7 @@ class Sight(NamedTuple):
 
 
 def sights(timeline: Timeline, *, own: bool) -> list[Sight]:
-    """Every provider that was asked counts, also one that lost its place."""
+    """Return who can read what of the job. Every provider that was assigned counts, even if it was replaced."""
     tier = tier_in_view(timeline.job.privacy)
     asked = len({place.node for place in timeline.places if place.round})
     providers = f"The {asked} providers asked to run it" if asked > 1 else "A provider asked to run it"

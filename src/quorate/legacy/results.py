@@ -1,4 +1,4 @@
-"""Opens and checks the result of a job of release 0.1.0. A copy counts only if it has the tag that was voted on."""
+"""Decrypts and checks the result of a job of release 0.1.0. A copy counts only if it has the tag that was voted on."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def _as_today(voted: bytes, elements: int) -> output.Output | output.ArrayOutcom
 
 
 def result_of(archive: JobArchive, row: JobRow, keyring: Keyring) -> Result:
-    """A result that does not open raises its error when it is read, as any other does."""
+    """Return the job's result. If it cannot be decrypted, the error is raised when it is read, as for current jobs."""
     outcome = outcome_of(row)
     try:
         return OldResult(outcome, _first_good(archive, row, keyring, "result"), row.value.core.elements)
@@ -78,7 +78,7 @@ def _first_good(archive: JobArchive, row: JobRow, keyring: Keyring, part: _Part)
 
 
 def _opened(row: JobRow, keys: JobKeys | None, part: _Part, member: NodeId, blob: bytes) -> tuple[bytes, bytes]:
-    """The plaintext of a copy, and its tag."""
+    """Return the plaintext of a member's copy, and its tag."""
     if keys is None:
         return blob, (public_result_tag if part == "result" else public_log_tag)(blob)
     core = row.value.core
@@ -91,6 +91,6 @@ def _opened(row: JobRow, keys: JobKeys | None, part: _Part, member: NodeId, blob
         key=seal_key_digest(core.result_key),
         role=part,
     )
-    is_empty = part == "log" and not blob  # an empty log was never sealed
+    is_empty = part == "log" and not blob  # An empty log was never sealed.
     plain = encode(output.Log(b"")) if is_empty else open_from(SealKey(keys.result_seed), blob, wrap_info(bound))
     return plain, (result_tag if part == "result" else log_tag)(keys.out_key, row.job_id, row.agreement_id, plain)

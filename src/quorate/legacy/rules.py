@@ -1,4 +1,4 @@
-"""How release 0.1.0 drew members, counted their votes and priced their work."""
+"""The rules by which release 0.1.0 drew members, counted their votes and priced their work."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ VOTABLE = frozenset(
 
 
 class Fault(Exception):
-    """Ends a step: the sentence says what does not hold."""
+    """The error that fails a step of the receipt check. Its message states what is wrong."""
 
 
 def require(holds: bool, sentence: str) -> None:
@@ -46,9 +46,9 @@ def operators(roster: Roster) -> int:
 
 
 def drawn_members(agreement: Agreement, roster: Roster, beacon: bytes) -> tuple[NodeId, ...]:
-    """Who may be asked, in the order of the draw: the first provider of each operator."""
+    """Return the members that may be assigned the job, in draw order: the first provider of each operator."""
     firsts: dict[str, NodeId] = {}
-    # The draw is still the same, and reads only the weights.
+    # The current `draw_order` is unchanged since 0.1.0, and works on an old roster.
     for entry in draw_order(cast(Any, roster), draw_seed(value_digest(agreement), beacon)):
         firsts.setdefault(entry.operator, entry.provider)
     return tuple(firsts.values())[: agreement.rounds * places(agreement.proof) + agreement.reserves]
@@ -59,30 +59,28 @@ def threshold(proof: Proof) -> int:
 
 
 def needed(proof: Proof, width: int) -> int:
-    """How many of `width` places must agree."""
+    """Return how many of a round's `width` members must agree."""
     if proof.method == "quorum":
         return threshold(proof)
     return width
 
 
 def audited(proof: Proof, audit_seed: bytes, first_commitment: bytes) -> bool:
-    """Whether the claim with this commitment is to be re-executed by another provider: one in N, unpredictable to its
-    maker (R13)."""
+    """Return whether a second provider must rerun this claim. One in `one_in` is chosen, unpredictably to its maker."""
     if proof.method != "rerun":
         return False
     return int.from_bytes(digest("audit", audit_seed, first_commitment), "big") % proof.one_in == 0
 
 
 def width_of(proof: Proof, number: int, audit_seed: bytes, first_commitment: bytes) -> int:
-    """The width of round `number`: K; for a re-run one, or two when the first claim is audited and in every round after
-    a split."""
+    """Return a round's number of members. For "rerun", it is two after a split or for an audited claim, or else one."""
     if proof.method != "rerun":
         return proof.replicas
     return 2 if number > 1 or audited(proof, audit_seed, first_commitment) else 1
 
 
 def vote_of(opening: Opening) -> Vote | None:
-    """The vote of an opening, None when it reports a failure: failures never agree with anything."""
+    """Return the vote of an opening, or None if it reports a failure. Failures never count as agreement."""
     vote = opening.body.vote
     return vote if vote.status in VOTABLE else None
 
@@ -90,7 +88,7 @@ def vote_of(opening: Opening) -> Vote | None:
 def tally(
     number: int, members: Sequence[NodeId], openings: Mapping[NodeId, Opening], proof: Proof, width: int
 ) -> Tally:
-    """How a round ended: `members` are those of its RoundClose, in its order."""
+    """Count the votes of a round. `members` are those of its RoundClose, in that order."""
     votes = {member: vote_of(openings[member]) for member in members if member in openings}
     result = count(votes, width, needed(proof, width))
     return Tally(
@@ -106,7 +104,7 @@ def tally(
 def verdict_of(
     agreement: Agreement, agreement_id: Digest, tallies: Sequence[Tally], vote: Vote | None, reexecuted: bool
 ) -> Verdict:
-    """`vote` is the accepted one: the last tally is then `accepted`."""
+    """Return the verdict for these tallies. `vote` is the accepted vote of the last tally, or None."""
     proof = agreement.proof
     rule = {
         "quorum": f"quorum: {threshold(proof)} of {proof.replicas} equal claims",
@@ -130,33 +128,31 @@ RERUN_PLACES = 2
 
 
 def price(prices: Prices, fuel_bucket: int) -> MicroCredits:
-    """What a run that used `fuel_bucket` costs: every 10^6 fuel begun counts."""
+    """Return the price of a run that used `fuel_bucket` fuel, rounded up to whole millions."""
     return MicroCredits(prices.base_micro + prices.per_mega_fuel_micro * -(-fuel_bucket // MEGA_FUEL))
 
 
 def member_pay(prices: Prices, fuel_bucket: int, price_max_micro: int) -> MicroCredits:
-    """What one agreeing member is paid."""
+    """Return the payment to one agreeing member."""
     return MicroCredits(min(price(prices, fuel_bucket), price_max_micro))
 
 
 def attempt_pay(prices: Prices, attempt_max_micro: int) -> MicroCredits:
-    """What one valid opening earns in a round without a quorum."""
+    """Return the fee for one valid opening in a round without a quorum."""
     return MicroCredits(min(prices.attempt_micro, attempt_max_micro))
 
 
 def places(proof: Proof) -> int:
-    """Most members of one round that can be owed something: K, and two for a re-run, whose claim may be re-executed."""
+    """Return the most members of one round that can be paid. For "rerun" it is two, as the claim may be audited."""
     return RERUN_PLACES if proof.method == "rerun" else proof.replicas
 
 
 def spend_at_most(terms: Agreement) -> MicroCredits:
-    """What the requester can be made to pay: every place at its price, and the attempt fees of all rounds. A budget
-    must cover it."""
+    """Return the most that the requester can owe: the full price for each member, and attempt fees for all rounds."""
     width = places(terms.proof)
     return MicroCredits(width * terms.price_max_micro + width * terms.rounds * terms.attempt_max_micro)
 
 
 def escrow_micro(terms: Agreement) -> MicroCredits:
-    """What the ledger takes from the requester's balance: `spend_at_most` and the requester's own bond, which comes
-    back."""
+    """Return the amount of the escrow: `spend_at_most` plus the requester's refundable bond."""
     return MicroCredits(spend_at_most(terms) + terms.bond_micro)

@@ -62,8 +62,7 @@ def refuse_if(is_wrong: bool, status: str, detail: str) -> None:
 
 
 class Terms(msgspec.Struct, frozen=True):
-    """An agreement as it is judged: `members` may be asked at all, in draw order; `prices` are those of their
-    offers."""
+    """An agreement with its drawn `members`, in draw order, and the `prices` of their offers."""
 
     agreement: Agreement
     agreement_id: Digest
@@ -74,13 +73,13 @@ class Terms(msgspec.Struct, frozen=True):
 def terms_of(
     agreement: Agreement, agreement_id: Digest, roster: Roster, prices: Mapping[NodeId, Prices], beacon: bytes
 ) -> Terms:
-    """`prices` by provider, from the offers that the roster names; `beacon` as the ledger answered it."""
+    """Draw the members with the ledger's `beacon`, and return the terms. `prices` has each offer's, by provider."""
     members = drawn_members(agreement, roster, beacon)
     return Terms(agreement, agreement_id, members, {member: prices[member] for member in members})
 
 
 class Seat(msgspec.Struct, frozen=True):
-    """A member that committed. `signed`: its own signature is shown."""
+    """A member's commitment in a round. `signed` is true if the evidence has the member's own signed Commit."""
 
     member: NodeId
     commitment: bytes
@@ -90,7 +89,7 @@ class Seat(msgspec.Struct, frozen=True):
 
 
 class Ballot(msgspec.Struct, frozen=True):
-    """One round: `assigned` in the order of the evidence, `seats` in draw order."""
+    """The evidence of one round. `assigned` is in the order of the evidence, and `seats` in draw order."""
 
     number: int
     close: RoundClose | None = None
@@ -102,7 +101,7 @@ class Ballot(msgspec.Struct, frozen=True):
 
 
 class Ballots(msgspec.Struct, frozen=True):
-    """All rounds in order; results the requester's node has acknowledged, by round."""
+    """The evidence of all rounds, in order. `received` has the (round, result digest) of each acknowledged delivery."""
 
     rounds: tuple[Ballot, ...] = ()
     received: frozenset[tuple[int, Digest]] = frozenset()
@@ -112,7 +111,7 @@ NOTHING = Ballots()
 
 
 def gathered(terms: Terms, evidence: Sequence[Signed], openings: Sequence[Opening]) -> Ballots:
-    """What the evidence of one party says. Raises Fault."""
+    """Validate one party's evidence, and group it by round. Raises Fault."""
     statements = [_read(signed) for signed in evidence]
     _check_each(terms, evidence, statements, openings)
     draft = _Draft(terms)
@@ -137,7 +136,7 @@ def _read(signed: Signed) -> Statement:
 def _check_each(
     terms: Terms, evidence: Sequence[Signed], statements: Sequence[Statement], openings: Sequence[Opening]
 ) -> None:
-    """Refuses with the fault of highest precedence among all statements."""
+    """Check each statement alone, and raise Fault for the error that comes first in `PRECEDENCE`."""
     members = frozenset(terms.members)
     faults = [_fault(terms, members, item, signed.signer) for signed, item in zip(evidence, statements, strict=True)]
     faults += [_fault(terms, members, opening, opening.member) for opening in openings]
@@ -161,7 +160,7 @@ def _fault(terms: Terms, members: frozenset[NodeId], item: Statement | Opening, 
 
 
 class _Draft:
-    """Ballots while statements are added. Lives for one call."""
+    """Builds the `Ballots` during one call of `gathered`."""
 
     def __init__(self, terms: Terms) -> None:
         self._terms = terms
@@ -173,7 +172,7 @@ class _Draft:
         self._seats: dict[int, dict[NodeId, Seat]] = {}
 
     def seat_members(self, statements: Sequence[Statement]) -> None:
-        """Former members stay out: nobody commits in two rounds (R7)."""
+        """Record each member's round. No member may commit in two rounds."""
         for item in statements:
             if isinstance(item, Commit):
                 self._seat(item.member, item.round)
@@ -251,7 +250,7 @@ def in_draw_order(terms: Terms, seats: Iterable[Seat]) -> tuple[Seat, ...]:
 
 
 def opened(seat: Seat, opening: Opening) -> Seat:
-    """The seat with its opening. A copied vote fails here: the commitment binds member and assignment. Raises Fault."""
+    """Return `seat` with its opening. Raises Fault for a copied vote: a commitment binds member and assignment."""
     bound = seat.assignment in (b"", opening.assignment)
     found = digest("commit", opening.network, opening.assignment, opening.member, encode(opening.body), opening.nonce)
     refuse_if(not bound or found != seat.commitment, "opening_mismatch", short(seat.member))
@@ -259,7 +258,7 @@ def opened(seat: Seat, opening: Opening) -> Seat:
 
 
 def check_close_shape(terms: Terms, place: Mapping[NodeId, int], close: RoundClose) -> None:
-    """A closing lists enough members and no more than the round is wide, in draw order, each once."""
+    """Check that a closing lists enough members but no more than the round has, in draw order, each once."""
     members, proof = close.members, terms.agreement.proof
     where = [place[member] for member in members]
     shaped = len(members) == len(close.commits) > 0 and all(low < high for low, high in pairwise(where))
@@ -270,7 +269,7 @@ def check_close_shape(terms: Terms, place: Mapping[NodeId, int], close: RoundClo
 
 
 def check_audit_seed(terms: Terms, close: RoundClose) -> None:
-    """A re-run opens the choice that the agreement committed to (R13)."""
+    """For the method "rerun", check that the closing reveals the audit seed that the agreement committed to."""
     if terms.agreement.proof.method == "rerun":
         opens = digest("audit-seed", close.audit_seed) == terms.agreement.audit_commitment
         refuse_if(not opens, "audit_seed_wrong", f"round {close.round}")
@@ -280,7 +279,7 @@ def check_audit_seed(terms: Terms, close: RoundClose) -> None:
 
 
 class Due(NamedTuple):
-    """What is owed to one member."""
+    """An amount owed to one member."""
 
     account: NodeId
     amount_micro: int
@@ -288,8 +287,7 @@ class Due(NamedTuple):
 
 
 class Judgement(NamedTuple):
-    """The verdict, what is owed in order, and what it says of reputation. `paid`: an accepted outcome that was
-    delivered."""
+    """A verdict with its payments and reputation events. `paid` is true if a result was accepted and delivered."""
 
     verdict: Verdict
     paid: bool
@@ -298,19 +296,17 @@ class Judgement(NamedTuple):
 
 
 def counted(terms: Terms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int]:
-    """The members whose openings count, and the width of the round: those of its closing; without one, whoever
-    committed first in draw order."""
+    """Return the members whose openings count (the closing's, or else the first to commit), and the round's size."""
     proof = terms.agreement.proof
     if ballot.close:
         return ballot.close.members, width_of(proof, ballot.number, ballot.close.audit_seed, ballot.close.commits[0])
-    # Without a closing the requester's node has not opened its audit choice: it has forgone the re-execution.
+    # Without a closing, the requester's node has not revealed its audit seed, and so has waived the audit.
     width = 1 if proof.method == "rerun" and ballot.number == 1 else width_of(proof, ballot.number, b"", b"")
     return tuple(seat.member for seat in ballot.seats if seat.signed)[:width], width
 
 
 def tallied(terms: Terms, ballot: Ballot) -> Tally:
-    """How the round ended; of a round that came to neither closing nor opening, everyone who was asked stayed
-    silent."""
+    """Return the round's tally. If it has neither a closing nor an opening, all assigned members count as silent."""
     openings = {seat.member: seat.opening for seat in ballot.seats if seat.opening}
     if ballot.close or openings:
         members, width = counted(terms, ballot)
@@ -322,7 +318,7 @@ def tallied(terms: Terms, ballot: Ballot) -> Tally:
 
 
 def judged(terms: Terms, ballots: Ballots, pay_commits: bool = False) -> Judgement:
-    """Counts rounds in order up to the first accepted one."""
+    """Tally the rounds up to the first accepted one, and return the verdict and the amounts owed."""
     agreement = terms.agreement
     tallies: list[Tally] = []
     dues: list[Due] = []
@@ -383,8 +379,8 @@ def _attempt(terms: Terms, member: NodeId) -> Due:
 
 
 def payments(terms: Terms, dues: Sequence[Due], spend_micro: int, bond_micro: int) -> tuple[Payment, ...]:
-    """The transfers out of an escrow of `spend_micro` and the requester's bond: dues in order while there is money,
-    then the refund."""
+    """Return the escrow's payments: `dues` in order while `spend_micro` lasts, then a refund of the rest and the
+    bond."""
     requester, left = terms.agreement.requester, spend_micro
     paid = []
     for due in dues:
@@ -404,7 +400,7 @@ def settlement_value(
     like: Settlement,
     call: CallSettled | None,
 ) -> Settlement:
-    """The settlement that follows, with the cause and the date of `like`."""
+    """Build the settlement for a ruling, with the cause and the date of `like`."""
     agreement = terms.agreement
     undelivered = ruling.verdict.accepted and not ruling.paid
     return Settlement(

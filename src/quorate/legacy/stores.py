@@ -23,7 +23,7 @@ def damaged(what: object, why: object) -> WorldError:
 
 @contextlib.contextmanager
 def reading(path: Path) -> Iterator[None]:
-    """What cannot be decoded in here is a fault of the file at `path`."""
+    """Convert a decoding or database error in the block into a WorldError about the damaged file at `path`."""
     try:
         yield
     except MalformedBytes as fault:
@@ -35,12 +35,12 @@ def reading(path: Path) -> Iterator[None]:
 
 
 def has_log(folder: Path) -> bool:
-    """A process that was killed has left its newest rows in the write-ahead log."""
+    """Return whether the store has a write-ahead log, in which a killed process leaves its newest rows."""
     return (folder / f"{STORE}-wal").exists()
 
 
 def copy_store(folder: Path, target: Path) -> None:
-    """Copies the store as one whole file. To fold in its log in place would change the original."""
+    """Copy the store, and merge its write-ahead log into the copy, so that the original is not changed."""
     for name in (STORE, f"{STORE}-wal")[: 1 + has_log(folder)]:
         shutil.copy(folder / name, target / name)
     with reading(folder / STORE), contextlib.closing(sqlite3.connect(target / STORE)) as database:
@@ -48,7 +48,7 @@ def copy_store(folder: Path, target: Path) -> None:
 
 
 class OldStore:
-    """The store and the blobs in the folder of one process. It does not see what is only in the log."""
+    """Read-only access to the database and the blobs of one old process. It ignores the write-ahead log."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -67,7 +67,7 @@ class OldStore:
         return self.database.execute("SELECT key, value FROM rows WHERE kind = ? ORDER BY key", (kind,))
 
     def blob(self, digest: bytes) -> bytes | None:
-        """None if it is missing or damaged."""
+        """Return the blob with this digest, or None if it is missing or damaged."""
         data = self.load("blob", digest)
         return data if data is not None and blob_digest(data) == digest else blob_file(self.folder, digest)
 

@@ -1,4 +1,4 @@
-"""The trust list of a receipt of release 0.1.0. Its sentences are compared letter by letter: never reword them."""
+"""The trust assumptions that a receipt of release 0.1.0 lists. They are compared exactly: never reword the texts."""
 
 from __future__ import annotations
 
@@ -48,17 +48,17 @@ CALLED = (
 
 
 def who_sees(core: JobCore) -> str:
-    """Who sees the data of a job, in the words of every surface."""
+    """Return the sentence about who can read the job's data."""
     return EXECUTORS_SEE if core.privacy_level == "private" else PUBLIC_SEE
 
 
 def dispute(core: JobCore) -> str:
-    """What becomes of a wrong result that was accepted (R12)."""
+    """Return the sentence about what happens if a wrong result is accepted."""
     return NO_DISPUTE if core.privacy_level == "private" else NO_JURY
 
 
 def machine(core: JobCore) -> str:
-    """What a demand on the machine amounts to; empty for a job that makes none."""
+    """Return the sentence about resource requirements, or "" if the job has none."""
     return RESOURCES if core.resources != PLAIN else ""
 
 
@@ -72,7 +72,7 @@ def ledger_trusted(core: JobCore, genesis: Genesis, sequencer: bytes) -> str:
 
 
 def trust_list(receipt: Receipt) -> tuple[str, ...]:
-    """Every assumption behind `receipt`, each once, in a fixed order."""
+    """Return every trust assumption of `receipt`, each once, in a fixed order."""
     case = Case(receipt)
     core = case.job.core
     lines = [
@@ -97,7 +97,7 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
 
 
 def simulated_list(receipt: Receipt) -> tuple[str, ...]:
-    """Every simulated part of a member that was asked, by name."""
+    """Return the names of the simulated features of all assigned members."""
     case = Case(receipt)
     asked = set(case.asked)
     return tuple(sorted({word for member, offer in case.offers.items() if member in asked for word in offer.simulated}))

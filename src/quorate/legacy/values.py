@@ -1,4 +1,4 @@
-"""The job and the receipt of release 0.1.0. Fields, bounds and type tags are those of that release, for ever."""
+"""The job and receipt types of release 0.1.0. Their fields, bounds and type tags must never change."""
 
 from __future__ import annotations
 
@@ -67,11 +67,11 @@ class ContractCall(Part, frozen=True):
 
     @property
     def self_id(self) -> bytes:
-        """The id of the contract as it sees it itself."""
+        """The shortened id under which the contract sees its own account."""
         return bytes(self.contract[:ID_BYTES])
 
     def balance(self, account: bytes) -> int | None:
-        """What the call is told `account` has; None when it is told nothing."""
+        """Return the balance of `account` that is passed to the call, or None if it is not passed."""
         return next((known.amount_micro for known in self.balances if known.account == account), None)
 
 
@@ -169,12 +169,12 @@ class ResourceLimits(Part, frozen=True):
 
 
 def array_fuel(limits: ResourceLimits, elements: int) -> Fuel:
-    """What an array can be billed for."""
+    """Return the most fuel that an array job can be billed for."""
     return Fuel(elements * max(limits.fuel, ELEMENT_FUEL_MIN))
 
 
 def require_bounded_sums(limits: ResourceLimits, elements: int) -> None:
-    """Raises InvalidField when all elements of an array together may use more than an array may."""
+    """Raise InvalidField if the limits of all elements together exceed the limits for an array."""
     for name, total, most in (
         ("fuel", array_fuel(limits, elements), ARRAY_FUEL_MAX),
         ("output_bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
@@ -227,7 +227,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
             require_bounded_sums(self.limits, self.elements)
 
     def _require_plain_call(self) -> None:
-        """A contract's state is public, and its calls come one after the other."""
+        """Raise InvalidField unless the call is public, single and has no arguments: state is public, calls serial."""
         if self.privacy_level != "public" or self.privacy:
             raise InvalidField(self.privacy_level, field="privacy_level", limit="public, for a call of a contract")
         if self.elements != 1:
@@ -241,7 +241,7 @@ class JobCore(Value, frozen=True, tag="job_core"):
 
     @property
     def fuel_most(self) -> Fuel:
-        """What the whole job can be billed for."""
+        """The most fuel that the whole job can be billed for."""
         return array_fuel(self.limits, self.elements) if self.is_array else self.limits.fuel
 
 
@@ -302,10 +302,10 @@ class KeyBundle(Value, frozen=True, tag="key_bundle"):
     ml_dsa: KeyBytes
 
     def __post_init__(self) -> None:
-        self.today()  # checks the sizes
+        self.today()  # Validates the key sizes.
 
     def today(self) -> identity.KeyBundle:
-        """The same keys in today's form, with the same id."""
+        """Return the same keys as a current key bundle, with the same id."""
         return identity.KeyBundle(self.suite, Millis(0), self.ed25519, self.ml_dsa, dateless=True)
 
 
@@ -412,8 +412,7 @@ class Offer(Value, frozen=True, tag="offer"):
     expires_ms: Ms
 
     def lacks(self, asked: Resources) -> str:
-        """The first resource of which the machine has less than is asked, as `2 cores, the job asks for 4`; empty if it
-        has enough of all."""
+        """Describe the first insufficient resource, as in `2 cores, the job asks for 4`, or return "" if none is."""
         for unit, has, wanted in (
             ("cores", self.cpu_cores, asked.cpu_cores),
             ("bytes of storage", self.storage_bytes, asked.storage_bytes),
@@ -626,7 +625,7 @@ class RoundRecord(Part, frozen=True):
 class Receipt(Value, frozen=True, tag="receipt"):
     size_max = 16 * MIB
     proved: ClassVar[None] = None
-    """Readers of today's receipts ask this. Release 0.1.0 had no proofs of runs."""
+    """Always None, as release 0.1.0 had no proofs of runs. Code for current receipts reads this attribute."""
     simulated: Annotated[tuple[Word, ...], Many]
     trust: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=512)], ...], Many]
     genesis: Genesis
