@@ -14,10 +14,10 @@ def along(value: float, low: float, high: float, length: float = 100) -> float:
 
 def top(values: Sequence[int | None]) -> int:
     """Return an axis maximum that covers the values, and gives a round number at each grid line."""
-    most, power = max(filter(None, values), default=0), 1
-    while GRID_LINES * 5 * power < most:
+    largest, power = max(filter(None, values), default=0), 1
+    while GRID_LINES * 5 * power < largest:
         power *= 10
-    return next(end for step in (1, 2, 3, 5) if (end := GRID_LINES * step * power) >= most)
+    return next(end for step in (1, 2, 3, 5) if (end := GRID_LINES * step * power) >= largest)
 
 
 def line(values: Sequence[int | None], width: int, height: int, end: int | None = None) -> str:

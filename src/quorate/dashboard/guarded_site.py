@@ -63,7 +63,7 @@ class Site(Generic[R]):
 def build_app(site: Site[R], session: BrowserSession) -> ASGIApp:
     guard = _Guard(site, session)
     routes = [Route("/enter", guard.enter, methods=["POST"])]
-    routes += [Route(f"/static/{name}", partial(_static, name)) for name in STATIC]
+    routes += [Route(f"/static/{name}", partial(_serve_static, name)) for name in STATIC]
     routes += [Route(path, partial(guard.answer, handler), methods=["POST"]) for path, handler in site.buttons.items()]
     routes += [Route(path, partial(guard.answer, handler)) for path, handler in site.pages.items()]
     handlers = {QuorateError: guard.show_error, 404: guard.show_missing_page}
@@ -88,7 +88,7 @@ class _Guard(Generic[R]):
         if form_key is None and handler in self._site.opening:
             return self._respond(request, Page("frame", Headline("busy", self._site.opening[handler])))
         try:
-            given = await _form(request) if is_form else request.query_params.multi_items()
+            given = await _read_form(request) if is_form else request.query_params.multi_items()
             fields = Fields([*given, *request.path_params.items()])
             return self._respond(request, await handler(self._site.build_request(fields)))
         finally:
@@ -97,9 +97,9 @@ class _Guard(Generic[R]):
     async def show_error(self, request: Request, error: Exception) -> Response:
         assert isinstance(error, QuorateError)
         is_form = request.method == "POST"
-        troubles: dict[type[QuorateError], str] = {NotSignedIn: "You are not signed in", **self._site.troubles}
-        said = troubles.get(type(error), "That did not work" if is_form else "This cannot be shown")
-        page = Page("outcome" if is_form else "frame", Headline("bad", said, str(error)), {"secret": ""})
+        titles: dict[type[QuorateError], str] = {NotSignedIn: "You are not signed in", **self._site.troubles}
+        title = titles.get(type(error), "That did not work" if is_form else "This cannot be shown")
+        page = Page("outcome" if is_form else "frame", Headline("bad", title, str(error)), {"secret": ""})
         return self._respond(request, page, problem_of(error).status)
 
     async def show_missing_page(self, request: Request, error: Exception) -> Response:
@@ -121,7 +121,7 @@ def _cookie_name(request: Request) -> str:
     return f"quorate-{request.scope['server'][1]}"
 
 
-async def _form(request: Request) -> Iterable[tuple[str, str | UploadFile]]:
+async def _read_form(request: Request) -> Iterable[tuple[str, str | UploadFile]]:
     if "transfer-encoding" in request.headers or int(request.headers.get("content-length", 0)) > FORM_BYTES_MAX:
         fix = "upload large files once with quorate data add"
         raise TooLarge(
@@ -132,9 +132,9 @@ async def _form(request: Request) -> Iterable[tuple[str, str | UploadFile]]:
         )
     try:
         return (await request.form()).multi_items()
-    except (HTTPException, ValueError, ClientDisconnect) as fault:
+    except (HTTPException, ValueError, ClientDisconnect) as error:
         raise InvalidField(
-            f"the submitted form cannot be parsed: {fault}", field="form", fix="submit the form from its page"
+            f"the submitted form cannot be parsed: {error}", field="form", fix="submit the form from its page"
         ) from None
 
 
@@ -147,5 +147,5 @@ def _text(request: Request, body: bytes, media: str, status: int = 200) -> Respo
     return Response(body, status, headers, media)
 
 
-async def _static(name: str, request: Request) -> Response:
+async def _serve_static(name: str, request: Request) -> Response:
     return _text(request, (files("quorate.dashboard") / "static" / name).read_bytes(), STATIC[name])

@@ -98,15 +98,15 @@ def headline(job: JobView, caps: JobLimits, error: str = "") -> Headline:
     """Return the job's headline. `error` is the program's own error message. It is private, so lists omit it."""
     if error and job.program_failed and job.outcome == "nonzero_exit":
         return Headline(tone(job), "The script failed" if is_script(job) else "The program failed", error)
-    return Headline(tone(job), *(_ended(job, caps) if job.ended else _open(job)))
+    return Headline(tone(job), *(_describe_ended(job, caps) if job.ended else _describe_running(job)))
 
 
 def care(client: Client, job: JobView) -> Care:
-    said = headline(job, client.genesis.caps.limits)
-    return Care(said.tone, name(client, job), f"{said.sentence}. {said.more}", f"/jobs/{job.job}")
+    summary = headline(job, client.genesis.caps.limits)
+    return Care(summary.tone, name(client, job), f"{summary.sentence}. {summary.more}", f"/jobs/{job.job}")
 
 
-def _open(job: JobView) -> tuple[str, str]:
+def _describe_running(job: JobView) -> tuple[str, str]:
     since = f"It was sent {duration(job.elapsed_ms)} ago."
     if waits_for_key(job):
         return (
@@ -118,14 +118,14 @@ def _open(job: JobView) -> tuple[str, str]:
     return f"Running: {job.replied} of {job.replicas} {'has' if job.replied == 1 else 'have'} responded", since
 
 
-def _ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
+def _describe_ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
     cost = f"cost {money(job.paid_micro)}" if job.settled else "is not paid yet"
     if job.state == "completed":
         alone = SPOT_MARKS[job.check] if method_named(job.proof).is_bought else "Your own node ran it"
         alone = "One provider ran it, and proved the run" if method_named(job.proof).is_proved else alone
         vote = job.vote_line if job.agreed > 1 else alone
-        said = job.runs_line if job.runs_failed else "The result is ready"
-        return said, f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
+        title = job.runs_line if job.runs_failed else "The result is ready"
+        return title, f"{vote}. It took {duration(job.elapsed_ms)} and {cost}."
     if job.is_lost:
         return "The job was lost when your node was restored", f"It {cost}. Run it again."
     if job.state == "cancelled":

@@ -25,14 +25,14 @@ _Part = Literal["result", "log"]
 
 class OldResult(Result):
     def __init__(self, outcome: Outcome, voted: bytes, elements: int) -> None:
-        super().__init__(outcome, _as_today(voted, elements))
+        super().__init__(outcome, _convert_output(voted, elements))
         self._voted = voted
 
     def canonical(self) -> bytes:
         return self._voted
 
 
-def _as_today(voted: bytes, elements: int) -> output.Output | output.ArrayOutcome:
+def _convert_output(voted: bytes, elements: int) -> output.Output | output.ArrayOutcome:
     if elements == 1:
         one = decode(voted, Output)
         return output.Output(one.status, one.exit_code, one.stdout, files=())
@@ -46,19 +46,19 @@ def result_of(archive: JobArchive, row: JobRow, keyring: Keyring) -> Result:
     """Return the job's result. If it cannot be decrypted, the error is raised when it is read, as for current jobs."""
     outcome = outcome_of(row)
     try:
-        return OldResult(outcome, _first_good(archive, row, keyring, "result"), row.value.core.elements)
+        return OldResult(outcome, _read_voted_copy(archive, row, keyring, "result"), row.value.core.elements)
     except WorldError:
         raise
-    except QuorateError as fault:
-        return Result(outcome, fault)
+    except QuorateError as error:
+        return Result(outcome, error)
 
 
 def logs_of(archive: JobArchive, row: JobRow, keyring: Keyring) -> tuple[bytes, ...]:
-    voted = _first_good(archive, row, keyring, "log")
+    voted = _read_voted_copy(archive, row, keyring, "log")
     return decode(voted, output.ArrayLog).logs if row.value.core.is_array else (decode(voted, output.Log).stderr,)
 
 
-def _first_good(archive: JobArchive, row: JobRow, keyring: Keyring, part: _Part) -> bytes:
+def _read_voted_copy(archive: JobArchive, row: JobRow, keyring: Keyring, part: _Part) -> bytes:
     outcome = outcome_of(row)
     keys = keyring.old_keys(row.job_id) if row.value.private else None
     if row.value.private and keys is None:

@@ -112,7 +112,7 @@ NOTHING = Ballots()
 
 def gathered(terms: Terms, evidence: Sequence[Signed], openings: Sequence[Opening]) -> Ballots:
     """Validate one party's evidence, and group it by round. Raises Fault."""
-    statements = [_read(signed) for signed in evidence]
+    statements = [_decode_statement(signed) for signed in evidence]
     _check_each(terms, evidence, statements, openings)
     draft = _Draft(terms)
     draft.seat_members(statements)
@@ -123,14 +123,14 @@ def gathered(terms: Terms, evidence: Sequence[Signed], openings: Sequence[Openin
     return draft.finished(statements)
 
 
-def _read(signed: Signed) -> Statement:
+def _decode_statement(signed: Signed) -> Statement:
     kind = KINDS.get(signed.noun)
     if kind is None:
         raise Fault(f"malformed {signed.noun}")
     try:
         return decode(signed.body, kind)
-    except PeerError as fault:
-        raise Fault(f"malformed {signed.noun}: {fault.field}") from None
+    except PeerError as error:
+        raise Fault(f"malformed {signed.noun}: {error.field}") from None
 
 
 def _check_each(
@@ -138,14 +138,16 @@ def _check_each(
 ) -> None:
     """Check each statement alone, and raise Fault for the error that comes first in `PRECEDENCE`."""
     members = frozenset(terms.members)
-    faults = [_fault(terms, members, item, signed.signer) for signed, item in zip(evidence, statements, strict=True)]
-    faults += [_fault(terms, members, opening, opening.member) for opening in openings]
-    found = [fault for fault in faults if fault is not None]
+    errors = [
+        _find_error(terms, members, item, signed.signer) for signed, item in zip(evidence, statements, strict=True)
+    ]
+    errors += [_find_error(terms, members, opening, opening.member) for opening in openings]
+    found = [error for error in errors if error is not None]
     if found:
         raise Fault(min(found, key=PRECEDENCE.index))
 
 
-def _fault(terms: Terms, members: frozenset[NodeId], item: Statement | Opening, signer: NodeId) -> str | None:
+def _find_error(terms: Terms, members: frozenset[NodeId], item: Statement | Opening, signer: NodeId) -> str | None:
     if item.agreement != terms.agreement_id or item.network != terms.agreement.network:
         return "wrong_agreement"
     if not 1 <= getattr(item, "round", 1) <= terms.agreement.rounds:
@@ -175,12 +177,12 @@ class _Draft:
         """Record each member's round. No member may commit in two rounds."""
         for item in statements:
             if isinstance(item, Commit):
-                self._seat(item.member, item.round)
+                self._assign_round(item.member, item.round)
             elif isinstance(item, RoundClose):
                 for member in item.members:
-                    self._seat(member, item.round)
+                    self._assign_round(member, item.round)
 
-    def _seat(self, member: NodeId, number: int) -> None:
+    def _assign_round(self, member: NodeId, number: int) -> None:
         refuse_if(self._round_of.setdefault(member, number) != number, "former_member", short(member))
 
     def close_rounds(self, statements: Sequence[Statement]) -> None:
@@ -329,20 +331,20 @@ def judged(terms: Terms, ballots: Ballots, pay_commits: bool = False) -> Judgeme
         ended = tallied(terms, ballot)
         tallies.append(ended)
         members, width = counted(terms, ballot)
-        delivered = ended.outcome == "accepted" and _delivered(ballots, ballot, ended)
+        delivered = ended.outcome == "accepted" and _is_delivered(ballots, ballot, ended)
         if delivered:
-            dues += _prices(terms, ballot, ended)
+            dues += _list_prices(terms, ballot, ended)
             dues += [
                 _attempt(terms, seat.member) for seat in ballot.seats if seat.opening and seat.member not in members
             ]
             reputation += [ReputationEvent(member, "agreed") for member in ended.agreed]
             reputation += [ReputationEvent(member, "dissented") for member in ended.dissented]
         else:
-            owed = tuple(_attempts(ballot, pay_commits))
+            owed = tuple(_list_attempters(ballot, pay_commits))
             dues += [_attempt(terms, member) for member in owed]
             reputation += [ReputationEvent(member, "attempted") for member in owed]
         if ended.outcome == "accepted":
-            vote = _vote(ballot, ended)
+            vote = _get_vote(ballot, ended)
             paid = delivered
             reexecuted = agreement.proof.method == "rerun" and width > 1
             break
@@ -350,17 +352,17 @@ def judged(terms: Terms, ballots: Ballots, pay_commits: bool = False) -> Judgeme
     return Judgement(verdict, paid, tuple(dues), tuple(reputation))
 
 
-def _vote(ballot: Ballot, ended: Tally) -> Vote | None:
+def _get_vote(ballot: Ballot, ended: Tally) -> Vote | None:
     seat = ballot.seat(ended.agreed[0])
     return vote_of(seat.opening) if seat and seat.opening else None
 
 
-def _delivered(ballots: Ballots, ballot: Ballot, ended: Tally) -> bool:
+def _is_delivered(ballots: Ballots, ballot: Ballot, ended: Tally) -> bool:
     agreed = [seat for seat in ballot.seats if seat.member in ended.agreed and seat.opening]
     return any((ballot.number, seat.opening.body.result_digest) in ballots.received for seat in agreed if seat.opening)
 
 
-def _prices(terms: Terms, ballot: Ballot, ended: Tally) -> Iterator[Due]:
+def _list_prices(terms: Terms, ballot: Ballot, ended: Tally) -> Iterator[Due]:
     for seat in ballot.seats:
         if seat.member in ended.agreed and seat.opening:
             fuel = seat.opening.body.vote.fuel_bucket
@@ -368,7 +370,7 @@ def _prices(terms: Terms, ballot: Ballot, ended: Tally) -> Iterator[Due]:
             yield Due(seat.member, pay, "price")
 
 
-def _attempts(ballot: Ballot, pay_commits: bool) -> Iterator[NodeId]:
+def _list_attempters(ballot: Ballot, pay_commits: bool) -> Iterator[NodeId]:
     for seat in ballot.seats:
         if seat.opening or (pay_commits and seat.signed):
             yield seat.member

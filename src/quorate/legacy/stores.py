@@ -26,12 +26,12 @@ def reading(path: Path) -> Iterator[None]:
     """Convert a decoding or database error in the block into a WorldError about the damaged file at `path`."""
     try:
         yield
-    except MalformedBytes as fault:
-        raise damaged(path, fault.message) from None
-    except (sqlite3.DatabaseError, msgspec.MsgspecError) as fault:
-        if getattr(fault, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
+    except MalformedBytes as error:
+        raise damaged(path, error.message) from None
+    except (sqlite3.DatabaseError, msgspec.MsgspecError) as error:
+        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
             raise OSError(errno.ENOSPC, "No space left on device") from None
-        raise damaged(path, fault) from None
+        raise damaged(path, error) from None
 
 
 def has_log(folder: Path) -> bool:

@@ -79,15 +79,15 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
         ledger_trusted(core, receipt.genesis, case.agreement.ledger_trust.sequencer),
         who_sees(core),
         _asked(case),
-        _method(case),
+        _describe_method(case),
         dispute(core),
         OPERATORS,
         WEIGHTS,
         _engine(case),
-        _jail(case),
+        _describe_jail(case),
         machine(core),
         USAGE,
-        _suites(case),
+        _describe_suites(case),
         TLS,
         *([CLASSICAL_COMMITMENTS] if case.job.private else []),
         *([CALLED] if core.call else []),
@@ -113,7 +113,7 @@ def _asked(case: Case) -> str:
     )
 
 
-def _method(case: Case) -> str:
+def _describe_method(case: Case) -> str:
     proof = case.agreement.proof
     if proof.method == "trust":
         return "Proof trust: the result is one provider's word."
@@ -130,7 +130,7 @@ def _engine(case: Case) -> str:
     return f"All members ran {case.agreement.engine}, by their own word; its faults would be shared by all of them."
 
 
-def _jail(case: Case) -> str:
+def _describe_jail(case: Case) -> str:
     agreed = {member for ended in case.receipt.verdict.rounds for member in ended.agreed}
     claims = [
         set(opening.body.isolation)
@@ -144,7 +144,7 @@ def _jail(case: Case) -> str:
     return f"Jail layers that every agreeing member reports: {held[:256]}. Nothing proves them to others."
 
 
-def _suites(case: Case) -> str:
+def _describe_suites(case: Case) -> str:
     suites = sorted({str(bundle.suite) for bundle in case.receipt.bundles})
     classical = any(not bundle.suite.post_quantum for bundle in case.receipt.bundles)
     weak = " Whoever breaks a classical one can forge its signer." if classical else ""

@@ -175,12 +175,12 @@ def array_fuel(limits: ResourceLimits, elements: int) -> Fuel:
 
 def require_bounded_sums(limits: ResourceLimits, elements: int) -> None:
     """Raise InvalidField if the limits of all elements together exceed the limits for an array."""
-    for name, total, most in (
+    for name, total, limit in (
         ("fuel", array_fuel(limits, elements), ARRAY_FUEL_MAX),
         ("output_bytes", elements * limits.output_bytes, ARRAY_OUTPUT_BYTES_MAX),
     ):
-        if total > most:
-            raise InvalidField(f"{total} for {elements} elements", field=name, limit=f"{most} in all")
+        if total > limit:
+            raise InvalidField(f"{total} for {elements} elements", field=name, limit=f"{limit} in all")
 
 
 class JobCore(Value, frozen=True, tag="job_core"):
