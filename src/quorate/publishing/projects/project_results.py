@@ -101,7 +101,8 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
     sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}
 
     def is_own(place: Path) -> bool:
-        """Return whether the file is a replaceable old result. A failed step or other arguments may protect it."""
+        """Return whether the file is an old result that may be replaced. A step must not replace its good results after
+        it has failed, nor a file to which a run with other arguments has appended rows."""
         name = os.path.relpath(place)
         path = job.path_of(name) if job else ""
         if path in disposable:
