@@ -1,6 +1,6 @@
-"""The command line, `quorate`. A command has the file of its name, or lies in the folder of its group.
+"""The `quorate` command line. Each command is in the file of the same name, or in the directory of its group.
 
-A command passes `start` (or `warm/`), `main` and `command_tree`. `products` lists what products add through `hooks`.
-`terminal/` prints and asks, and `options/` has what several commands parse. `jobs/` has `run` and its relatives.
-`hosts/` runs them on a server or a cluster, which `ssh/` reaches.
+A command goes through `start` (or `warm/`), `main` and `command_tree`. `products` lists what products add via `hooks`.
+`terminal/` prints output and prompts the user, and `options/` parses shared options. `jobs/` has `run` and related
+commands. `hosts/` runs them on a server or a cluster, to which `ssh/` connects.
 """

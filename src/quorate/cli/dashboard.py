@@ -1,4 +1,4 @@
-"""`quorate dashboard`: serves the pages on this machine until it is interrupted."""
+"""`quorate dashboard`: serves the web dashboard on this machine until it is interrupted."""
 
 from __future__ import annotations
 
@@ -53,7 +53,6 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
 
 
 def check_port(port: int) -> None:
-    """Raise InvalidField unless `port` is a port number or 0."""
     if not 0 <= port <= PORT_MAX:
         raise errors.InvalidField(
             f"the port number {port} is out of range",
@@ -64,7 +63,7 @@ def check_port(port: int) -> None:
 
 
 async def _as_user(port: int, output: OutputOptions) -> int:
-    """A provider's machine has no user. Its owner sees the node's own page, with drain and backup."""
+    """Serve the dashboard as the user. A provider's machine has no user, so it shows the node's own admin page."""
     from quorate.client.client import aconnect
     from quorate.dashboard.app import dashboard_of
 
@@ -77,7 +76,7 @@ async def _as_user(port: int, output: OutputOptions) -> int:
 async def serve_pages(
     pages: ASGIApp, session: BrowserSession, port: int, output: OutputOptions, name: str = "the dashboard"
 ) -> int:
-    """Serve `pages` on loopback until the command is interrupted, and print the address that signs a browser in."""
+    """Serve `pages` on loopback until the command is interrupted, and print a one-time login URL."""
     from quorate.api.uvicorn_server import answer_on
     from quorate.node.deployment.tcp_listener import listen_tcp
 
@@ -96,7 +95,7 @@ async def serve_pages(
 
 
 def _on_enter(then: Callable[[], None]) -> None:
-    """Only at a terminal: other input may be the rest of a shell script."""
+    """Call `then` whenever the user presses Enter. Only a terminal is read: other stdin may be a shell script."""
 
     def read() -> None:
         with contextlib.suppress(OSError):

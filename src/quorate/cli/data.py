@@ -1,4 +1,4 @@
-"""`quorate data`: adds, takes, lists and removes data sets."""
+"""`quorate data`: uploads, lists and removes data sets, and accepts those that other users have granted."""
 
 from __future__ import annotations
 

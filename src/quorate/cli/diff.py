@@ -80,7 +80,7 @@ def _list_lines(found: BundleDiff) -> list[tuple[str, str]]:
 
 
 def _describe_results(part: Part) -> list[tuple[str, str]]:
-    """Return the counts, and a line for each of the first results. Changed tables and text come first."""
+    """Return a line of counts, and a line for each of the first results. Changed tables and text are listed first."""
 
     def rank(change: Change) -> tuple[bool, bool, float]:
         numbers = change.difference.numbers if change.difference else None

@@ -1,4 +1,4 @@
-"""`quorate errors`: the one table of errors, exit codes and HTTP statuses."""
+"""`quorate errors`: prints the table of errors with their exit codes and HTTP statuses."""
 
 from __future__ import annotations
 

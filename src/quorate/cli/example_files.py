@@ -11,7 +11,7 @@ CHECKOUT = Path(__file__).resolve().parents[3]
 
 
 def example(folder: str, name: str) -> Path:
-    """The path of one example file. Raises UnreadableFile when this installation has none."""
+    """Return the path of an example file. Raise UnreadableFile if it is not installed."""
     places = [Path(str(files("quorate")))]
     if (CHECKOUT / "pyproject.toml").is_file():
         places.append(CHECKOUT)

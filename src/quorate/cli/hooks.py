@@ -1,4 +1,4 @@
-"""What a product can add to the command line. `cli/products.py` lists what each one adds."""
+"""The interfaces through which a product extends the command line. `cli/products.py` lists their implementations."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
 
 Work = Callable[["Client"], Awaitable[int]]
-"""What a command does with a client. It returns the exit code."""
+"""The body of a command: it takes a client and returns the exit code."""
 
 
 class Command(NamedTuple):
-    """`place` is `module` or `module:name`, below `quorate` in the kernel's list and below `quorate.products` in that
-    of the products. It holds a cyclopts App, by default `app`, which is loaded only when the command is used."""
+    """A lazily loaded command. `place` locates its cyclopts App as `module:name`, or as `module` if it is named `app`.
+    The module is relative to `quorate` for core commands, and to `quorate.products` for product commands."""
 
     name: str
     place: str
@@ -29,7 +29,7 @@ class Command(NamedTuple):
 
 
 class JobRunner(Protocol):
-    """Takes over `run`, `submit` and `quote` for jobs that are not made from a program and its files."""
+    """Implements `run`, `submit` and `quote` for jobs that do not consist of a program and its files."""
 
     def run(
         self,
@@ -49,15 +49,15 @@ class JobRunner(Protocol):
 
 
 class JobSender(Protocol):
-    """Sends ordinary jobs under another identity than the user's."""
+    """Submits ordinary jobs under an identity other than the user's own."""
 
     def with_identity(
         self, work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
     ) -> int:
-        """Runs `work` with the client of that identity. For a quote, `key` is None."""
+        """Run `work` with a client for that identity. For a quote, `key` is None."""
 
     def client_of_job(self, job: str | None) -> Client | None:
-        """The client that has sent this job, if it is one of this sender. None stands for the newest job."""
+        """Return the client that submitted `job` (None means the newest job), or None if this sender did not."""
 
 
 class FileKind(Protocol):

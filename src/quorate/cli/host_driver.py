@@ -1,6 +1,7 @@
-"""The process of a detached run: `python -m quorate.cli.host_driver DIRECTORY LOCK`. `hosts/agent.py` lists its files.
+"""Executes a detached run on a remote host: `python -m quorate.cli.host_driver DIRECTORY LOCK`.
 
-It signs with a key that belongs to nobody. The user's own machine asks for consent, and replaces that signature.
+`hosts/agent.py` lists the run's files. The driver signs with a throwaway key. The user's own machine later asks for
+consent and replaces that signature.
 """
 
 from __future__ import annotations
@@ -57,7 +58,8 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         return run_steps(order.words, options, wanted, output, ProjectChoices(order.clock_ms, place=place))
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
-        Path(LOCK_FILE).unlink(missing_ok=True)  # the user's machine updates its own, and decides what is private
+        # the user's machine updates its own lock file and decides what is private
+        Path(LOCK_FILE).unlink(missing_ok=True)
         agent.HostedRun(tree.parent.name).record_results(wanted.saved)
 
 
@@ -82,7 +84,7 @@ def _choose_place(order: Order, folder: Path, *, needs_walls: bool) -> Place:
 
 
 def _watch(folder: Path) -> None:
-    """Show that the run is alive, and interrupt it if it is cancelled or its directory is removed."""
+    """Touch the run's heartbeat file, and interrupt the run if it is cancelled or its directory is removed."""
     while folder.exists() and not (folder / "cancel").exists():
         with contextlib.suppress(OSError):
             os.utime(folder / "alive")
@@ -96,11 +98,11 @@ def _carry_out(order: Order, folder: Path) -> int:
     os.chdir(tree / order.folder)
     os.environ.update(PWD=os.getcwd(), QUORATE_HOME=str(folder / "home"))
     os.environ[agent.VARIABLE] = str(folder.parent)
-    for name in ("VIRTUAL_ENV", "CONDA_PREFIX", "QUORATE_AS"):  # what a login has activated is not the project's
+    for name in ("VIRTUAL_ENV", "CONDA_PREFIX", "QUORATE_AS"):  # ignore what the login shell has activated
         os.environ.pop(name, None)
     threading.Thread(target=partial(_watch, folder), daemon=True).start()
     code = (_rerun if order.is_rerun else _run)(order, tree, OutputOptions(json=order.is_json))
-    if not code or order.is_rerun:  # a rerun that has come to a verdict leaves nothing to continue
+    if not code or order.is_rerun:  # a finished rerun cannot be resumed, whatever its outcome
         shutil.rmtree(folder / "spool", ignore_errors=True)
     sys.stdout.flush()
     return code
@@ -124,7 +126,7 @@ def main(folder: Path, lock: int) -> None:
         with (folder / "exit").open("r+") as file:
             file.write(f"{code:3}")
     sys.stdout.flush()
-    os.close(lock)  # the user need not wait for the interpreter's end
+    os.close(lock)  # release the lock now, so that the user does not wait for Python to shut down
 
 
 if __name__ == "__main__":

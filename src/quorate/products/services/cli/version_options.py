@@ -1,4 +1,4 @@
-"""The options of `quorate serve` that hold for one version, on the network and on this machine."""
+"""The options of `quorate serve` that apply to one version, whether it runs on the network or with --here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ NATIVE_RUNTIME = "native"
 @Parameter(name="*", group=OF_VERSION)
 @dataclass(frozen=True, kw_only=True)
 class VersionOptions:
-    """What makes the release, and how it takes over."""
+    """The options that set how a version is built, limited and deployed."""
 
     label: str = ""
     """Your name for this version, such as v1.2 or a commit. It is shown beside the version number."""
@@ -67,7 +67,7 @@ class VersionOptions:
     """In edition 3, read the packages from this file only (default: the project's files)."""
 
     def asked_edition(self) -> int | None:
-        """Return the edition that the options name, if any. Raises a UserError."""
+        """Return the edition that --edition or --runtime selects, or None. Raise a UserError if they are invalid."""
         if self.runtime not in ("", NATIVE_RUNTIME):
             said = f"a service cannot choose the runtime {self.runtime[:40]!a}"
             raise errors.InvalidField(

@@ -1,5 +1,4 @@
-"""`quorate shares`: the functions of `products/shares/client/library.py`, and `blame`. Help and `list` need no
-numpy."""
+"""`quorate shares`: the functions of `client/library.py` as commands, and `blame`. Help and `list` need no numpy."""
 
 from __future__ import annotations
 
@@ -46,8 +45,6 @@ PublicWeights = Annotated[bool, Parameter(help="Show the weights to the operator
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class LinearModel:
-    """The options of a linear model."""
-
     on: Features
     weights: Annotated[tuple[str, ...], Parameter(allow_leading_hyphen=True)]
     """One weight for each column, separated by commas. For several classes, repeat the option for each."""
@@ -59,7 +56,7 @@ class LinearModel:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class LibraryOptions(TableOptions):
-    """The options that each function of `quorate shares` has."""
+    """The options that all functions of `quorate shares` have in common."""
 
     operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
     allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
@@ -83,7 +80,7 @@ add_owner_commands(app)
 
 
 def _function(example: str) -> Callable[[F], F]:
-    """Makes a command, and its entry in `list`. The example begins with its name."""
+    """Return a decorator that registers a command and adds it to `list`. The example's first word is its name."""
 
     def add(command: F) -> F:
         name, purpose = example.split()[0], (command.__doc__ or "").partition("\n")[0]
@@ -103,7 +100,8 @@ def _table(file: Path, options: LibraryOptions) -> DataTable:
 
 
 def _used(table: DataTable, names: str, *others: str) -> list[str]:
-    """The titles of the listed columns. A row that is left out for one of them, or of `others`, is left out for all."""
+    """Select the columns `names` and `others`, and return the titles of `names`. A row dropped for one is dropped for
+    all."""
     from quorate.products.shares.cli.arguments import titles_of
 
     titles = titles_of(table, names)

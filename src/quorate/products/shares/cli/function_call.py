@@ -1,4 +1,4 @@
-"""Quotes, submits or runs one call of a function on shares."""
+"""Quotes, submits or runs one call of a function on secret shares."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ReadyCall:
-    """`visible` says what one operator sees of the arguments."""
+    """A call that is ready to submit. `visible` describes what a single operator can see of the arguments."""
 
     draft: Draft
     visible: str
@@ -43,8 +43,8 @@ def ready(
     public: str = "",
     tables: Sequence[DataTable] = (),
 ) -> ReadyCall:
-    """`public` names the arguments that are not secret. What the command line leaves out, the decorator decides.
-    `tables` are those from which the arguments come, if they are not among them."""
+    """Trace the program and draft its job. `options` override those of the `@qs.program` decorator. `public` names the
+    arguments that are not secret. `tables` are the arguments' source tables (default: the tables in `arguments`)."""
     for name in sorted(program.stated.keys() & {"home", "submitted"}):
         raise InvalidField(
             "this option of @qs.program works only from Python, not from the command line",
@@ -83,7 +83,7 @@ def previewed(value: Any, tables: Sequence[DataTable], output: OutputOptions) ->
 
 def quote(call: ReadyCall, colluders_per_mille: int, details: bool, output: OutputOptions) -> int:
     async def work(client: Client) -> int:
-        report_tables(call.tables, PLAIN)  # a quote has no field for them
+        report_tables(call.tables, PLAIN)  # print as notes, since a quote's JSON has no field for tables
         if not output.json:
             render.say_field("visible", call.visible)
         return await print_quote_of(client, call.draft, colluders_per_mille, details, output)
@@ -110,7 +110,7 @@ def submit(call: ReadyCall, key: str, output: OutputOptions) -> int:
 
 
 def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = False) -> int:
-    """A `key` names one job, so there is one attempt. `brief` leaves out the price and the time."""
+    """Run the call and print its result. With a `key`, a failed job is not retried. `brief` omits price and time."""
     jobs: list[str] = []
 
     def on_submitted(job: str, operators: tuple[str, ...]) -> None:
@@ -145,7 +145,7 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
 
 
 async def _announce(client: Client, call: ReadyCall, key: str, output: OutputOptions, *, brief: bool) -> None:
-    """Refuses a job that the network cannot take now, before any share is made."""
+    """Get a quote and print it, so that a job that the network cannot run fails before any shares are created."""
     if key and await client.knows(key, call.draft):
         lines = {"again": "an earlier job has this --key, so no second job is started"}
     else:

@@ -1,4 +1,4 @@
-"""Prints what a function on shares has returned, and who could read its data."""
+"""Prints the result of a function on secret shares, and who could read its data."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def operators_as_data(operators: Sequence[str]) -> dict[str, Any]:
 
 
 def report_tables(tables: Sequence[DataTable], output: OutputOptions) -> dict[str, Any]:
-    """Notes which rows were used or left out, once the columns are read. Returns the same for --json."""
+    """Print which rows were used or dropped, and return the same for --json. Call it after the columns are read."""
     for table in () if output.json else tables:
         render.note_field("read", table.reading)
     return {"tables": [{"name": t.name, "rows": t.rows, "dropped": t.dropped, "reading": t.reading} for t in tables]}

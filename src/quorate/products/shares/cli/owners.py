@@ -1,4 +1,4 @@
-"""`quorate shares propose`, `join`, `gather` and `withdraw`: several owners compute together. Help needs no numpy."""
+"""`quorate shares propose`, `join`, `gather` and `withdraw`: compute on several owners' data. Help needs no numpy."""
 
 from __future__ import annotations
 
@@ -33,8 +33,6 @@ OwnTable = Annotated[Path | None, Parameter(help="Your table; for an average, yo
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class AverageOptions:
-    """The options of an average."""
-
     size: int | None = None
     """For an average: how many numbers each vector has."""
     range: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None
@@ -50,8 +48,6 @@ class AverageOptions:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class ProposeOptions:
-    """The terms of a proposal."""
-
     others: Annotated[tuple[str, ...], Parameter(name="--with")]
     """Another owner: NAME=ID with the id from its `quorate key show`, or the name of a member or of a pseudonym of
     yours. Repeat the option, or separate owners with commas."""
@@ -140,7 +136,7 @@ def _show(reading: ProposalReading) -> None:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class OwnerOptions(TableFileOptions):
-    """How an owner joins."""
+    """The options of `quorate shares join`."""
 
     yes: bool = False
     """Join without a confirmation prompt."""
@@ -228,7 +224,7 @@ def _ask(name: str, output: OutputOptions) -> None:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class GatherOptions(TableFileOptions):
-    """How a proposer waits and pays."""
+    """The options of `quorate shares gather`."""
 
     wait: float = 300
     """How long to wait for owners to join, and again for their keys, in seconds. An average then uses --least."""

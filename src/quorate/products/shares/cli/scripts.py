@@ -1,7 +1,7 @@
-"""Finds the function in a script for `--privacy shares`. The script runs here, and no provider gets it.
+"""Finds the function to run in a script for `--privacy shares`. The script runs locally, and no provider gets it.
 
-A script from a notebook often ends with `risk.run(...)`. That line must not start a job, least of all for a quote. So
-statements that use the function are left out.
+A script from a notebook often ends with `risk.run(...)`. That line must not start a job, especially when the user only
+wants a quote, so statements that use the function are skipped.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef, ast.Import, 
 
 
 def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
-    """The name and the function. Call it inside `as_script`."""
+    """Load the script, and return the name and value of its `@qs.program` function. Call it inside `as_script`."""
     if path.suffix.lower() != ".py":
         said = f"{path.name} is not a Python script, and only a Python function can run on secret shares"
         raise InvalidField(
@@ -36,7 +36,7 @@ def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
     module.__file__ = str(path)
     try:
         exec(compile(ast.Module(_defining(statements), []), str(path), "exec", dont_inherit=True), vars(module))
-    except UnclearTable as doubt:  # the command's options do not reach a table that the script opens itself
+    except UnclearTable as doubt:  # the command's options do not apply to a table that the script opens itself
         raise BadTable(doubt.message, field=doubt.field, fix=f"in {path.name}, {doubt.fix}") from None
     found = {name: value for name, value in vars(module).items() if isinstance(value, SharesProgram)}
     if not found:
@@ -57,7 +57,7 @@ def function_in(path: Path, entry: str) -> tuple[str, SharesProgram]:
 
 @contextlib.contextmanager
 def as_script(path: Path) -> Iterator[None]:
-    """The script finds the modules beside it, what it prints is a note, and its errors name their line."""
+    """Let the script import modules next to it, send its output to stderr, and report its errors with their line."""
     sys.path.insert(0, folder := str(path.absolute().parent))
     try:
         with contextlib.redirect_stdout(sys.stderr):
@@ -78,7 +78,7 @@ def as_script(path: Path) -> Iterator[None]:
 
 
 def _defining(statements: list[ast.stmt]) -> list[ast.stmt]:
-    """The statements without those that use a function for shares, or a value that comes from one."""
+    """Return the statements, minus those that use a `@qs.program` function or a value derived from such a function."""
     statements = [one for one in statements if not _is_main(one)]
     functions = [one for one in statements if isinstance(one, ast.FunctionDef)]
     programs = [one for one in functions if any("program" in ast.unparse(mark) for mark in one.decorator_list)]
@@ -100,7 +100,7 @@ def _spread(names: set[str], links: list[tuple[set[str], set[str]]]) -> set[str]
 
 
 def _names(statement: ast.stmt) -> tuple[set[str], set[str]]:
-    """The global names that a statement reads, and those that it binds."""
+    """Return the global names that a statement reads, and the global names that it binds."""
     scopes = [symtable.symtable(ast.unparse(statement), MODULE, "exec")]
     for scope in scopes:
         scopes += scope.get_children()
