@@ -49,7 +49,7 @@ def dashboard(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
         The port to listen on at 127.0.0.1; 0 picks a free one. From another machine, use ssh -L 7171:127.0.0.1:7171.
     """
     check_port(port)
-    return foreground.run(lambda: _as_user(port, output))
+    return foreground.run(lambda: _serve(port, output))
 
 
 def check_port(port: int) -> None:
@@ -62,7 +62,7 @@ def check_port(port: int) -> None:
         )
 
 
-async def _as_user(port: int, output: OutputOptions) -> int:
+async def _serve(port: int, output: OutputOptions) -> int:
     """Serve the dashboard as the user. A provider's machine has no user, so it shows the node's own admin page."""
     from quorate.client.client import aconnect
     from quorate.dashboard.app import dashboard_of

@@ -69,7 +69,7 @@ def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOpti
         if output.json:
             render.say_json(added)
         else:
-            _say_added(added)
+            _print_added(added)
         return 0
 
     return foreground.with_client(work)
@@ -126,7 +126,7 @@ def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return foreground.with_client(work)
 
 
-def _say_added(added: AddedData) -> None:
+def _print_added(added: AddedData) -> None:
     if added.sent_bytes >= added.size_bytes:
         what = "sealed and sent" + ("; it replaces the earlier set of this name" if added.replaced else "")
     else:
@@ -141,10 +141,10 @@ def _say_added(added: AddedData) -> None:
 
 
 def _row(view: DataView) -> tuple[str, ...]:
-    lacks = f"missing {view.missing_chunks} of {view.chunks} chunks: add {render.printable(view.source)} again"
+    problem = f"missing {view.missing_chunks} of {view.chunks} chunks: add {render.printable(view.source)} again"
     if view.source.startswith(DID):
-        lacks = "its grant has ended, or its owner has removed it"
-    state = lacks if view.missing_chunks else "ready"
+        problem = "its grant has ended, or its owner has removed it"
+    state = problem if view.missing_chunks else "ready"
     return view.name, render.file_size(view.size_bytes), _files(view), render.short(view.digest), state
 
 

@@ -93,7 +93,7 @@ def _watch(folder: Path) -> None:
 
 
 @foreground.interrupt_on_termination()
-def _carry_out(order: Order, folder: Path) -> int:
+def _execute(order: Order, folder: Path) -> int:
     tree = folder / "tree"
     os.chdir(tree / order.folder)
     os.environ.update(PWD=os.getcwd(), QUORATE_HOME=str(folder / "home"))
@@ -114,9 +114,9 @@ def main(folder: Path, lock: int) -> None:
     confirmation.typed[:] = typed = list(order.typed)
     code = 70
     try:
-        code = _carry_out(order, folder)
-    except (QuorateError, OSError) as fault:
-        error = fault if isinstance(fault, QuorateError) else of_the_world(fault)
+        code = _execute(order, folder)
+    except (QuorateError, OSError) as cause:
+        error = cause if isinstance(cause, QuorateError) else of_the_world(cause)
         if isinstance(error, DiskFull) or re.search("No space left|quota exceeded", error.message):
             error.fix = f"free some space on {os.uname().nodename}, or set {agent.VARIABLE} there to another disk"
         code = ended_with(error, typed)

@@ -69,13 +69,13 @@ class VersionOptions:
     def asked_edition(self) -> int | None:
         """Return the edition that --edition or --runtime selects, or None. Raise a UserError if they are invalid."""
         if self.runtime not in ("", NATIVE_RUNTIME):
-            said = f"a service cannot choose the runtime {self.runtime[:40]!a}"
+            text = f"a service cannot choose the runtime {self.runtime[:40]!a}"
             raise errors.InvalidField(
-                said, field="runtime", limit=NATIVE_RUNTIME, fix="for WebAssembly, pass --edition 2"
+                text, field="runtime", limit=NATIVE_RUNTIME, fix="for WebAssembly, pass --edition 2"
             )
         if self.runtime and self.edition not in (None, NATIVE_EDITION):
-            said = f"--runtime native means edition {NATIVE_EDITION}, and not {self.edition}"
-            raise errors.ContradictoryOptions(said, field="runtime", fix="omit one of the two options")
+            text = f"--runtime native means edition {NATIVE_EDITION}, and not {self.edition}"
+            raise errors.ContradictoryOptions(text, field="runtime", fix="omit one of the two options")
         return NATIVE_EDITION if self.runtime else self.edition
 
     def packing(self, target: str = ".") -> PackOptions:

@@ -99,7 +99,7 @@ def _table(file: Path, options: LibraryOptions) -> DataTable:
     return table_of(file, options)
 
 
-def _used(table: DataTable, names: str, *others: str) -> list[str]:
+def _use(table: DataTable, names: str, *others: str) -> list[str]:
     """Select the columns `names` and `others`, and return the titles of `names`. A row dropped for one is dropped for
     all."""
     from quorate.products.shares.cli.arguments import titles_of
@@ -227,7 +227,7 @@ def histogram(
             limit=f"1 to {BINS_MAX}",
             fix="pass a --bins value within the limit",
         )
-    even = [(values.low * count + width * at) / (count * 10**values.places) for at in range(count + 1)]
+    even = [(values.low * count + width * i) / (count * 10**values.places) for i in range(count + 1)]
     cuts = even if edges is None else numbers_of(edges, "edges")
     return _compute("histogram", table, options, "the edges", values=values, edges=cuts)
 
@@ -236,14 +236,14 @@ def histogram(
 def correlation(file: TableFile, *, columns: Features, options: LibraryOptions = USUAL) -> int:
     """Pearson's correlation of two or more columns."""
     table = _table(file, options)
-    return _compute("correlation", table, options, table=table, columns=_used(table, columns))
+    return _compute("correlation", table, options, table=table, columns=_use(table, columns))
 
 
 @_function("regression patients.csv --target cost --on age,visits")
 def regression(file: TableFile, *, target: OneColumn, on: Features, options: LibraryOptions = USUAL) -> int:
     """The coefficients of a linear regression."""
     table = _table(file, options)
-    return _compute("regression", table, options, table=table, target=table.title(target), on=_used(table, on, target))
+    return _compute("regression", table, options, table=table, target=table.title(target), on=_use(table, on, target))
 
 
 @_function("train patients.csv --target readmitted --on age,visits")
@@ -259,7 +259,7 @@ def train(file: TableFile, *, target: OneColumn, on: Features, steps: int = 8, o
     from quorate.products.shares.client.library import training_set
 
     return _compute(
-        "train", table, options, data=training_set(table, table.title(target), _used(table, on, target)), steps=steps
+        "train", table, options, data=training_set(table, table.title(target), _use(table, on, target)), steps=steps
     )
 
 
@@ -288,7 +288,7 @@ def _of_model(name: str, file: Path, on: str, layers: Layers, public: bool, opti
     from quorate.products.shares.client.model_weights import model_arguments
 
     table = _table(file, options)
-    arguments = model_arguments(getattr(library, name), table, _used(table, on), layers, public=public)
+    arguments = model_arguments(getattr(library, name), table, _use(table, on), layers, public=public)
     return _compute(name, table, options, "the weights" if public else "", **arguments)
 
 

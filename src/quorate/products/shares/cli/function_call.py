@@ -116,11 +116,11 @@ def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = 
     def on_submitted(job: str, operators: tuple[str, ...]) -> None:
         foreground.follow(job)
         if jobs:
-            said = (
+            message = (
                 "the session failed, so the job is retried with new shares; for the cause, run quorate shares blame "
                 f"{render.short(jobs[-1])}"
             )
-            render.note_field("again", said)
+            render.note_field("again", message)
         if jobs or not output.json:
             render.note(operators_line(operators))
         jobs.append(job)

@@ -84,8 +84,8 @@ def propose(
     folder = terms.out or Path(f"{Path(study).stem}.proposal")
 
     async def work(client: Client) -> int:
-        asked = proposing.ProposalTerms(owners, terms.least, terms.operators, terms.hours)
-        reading = (await proposing.propose(client, folder, proposed, asked)).reading(None)
+        chosen = proposing.ProposalTerms(owners, terms.least, terms.operators, terms.hours)
+        reading = (await proposing.propose(client, folder, proposed, chosen)).reading(None)
         if output.json:
             render.say_json({"proposal": reading.id, "folder": str(folder), "reading": reading.lines})
             return 0
@@ -172,7 +172,7 @@ def join(
     if not (joiner.has_joined or output.json):
         _show(joiner.reading)
     if table is not None and not (joiner.has_joined or how.yes or how.agree):
-        _ask(joiner.reading.id, output)
+        _confirm(joiner.reading.id, output)
     again = f"quorate shares join {proposal}"
     source = opened(joiner.work, table, reading_of(how))
     read: dict[str, Any] = {"tables": []}
@@ -209,7 +209,7 @@ def _report(source: Any, output: OutputOptions) -> dict[str, Any]:
     return report_tables(tables_in(source), output)
 
 
-def _ask(name: str, output: OutputOptions) -> None:
+def _confirm(name: str, output: OutputOptions) -> None:
     if not output.json and sys.stdin and sys.stdin.isatty():
         render.note("Type yes to join.")
         if sys.stdin.readline().strip().lower() in ("y", "yes"):
@@ -252,32 +252,32 @@ def gather(
     from quorate.products.shares.cli.output import operators_as_data, print_value
     from quorate.products.shares.client.owners.gather import Gatherer
 
-    asked = how or GatherOptions()
+    options = how or GatherOptions()
 
     async def work(client: Client) -> int:
         gatherer = Gatherer(client, proposal, lambda line: render.note_field("waiting", line))
-        gatherer.keys_minutes = asked.keys_minutes
-        gatherer.budget_micro = asked.budget
-        if asked.quote:
+        gatherer.keys_minutes = options.keys_minutes
+        gatherer.budget_micro = options.budget
+        if options.quote:
             (render.say_json if output.json else print_quote)(await gatherer.quote())
             return 0
         foreground.on_interruption(f"interrupted; to resume, run quorate shares gather {proposal}")
-        read = _report(gatherer.give(table, reading_of(asked)), output)
-        found = await gatherer.gather(None, asked.wait)
+        read = _report(gatherer.give(table, reading_of(options)), output)
+        found = await gatherer.gather(None, options.wait)
         if not output.json:
             render.note_field("owners", f"{', '.join(found.owners)}; only you learn the result")
             for name, why in found.dropped.items():
                 render.note_field("left out", f"{name}: {why}")
             render.note(operators_line(found.result.operators, "computed"))
         about = {"job": found.job, "owners": found.owners, "dropped": found.dropped, **read}
-        value = _saved(found.value, asked.out) if asked.out else found.value
+        value = _save(found.value, options.out) if options.out else found.value
         print_value(value, output, about | operators_as_data(found.result.operators))
         return 0
 
     return foreground.with_client(work)
 
 
-def _saved(value: Any, path: Path) -> str:
+def _save(value: Any, path: Path) -> str:
 
     import numpy as np
 

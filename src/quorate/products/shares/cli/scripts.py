@@ -64,15 +64,15 @@ def as_script(path: Path) -> Iterator[None]:
             yield
     except QuorateError:
         raise
-    except SyntaxError as fault:
-        raise BadScript(fault.msg, field=f"{fault.filename}, line {fault.lineno}", fix="correct that line") from None
-    except Exception as fault:
-        lines = [frame.lineno for frame in traceback.extract_tb(fault.__traceback__) if frame.filename == str(path)]
+    except SyntaxError as error:
+        raise BadScript(error.msg, field=f"{error.filename}, line {error.lineno}", fix="correct that line") from None
+    except Exception as error:
+        lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == str(path)]
         if not lines:
             raise
-        said = f"{type(fault).__name__}: {fault}"
+        message = f"{type(error).__name__}: {error}"
         fix = "correct that line, or the arguments"
-        raise BadScript(said, field=f"{path}, line {lines[-1]}", fix=fix) from None
+        raise BadScript(message, field=f"{path}, line {lines[-1]}", fix=fix) from None
     finally:
         sys.path.remove(folder)
 
