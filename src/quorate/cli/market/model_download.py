@@ -1,4 +1,4 @@
-"""What `quorate function add` shows while it puts a model on this machine."""
+"""Installs a model for `quorate function add`, and shows the download progress."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PLAIN_STEPS = 10
 
 
 def install_model(model: CatalogueModel, folder: Path | None, providers: int) -> None:
-    """`providers` is how many on this machine will have to load it."""
+    """Describe, download and convert a model. `providers` is the number of local providers that will load it."""
     origin = model.repository
     if model.is_added:
         origin = f"{origin}@{model.revision}" if origin else str(folder or "a directory")

@@ -57,7 +57,7 @@ def market(*, only: Only = EVERYTHING, by: MarketOrder = "near", output: OutputO
     """
 
     async def work(client: Client) -> int:
-        # The mesh finds a region by its digest, so each letter case is a question of its own.
+        # The mesh looks up a region by its digest, so each letter case needs a separate query.
         for region in dict.fromkeys((only.region, only.region.upper(), only.region.lower())):
             found = await client.market(only.kind, only.function, only.privacy, region, by=by, pays_micro=only.pays)
             if found.offers:

@@ -1,4 +1,4 @@
-"""`quorate reservation`: machines that are kept for the user."""
+"""`quorate reservation`: reserves a provider's machines for a period, and lists and ends reservations."""
 
 from __future__ import annotations
 

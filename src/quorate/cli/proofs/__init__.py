@@ -1,1 +1,1 @@
-"""`quorate proof`, and the part of `quorate verify` for proofs."""
+"""`quorate proof`, and the part of `quorate verify` that checks proofs."""

@@ -17,7 +17,7 @@ _BEFORE_COMMENT = re.compile(r"""(?:"([^"]*+)"|'([^']*+)'|(-?\d+|0x[\da-fA-F]*))
 
 
 def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
-    """A value that begins with @ stands for the bytes of that file."""
+    """Parse NAME=VALUE words into a dict. A value of the form @FILE is replaced with that file's bytes."""
     from quorate.client.proofs.arguments import named_texts
     from quorate.model.contracts.stark import ARGUMENT_BYTES_MAX
 
@@ -28,12 +28,12 @@ def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
 
 
 def secret_values(words: Iterable[str], file: str | None) -> dict[str, str | bytes]:
-    """Those of --secret and of --secrets."""
+    """Return the values of --secret (`words`) and of --secrets (`file`)."""
     return named_values([*words, *(() if file is None else _lines_of(file))], "secret")
 
 
 def shows_secret(words: Iterable[str]) -> bool:
-    """Whether a value itself stood on the command line."""
+    """Return whether a secret was written directly on the command line instead of as @FILE."""
     return any(not word.partition("=")[2].startswith("@") for word in words)
 
 
@@ -51,8 +51,10 @@ def _lines_of(file: str) -> list[str]:
 
 
 def _entry(line: bytes, place: str) -> str:
-    """A line of a .env file as NAME=VALUE. Readers of such files expand escapes and cut `Flat #3` short. Here nobody
-    would see that, because a secret is never shown, so nothing is expanded and what is in doubt is refused."""
+    """Convert a .env line to NAME=VALUE. Expand no escapes, and reject an ambiguous value such as `Flat #3`.
+
+    A secret is never displayed, so the user would not notice if it were altered or cut short.
+    """
     if not (entry := _ENTRY.fullmatch(line.decode(errors="surrogateescape"))):
         raise WrongArguments(f"{place} does not have the form NAME=VALUE", field="secrets", fix="write it like years=9")
     value = entry[2].lstrip(" \t")

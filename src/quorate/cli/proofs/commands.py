@@ -1,4 +1,4 @@
-"""`quorate proof`: commits to hidden values and proves runs, on this machine. It sends nothing."""
+"""`quorate proof`: commits to hidden values and proves runs. It works locally and uses no network."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ MAKE = (
 COMMIT = 'quorate proof commit ada --secrets figures.txt --key bank.key \\\n    --about "Ada Byron, 2026"'
 IN_PS = "--secret is visible in ps and in your shell history; --secrets FILE and --secrets - are not"
 LONG_ROWS = 16_384
-"""From this class on, proving takes long enough to be announced."""
+"""From this number of rows on, proving is slow enough to print a progress note."""
 
 SecretWords: TypeAlias = Annotated[
     tuple[str, ...],
@@ -137,11 +137,11 @@ def make(
 
 
 def _places(program: Path, out: Path | None, planned: PlannedProof, opening: Path | None) -> tuple[Path, Path | None]:
-    """Where proof and bytecode go. A wrong place is refused before the slow part."""
+    """Choose and validate the output paths of the proof and the bytecode. Call this before the slow proving step."""
     path = out or Path(f"{program.stem}.proof")
     bytecode = path.parent / f"{program.stem}.mhb" if planned.program.is_built else None
     if planned.program.translation and not planned.program.translation.is_whole:
-        bytecode = path.with_suffix(".mhb")  # it depends on the arguments, so each proof needs its own
+        bytecode = path.with_suffix(".mhb")  # A partial translation depends on the arguments, so it is per proof.
     require_place(path)
     if path.exists() and (not path.is_file() or os.path.samestat(path.stat(), os.fstat(1))):
         raise errors.InvalidField(
@@ -165,7 +165,7 @@ def _places(program: Path, out: Path | None, planned: PlannedProof, opening: Pat
 
 
 def _progress(planned: PlannedProof) -> AbstractContextManager[object]:
-    """The prover cannot tell how far it is, so a terminal shows the time."""
+    """Return a progress display. It shows only the elapsed time, because the prover does not report its progress."""
     rows = planned.terms.rows or 0
     if not render.wants_motion(sys.stderr):
         if rows >= LONG_ROWS:
@@ -259,7 +259,7 @@ def commit(
 
 
 def _new_file(path: Path) -> Path:
-    """A salt that is overwritten is lost, and its commitment can never be opened again."""
+    """Return `path` if it is unused. Overwriting a salt would make its commitment impossible to open."""
     require_place(path)
     if path.exists() or path.is_symlink():
         raise errors.NameTaken(

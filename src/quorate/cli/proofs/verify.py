@@ -1,4 +1,4 @@
-"""The part of `quorate verify` for a proof: its options, and what it prints."""
+"""The options and output of `quorate verify` for a proof."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class ProofDemands:
     """The digest of the --verifier file. Get it from someone you trust: a tampered verifier can call anything valid."""
 
     def given(self) -> list[str]:
-        """The names of the options that are set."""
+        """Return the names of the options that are set."""
         return [field.name.replace("_", "-") for field in fields(self) if getattr(self, field.name) != field.default]
 
 
@@ -84,6 +84,6 @@ def print_proof_check(check: ProofCheck, colour: str, output: OutputOptions) -> 
     if sys.stdout.isatty():
         render.console().print(render.printable(check.line), style=f"bold {colour}", soft_wrap=True)
     else:
-        render.say(render.printable(check.line))  # loading the console takes longer than checking a proof
+        render.say(render.printable(check.line))  # Importing rich takes longer than checking a proof.
     for sentence in check.notes:
         render.say(render.printable(sentence))

@@ -42,7 +42,7 @@ PYTHON_PACKAGES = (
 
 
 class Release:
-    """The running release. `name` is its version and a digest, which differs if a file or a dependency differs."""
+    """The running release. `name` is its version plus a digest of its files and dependency versions."""
 
     wheel_name = f"quorate-{__version__}-py3-none-any.whl"
 
@@ -52,7 +52,7 @@ class Release:
             self.constraints = "".join(f"{name}=={version}\n" for name, version in sorted(_pin_dependencies().items()))
         except metadata.PackageNotFoundError as missing:
             raise WorldError(f"the package {missing.name} is not installed", fix=REINSTALL) from None
-        # The files are read once, so the name fits the wheel even if a checkout is edited while the command runs.
+        # Read the files once, so that the name matches the wheel even if a checkout is edited during the command.
         self._files = [
             (zipfile.ZipInfo.from_file(path, name, strict_timestamps=False), path.read_bytes())
             for name, path in paths.items()
@@ -62,7 +62,6 @@ class Release:
 
     @cached_property
     def wheel(self) -> bytes:
-        """The wheel's content."""
         packed = io.BytesIO()
         with zipfile.ZipFile(packed, "w") as archive:
             for entry, content in self._files:
@@ -78,7 +77,7 @@ def _collect_files() -> dict[str, Path]:
     distribution = metadata.distribution("quorate")
     files = {}
     for listed in distribution.files or ():
-        # A checkout has its examples and its metadata here, and its code elsewhere.
+        # For a checkout, this list has only the examples and metadata. The code is collected below.
         if str(listed).startswith(("quorate/", f"{INFO}/METADATA", f"{INFO}/entry_points.txt", f"{INFO}/licenses/")):
             files[str(listed)] = Path(str(listed.locate()))
     if f"{INFO}/METADATA" not in files:
@@ -104,10 +103,10 @@ def _format_hash(content: bytes) -> str:
 
 
 def _pin_dependencies() -> dict[str, str]:
-    """Return the installed version of every package that Quorate needs here, directly or not, without its extras."""
+    """Return the installed version of each direct and indirect dependency of Quorate, excluding Quorate's extras."""
     versions: dict[str, str] = {}
     wanted = [("quorate", "")]
-    for package, extra in wanted:  # the loop continues over the packages that it appends
+    for package, extra in wanted:  # The loop also visits the packages that it appends.
         distribution = metadata.distribution(package)
         versions[package] = distribution.version
         requirements = map(Requirement, distribution.requires or ())
@@ -120,7 +119,7 @@ def _pin_dependencies() -> dict[str, str]:
 
 def pack_python(prefix: bytes) -> bytes:
     """Return the native runtime's Python as a gzipped tar archive, for a machine that will unpack it at `prefix`."""
-    from quorate.execute.native.root_layout import unpack_pinned  # most machines have a Python of their own
+    from quorate.execute.native.root_layout import unpack_pinned  # Rarely needed, so imported late.
     from quorate.execute.native.store import NativeStore
 
     files = NativeStore().files
@@ -135,9 +134,10 @@ def pack_python(prefix: bytes) -> bytes:
 
 
 def fetch_uv(processor: str) -> bytes:
-    """Return the program uv for Linux on `processor`, because the other machine may have neither pip nor ensurepip.
+    """Return the uv binary for Linux on `processor`, because the other machine may have neither pip nor ensurepip.
 
-    It is this machine's own if that fits, and otherwise comes from this machine's package index."""
+    Use the local binary if the platform matches, and otherwise download it from this machine's package index.
+    """
     if (sys.platform, platform.machine()) == ("linux", processor):
         return Path(find_uv_bin()).read_bytes()
     variables, lines = uv_settings(pip_options())

@@ -52,12 +52,14 @@ read -r size && head -c "$size" | tar -xzof - -C "$draft" && mv -T "$draft" "$pl
 status=$?; rm -rf "$draft"; works || exit $status ) || exit; }}
 works && exec "$place/bin/python3" -I -c "$source"
 """
-"""Runs the installer on a machine without a supported Python. It asks once for an archive of one, and keeps that."""
+"""Shell code that runs the installer on a host without a supported Python. It requests a Python archive and caches
+it."""
 DESTINATION = re.compile(
     r"(?:ssh://)?(?:\w[\w.@+-]*@)?(?:(?P<name>\w[\w.-]*)|\[?(?P<ipv6>[0-9a-fA-F:]{2,})\]?)(?::(?P<port>\d{1,5}))?",
     re.ASCII,
 )
-"""A destination cannot begin an option, and has nothing that a shell would expand in the user's ProxyCommand."""
+"""A valid SSH destination cannot be mistaken for an option, and has nothing that a shell would expand in
+ProxyCommand."""
 FAILURES = (
     (
         "IDENTIFICATION HAS CHANGED|Host key for .* has changed",
@@ -110,7 +112,7 @@ def parse_host_name(destination: str) -> str:
 
 
 def build_member_name(destination: str) -> str:
-    """Return the name for the node at an SSH destination: its host, and its port unless that is the usual one."""
+    """Return the name for the node at an SSH destination: its host, plus its port unless that is 22."""
     host = re.sub(r"^[^A-Za-z0-9]+", "", parse_host_name(destination).replace(":", "-"))
     found = DESTINATION.fullmatch(destination)
     suffix = f"-{found['port']}" if found and found["port"] not in (None, "22") else ""
@@ -118,10 +120,12 @@ def build_member_name(destination: str) -> str:
 
 
 def build_remote_command() -> str:
-    """Return the command that finds a supported Python, and lets it run the program on its standard input.
+    """Return the remote command that finds a supported Python and runs the program from standard input with it.
 
     The user's login shell parses it first. It is one line without backslashes or exclamation marks, so that csh and
-    fish pass it on unchanged. This machine's Python version comes first, because the dependencies surely fit it."""
+    fish pass it on unchanged. The local Python version is tried first, because the dependencies are known to support
+    it.
+    """
     minors = sorted(PYTHON_MINORS, key=lambda minor: minor != sys.version_info.minor)
     names = " ".join([*(f"python3.{minor}" for minor in minors), "python3", "python"])
     check = f"import sys; sys.exit(not (3, {PYTHON_MINORS.start}) <= sys.version_info < (3, {PYTHON_MINORS.stop}))"
@@ -147,11 +151,11 @@ class SshSession:
         os.set_blocking(self._input, False)
 
     def start_installer(self, *, shows_messages: bool) -> None:
-        """Send the installer, and wait for its greeting. With `shows_messages`, print what a login displays."""
+        """Send the installer and wait until it is ready. With `shows_messages`, print the login messages."""
         source = Path(installer.__file__).read_bytes()
         place = Path(self._directory or "~/.local/share", "quorate-releases", f"python-{root_digest().hex()[:12]}")
         reply = self._exchange(b"%d %s\n%s" % (len(source), bytes(place), source), "login", LOGIN_S, shows_messages)
-        if found := re.fullmatch(rb"python-at ([^\0]{1,255})", reply):  # conda's packages allow no longer prefix
+        if found := re.fullmatch(rb"python-at ([^\0]{1,255})", reply):  # Conda packages limit the prefix length.
             render.note(f"{self.host}: sending Python {PYTHON_VERSION}, because it has none that fits")
             archive = pack_python(found[1])
             self._exchange(b"%d\n%s" % (len(archive), archive), "python", STEP_S, False)
@@ -194,7 +198,7 @@ class SshSession:
             return unsent[os.write(self._input, unsent[:CHUNK_BYTES]) :]
         except BlockingIOError:
             return unsent
-        except BrokenPipeError:  # the output that is still to be read explains why
+        except BrokenPipeError:  # The unread output will explain the failure.
             return unsent[:0]
 
     def _receive(self, step: str) -> None:
@@ -208,7 +212,7 @@ class SshSession:
             )
 
     def _take_reply(self, shows_messages: bool) -> bytes | None:
-        """Return the next response among the received lines. The others are from ssh or the user's start-up files."""
+        """Return the next buffered response, or None. Other lines come from ssh or the user's shell start-up files."""
         while b"\n" in self._unread:
             line, _, self._unread = self._unread.partition(b"\n")
             if line.startswith(installer.REPLY.encode()):
@@ -242,20 +246,19 @@ def quote_remote(text: str) -> str:
 
 
 def require_ssh(fix: str = "install OpenSSH's client, or run quorate node join on each machine") -> None:
-    """Raise WorldError if this machine has no `ssh`."""
     if shutil.which("ssh") is None:
         raise errors.WorldError("the program ssh is not installed", field="ssh", fix=fix)
 
 
 @contextlib.contextmanager
 def open_session(host: str, directory: str) -> Iterator[SshSession]:
-    """Connect to the SSH destination `host`, and start the installer there. Raises a QuorateError that says why not."""
+    """Connect to the SSH destination `host`, and start the installer there. Raise a QuorateError on failure."""
     parse_host_name(host)
     has_terminal = sys.stdin is not None and sys.stdin.isatty()
     options = [f"ConnectTimeout={CONNECT_S}", "ServerAliveInterval=15", "RemoteCommand=none"]
     variables = dict(os.environ)
     if not has_terminal:
-        # The ssh of a ProxyJump does not inherit BatchMode. It cannot prompt without a terminal and an askpass program.
+        # A ProxyJump's ssh does not inherit BatchMode, so also deny it the terminal and any askpass program.
         options.append("BatchMode=yes")
         variables["SSH_ASKPASS_REQUIRE"] = "never"
     with subprocess.Popen(

@@ -1,7 +1,7 @@
-"""Handles a command's output after its reader has gone, as with `| head`.
+"""Handles a closed output pipe, as with `| head`.
 
-The rest of the output is dropped. The command finishes its work, and ends with its own exit code. Only a command that
-does nothing but follow something ends early.
+Further output is dropped, and the command finishes its work and returns its normal exit code. Only a command that
+merely streams updates exits early.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 UNREAD = 141
-"""What a shell shows for a program that SIGPIPE has ended."""
+"""The exit code that a shell reports for a program that was killed by SIGPIPE."""
 POLL_S = 0.5
 
 
 class ReaderGone(Exception):
-    """Raised to end a command that only follows something, without a message, when its output has no reader."""
+    """Raised to end a streaming command silently when the reader of its output has closed the pipe."""
 
     def __init__(self, exit_code: int) -> None:
         self.exit_code = exit_code
@@ -39,7 +39,7 @@ class _Pipe(io.FileIO):
 
 
 def outlive_readers() -> None:
-    """Wrap standard output and standard error so that later writes do not fail when their reader has gone."""
+    """Wrap standard output and standard error so that writes to a closed pipe are dropped instead of failing."""
     sys.stdout = _outliving(sys.stdout)
     sys.stderr = _outliving(sys.stderr)
 
@@ -61,9 +61,9 @@ def _is_pipe(stream: TextIO | None) -> bool:
 
 
 async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
-    """Await `following`, but raise ReaderGone when standard output loses its reader, even if nothing is written.
+    """Await `following`, but raise ReaderGone as soon as the output pipe is closed, even if nothing is written.
 
-    Pass 0 as `exit_code` only if the command has no verdict that 0 could be mistaken for.
+    Pass 0 as `exit_code` only if the command checks nothing, so that 0 cannot be mistaken for a passed check.
     """
     import asyncio
     import select

@@ -1,4 +1,4 @@
-"""Tells the author what a new bundle shows its readers."""
+"""Prints a summary of a new bundle, so that its author can see what it discloses to readers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.publishing.reruns.rerunning import DISCLOSED_KEY
 
 
 def announce_bundle(made: MadeBundle, *, is_json: bool) -> dict[str, Any]:
-    """Say what the bundle shows its readers, and return the same for --json."""
+    """Print the bundle's contents unless `is_json`, and return a summary for the JSON output."""
     path = made.path
     report = made.report
     if made.opening and not is_json:

@@ -1,4 +1,4 @@
-"""Puts a question to the user of a command, or says what to type where nobody can answer."""
+"""Prompts the user on the terminal, and builds command lines to suggest when a prompt is not possible."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from quorate.client.formatting.units import printable
 from quorate.files.file_formatting import quote_words
 
 typed: list[str] = []
-"""The words of the command that runs. `sys.argv` has others in a warm process."""
+"""The current command's arguments. `sys.argv` is wrong in a warm process, which is preloaded before the command."""
 
 
 def asker(*, default: bool = True) -> Callable[[str], bool] | None:
     """Return a function that asks a yes-or-no question, or None without a terminal or with --json.
 
-    The function asks no question twice. An empty answer means `default`.
+    The function caches the answer to each question. An empty answer means `default`.
     """
     number = _find_terminal()
     return None if number is None else functools.cache(functools.partial(_is_yes, number, default))
@@ -87,7 +87,7 @@ def _is_yes(number: int, default: bool, question: str) -> bool:
 
 
 def _read_answer(number: int, prompt: str, reminder: str, is_valid: Callable[[str], bool]) -> str:
-    """Ask until the answer is valid. A warm process cannot open /dev/tty, so this uses the descriptor's terminal."""
+    """Prompt until the answer is valid. Use the descriptor's terminal, since preloaded processes lack /dev/tty."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # after `su`, the terminal belongs to another user
             number = os.open(os.ttyname(number), os.O_RDWR | os.O_NOCTTY)
@@ -103,9 +103,10 @@ def _read_answer(number: int, prompt: str, reminder: str, is_valid: Callable[[st
 
 
 def command_with(options: Sequence[str]) -> str:
-    """Return the current command line with `options` added before the program, where they are surely Quorate's.
+    """Return the current command line with `options` inserted after the subcommand, so that the program does not get
+    them.
 
-    For a command without a program, return `add` and the options.
+    For a command other than `run`, `submit` or `quote`, return "add" followed by the options.
     """
     places = (place + 1 for place, word in enumerate(typed) if word in ("run", "submit", "quote"))
     if not (at := next(places, 0)):
@@ -114,7 +115,6 @@ def command_with(options: Sequence[str]) -> str:
 
 
 def command_of(words: Sequence[str]) -> str:
-    """Return the `quorate` command line with these arguments, quoted for a shell."""
     return quote_words(("quorate", *words))
 
 

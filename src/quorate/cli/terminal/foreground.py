@@ -1,7 +1,4 @@
-"""Runs a command that waits for others, and remembers what to tell the user if the command is interrupted.
-
-One process runs one command, so there is one such message.
-"""
+"""Runs a command's asynchronous work, and holds the process-wide message to print if the command is interrupted."""
 
 from __future__ import annotations
 
@@ -29,7 +26,7 @@ def on_interruption(text: str) -> None:
 
 
 def follow(job: str) -> None:
-    """Make an interruption say that the job keeps running. Call this once the job exists, with its hexadecimal id."""
+    """Set the interruption message to explain that the job keeps running. Call this once the job exists."""
     from quorate.cli.terminal.render import short
 
     name = short(job)
@@ -42,14 +39,14 @@ def farewell() -> str:
 
 
 def get_termination_signal() -> int:
-    """Return the signal that the exit code must report in the place of Ctrl-C, or 0."""
+    """Return the signal that the exit code must report instead of SIGINT, or 0."""
     return _termination_signal
 
 
 @contextmanager
 def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
-    """Treat SIGTERM and SIGHUP as Ctrl-C, so that the command cleans up. Only the first one counts, because `timeout`
-    and a closing terminal send two. With `reports_signal`, the exit code is the one that a shell gives that signal."""
+    """Treat the first SIGTERM or SIGHUP as Ctrl-C, so that the command cleans up. Ignore later ones, because `timeout`
+    and a closing terminal send two. With `reports_signal`, the exit code reports that signal, as a shell would."""
     import signal
     import threading
 
@@ -58,7 +55,7 @@ def interrupt_on_termination(*, reports_signal: bool = True) -> Iterator[None]:
         _termination_signal = number if reports_signal else 0
         for ending in endings:
             signal.signal(ending, lambda *_: None)
-        handler = signal.getsignal(signal.SIGINT)  # that of an event loop cancels its work in good order
+        handler = signal.getsignal(signal.SIGINT)  # An event loop's handler cancels its tasks cleanly.
         (handler if callable(handler) else signal.default_int_handler)(signal.SIGINT, frame)
 
     numbers = (signal.SIGTERM, signal.SIGHUP) if threading.current_thread() is threading.main_thread() else ()
@@ -81,7 +78,7 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
     import signal
 
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
-    results: list[T] = []  # Python 3.11 would format the task's own result, with the contents of all its files
+    results: list[T] = []  # Python 3.11 would call repr() on a task's result, which may hold whole files.
 
     async def interruptible() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
@@ -113,7 +110,7 @@ def ask(endpoint: Endpoint[Q, T], request: Q, wait_ms: int = 0, process: str = "
 
 
 def with_client(work: Callable[[Client], Awaitable[T]], user: str = "") -> T:
-    """Run `work` with a client of the network under QUORATE_HOME. `user` selects another folder of keys."""
+    """Run `work` with a client of the network under QUORATE_HOME. `user` selects another key directory."""
     from quorate.client.client import aconnect
     from quorate.client.keys.keyring import USER
 

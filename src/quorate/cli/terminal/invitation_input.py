@@ -1,4 +1,4 @@
-"""Takes an invitation of any kind from a word of the command line, a file or standard input."""
+"""Reads an invitation of any kind from a command-line argument, a file or standard input."""
 
 from __future__ import annotations
 
@@ -21,10 +21,7 @@ T = TypeVar("T")
 
 
 def invitation_from(given: str, parse: Callable[[str], T]) -> T:
-    """Read an invitation from standard input (`-`), a file or the argument itself, and parse it.
-
-    Raise a UserError, which quotes nothing of the secret, if it is unreadable or invalid.
-    """
+    """Read and parse an invitation (`-` means standard input). Errors are UserErrors that never quote the secret."""
     if given == "-":
         return _from_standard_input(parse)
     if os.path.exists(given):

@@ -1,4 +1,4 @@
-"""Writes the files that a user asked for: the whole file or nothing."""
+"""Writes the user's output files, atomically where possible."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def write_whole(path: Path, data: bytes | Iterable[bytes], *, secret: bool, fiel
         write(path, parts, SECRET_MODE if secret else PUBLIC_MODE)
     except OSError as fault:
         if isinstance(fault, BrokenPipeError) and os.path.samestat(path.stat(), os.fstat(1)):
-            return  # /dev/stdout is like all other output: `cli/terminal/broken_pipe.py`
+            return  # Ignore a closed /dev/stdout, as `cli/terminal/broken_pipe.py` does.
         if fault.errno in DISK_FULL_CODES:
             raise DiskFull(
                 f"cannot write {path}: {fault.strerror}",
@@ -65,4 +65,4 @@ def _write_through(link: Path, parts: Iterable[bytes], mode: int) -> None:
 def _replace(path: Path, parts: Iterable[bytes], mode: int) -> None:
     with open_replacement(path, mode=mode) as file:
         file.writelines(parts)
-        os.fchmod(file.fileno(), mode)  # whatever the umask is
+        os.fchmod(file.fileno(), mode)  # regardless of the umask
