@@ -30,11 +30,13 @@ def install_model(model: CatalogueModel, folder: Path | None, providers: int) ->
     render.note_field("size", "{} to download, {} on disk once converted, {} in each provider's memory".format(*sizes))
     require_room(model, providers)
     foreground.on_interruption("interrupted; completed downloads are kept; run the command again to continue")
-    ModelInstaller(model, render.note, from_peers).install(folder, _bar if render.wants_motion(sys.stderr) else _lines)
+    ModelInstaller(model, render.note, from_peers).install(
+        folder, _show_bar if render.wants_motion(sys.stderr) else _log_progress
+    )
 
 
 @contextlib.contextmanager
-def _bar(total_bytes: int) -> Iterator[Callable[[int], None]]:
+def _show_bar(total_bytes: int) -> Iterator[Callable[[int], None]]:
     columns = (
         "downloading",
         BarColumn(),
@@ -48,7 +50,7 @@ def _bar(total_bytes: int) -> Iterator[Callable[[int], None]]:
 
 
 @contextlib.contextmanager
-def _lines(total_bytes: int) -> Iterator[Callable[[int], None]]:
+def _log_progress(total_bytes: int) -> Iterator[Callable[[int], None]]:
     done_bytes = 0
 
     def advance(count: int) -> None:

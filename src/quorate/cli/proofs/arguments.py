@@ -29,7 +29,7 @@ def named_values(words: Iterable[str], option: str) -> dict[str, str | bytes]:
 
 def secret_values(words: Iterable[str], file: str | None) -> dict[str, str | bytes]:
     """Return the values of --secret (`words`) and of --secrets (`file`)."""
-    return named_values([*words, *(() if file is None else _lines_of(file))], "secret")
+    return named_values([*words, *(() if file is None else _read_entries(file))], "secret")
 
 
 def shows_secret(words: Iterable[str]) -> bool:
@@ -37,7 +37,7 @@ def shows_secret(words: Iterable[str]) -> bool:
     return any(not word.partition("=")[2].startswith("@") for word in words)
 
 
-def _lines_of(file: str) -> list[str]:
+def _read_entries(file: str) -> list[str]:
     data = standard_input.file_or_input(file, "secrets", _SECRETS_BYTES_MAX, "pass a long value as NAME=@FILE")
     lines = [b"" if line.lstrip().startswith(b"#") else line.strip() for line in plain_bytes(data).splitlines()]
     if not any(lines):
@@ -45,12 +45,12 @@ def _lines_of(file: str) -> list[str]:
             "the input of --secrets is empty", field="secrets", fix="write one NAME=VALUE on each line"
         )
     name = "standard input" if file == "-" else file
-    entries = [_entry(line, f"{name}, line {number}") for number, line in enumerate(lines, 1) if line]
+    entries = [_parse_line(line, f"{name}, line {number}") for number, line in enumerate(lines, 1) if line]
     standard_input.warn_unless_utf8(lines, "secrets")
     return entries
 
 
-def _entry(line: bytes, place: str) -> str:
+def _parse_line(line: bytes, place: str) -> str:
     """Convert a .env line to NAME=VALUE. Expand no escapes, and reject an ambiguous value such as `Flat #3`.
 
     A secret is never displayed, so the user would not notice if it were altered or cut short.
@@ -64,6 +64,6 @@ def _entry(line: bytes, place: str) -> str:
         fix = "put the whole value in a kind of quotes that it does not contain, or pass it as NAME=@FILE"
         raise WrongArguments(f"{place}: the quotes do not enclose the whole value", field="secrets", fix=fix)
     elif re.search(r"[ \t]#", entry[2]):
-        said = f"{place}: it is not clear whether # begins a comment or belongs to the value"
-        raise WrongArguments(said, field="secrets", fix="put the value in quotes")
+        message = f"{place}: it is not clear whether # begins a comment or belongs to the value"
+        raise WrongArguments(message, field="secrets", fix="put the value in quotes")
     return f"{entry[1]}={value}"

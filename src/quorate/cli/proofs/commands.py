@@ -123,20 +123,22 @@ def make(
     hidden = secret_values(secret, secrets) if opening is None else read_opening(opening)
     options = ProofOptions(challenge=challenge, clause=clause, nonce=nonce, cycles=cycles, rows=rows)
     planned = plan(program, function, named_values(arg, "arg"), hidden, options)
-    path, bytecode = _places(program, out, planned, opening)
+    path, bytecode = _choose_paths(program, out, planned, opening)
     with _progress(planned):
         made = planned.prove()
     foreground.on_interruption(f"interrupted; {path} is either complete or unchanged")
     if bytecode is not None:
         write_whole(bytecode, made.program, secret=False)
     write_whole(path, made.data, secret=False)
-    _say_made(made, path, bytecode, output, is_opened=opening is not None)
+    _print_proof(made, path, bytecode, output, is_opened=opening is not None)
     if shows_secret(secret):
         render.note(IN_PS)
     return 0
 
 
-def _places(program: Path, out: Path | None, planned: PlannedProof, opening: Path | None) -> tuple[Path, Path | None]:
+def _choose_paths(
+    program: Path, out: Path | None, planned: PlannedProof, opening: Path | None
+) -> tuple[Path, Path | None]:
     """Choose and validate the output paths of the proof and the bytecode. Call this before the slow proving step."""
     path = out or Path(f"{program.stem}.proof")
     bytecode = path.parent / f"{program.stem}.mhb" if planned.program.is_built else None
@@ -179,7 +181,7 @@ def _progress(planned: PlannedProof) -> AbstractContextManager[object]:
     return progress
 
 
-def _say_made(made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, *, is_opened: bool) -> None:
+def _print_proof(made: MadeProof, path: Path, bytecode: Path | None, output: OutputOptions, *, is_opened: bool) -> None:
     if output.json:
         files = {"file": str(path), "bytes": len(made.data), "program_file": bytecode and str(bytecode)}
         render.say_json({"line": made.line, "notes": made.notes, **files, "statement": plain_statement(made.statement)})
@@ -238,7 +240,10 @@ def commit(
         raise errors.WrongArguments(
             "no values were passed, so there is nothing to commit to", field="secret", fix="add --secrets FILE"
         )
-    kept, signed = _new_file(Path(f"{name}.opening")), None if about is None else _new_file(Path(f"{name}.endorsement"))
+    kept, signed = (
+        _require_new(Path(f"{name}.opening")),
+        None if about is None else _require_new(Path(f"{name}.endorsement")),
+    )
     opening = openings.commit(secret_values(secret, secrets))
     envelope = b"" if about is None else endorse(opening, about, key)
     issuer = read_endorsement(envelope).issuer if envelope else None
@@ -258,7 +263,7 @@ def commit(
     return 0
 
 
-def _new_file(path: Path) -> Path:
+def _require_new(path: Path) -> Path:
     """Return `path` if it is unused. Overwriting a salt would make its commitment impossible to open."""
     require_place(path)
     if path.exists() or path.is_symlink():

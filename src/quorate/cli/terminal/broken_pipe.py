@@ -40,11 +40,11 @@ class _Pipe(io.FileIO):
 
 def outlive_readers() -> None:
     """Wrap standard output and standard error so that writes to a closed pipe are dropped instead of failing."""
-    sys.stdout = _outliving(sys.stdout)
-    sys.stderr = _outliving(sys.stderr)
+    sys.stdout = _wrap_pipe(sys.stdout)
+    sys.stderr = _wrap_pipe(sys.stderr)
 
 
-def _outliving(stream: TextIO) -> TextIO:
+def _wrap_pipe(stream: TextIO) -> TextIO:
     if not _is_pipe(stream):
         return stream
     stream.flush()
@@ -70,12 +70,12 @@ async def while_read(following: Awaitable[T], exit_code: int = UNREAD) -> T:
 
     if not _is_pipe(sys.stdout):
         return await following
-    faults = select.poll()
+    poller = select.poll()
     task = asyncio.ensure_future(following)
-    faults.register(sys.stdout, select.POLLERR)
+    poller.register(sys.stdout, select.POLLERR)
     try:
         while not (await asyncio.wait([task], timeout=POLL_S))[0]:
-            if faults.poll(0):
+            if poller.poll(0):
                 raise ReaderGone(exit_code)
         return task.result()
     finally:

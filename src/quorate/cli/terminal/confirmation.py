@@ -20,28 +20,28 @@ def asker(*, default: bool = True) -> Callable[[str], bool] | None:
 
     The function caches the answer to each question. An empty answer means `default`.
     """
-    number = _find_terminal()
-    return None if number is None else functools.cache(functools.partial(_is_yes, number, default))
+    fd = _find_terminal()
+    return None if fd is None else functools.cache(functools.partial(_is_yes, fd, default))
 
 
 def choose(question: str, answers: Sequence[str]) -> int | None:
     """Return the index of the answer that the user picks, or None if there is no terminal or the user picks none."""
-    if (number := _find_terminal()) is None:
+    if (fd := _find_terminal()) is None:
         return None
     numbered = {str(at): answer for at, answer in enumerate(answers, 1)}
     lines = [printable(question), *(f"  {at}  {printable(answer)}" for at, answer in numbered.items())]
     prompt = "Type a number, or press Enter to stop: "
-    answer = _read_answer(number, "\n".join((*lines, prompt)), prompt, lambda text: text in ("", *numbered))
+    answer = _read_answer(fd, "\n".join((*lines, prompt)), prompt, lambda text: text in ("", *numbered))
     return int(answer) - 1 if answer else None
 
 
 def selector() -> Callable[[str, Sequence[str]], set[int]] | None:
     """Return a function that asks which of some files may be public, or None without a terminal or with --json."""
-    number = _find_terminal()
-    return None if number is None else functools.partial(_select, number)
+    fd = _find_terminal()
+    return None if fd is None else functools.partial(_select, fd)
 
 
-def _select(number: int, question: str, choices: Sequence[str]) -> set[int]:
+def _select(fd: int, question: str, choices: Sequence[str]) -> set[int]:
     lines = [
         *map(printable, question.split("\n")),
         *(f"{at:3}  {printable(choice)}" for at, choice in enumerate(choices, 1)),
@@ -51,7 +51,7 @@ def _select(number: int, question: str, choices: Sequence[str]) -> set[int]:
         prompt = "Press Enter to go on, or Ctrl-C to stop: "
     parse = functools.partial(_parse_selection, len(choices))
     reminder = f"That is not among the choices. {prompt}"
-    answer = _read_answer(number, "\n".join((*lines, prompt)), reminder, lambda text: parse(text) is not None)
+    answer = _read_answer(fd, "\n".join((*lines, prompt)), reminder, lambda text: parse(text) is not None)
     return parse(answer) or set()
 
 
@@ -71,14 +71,18 @@ def _parse_selection(count: int, answer: str) -> set[int] | None:
 
 
 def _find_terminal() -> int | None:
-    return None if "--json" in typed[: _own_count()] else next((number for number in (2, 0) if os.isatty(number)), None)
+    return (
+        None
+        if "--json" in typed[: _count_own_args()]
+        else next((number for number in (2, 0) if os.isatty(number)), None)
+    )
 
 
-def _is_yes(number: int, default: bool, question: str) -> bool:
+def _is_yes(fd: int, default: bool, question: str) -> bool:
     hint = f" [{'Y/n' if default else 'y/N'}] "
     valid = ("", "y", "yes", "n", "no")
     answer = _read_answer(
-        number,
+        fd,
         "\n".join(map(printable, question.split("\n"))) + hint,
         f"Please answer y or n.{hint}",
         valid.__contains__,
@@ -86,16 +90,16 @@ def _is_yes(number: int, default: bool, question: str) -> bool:
     return answer.startswith("y") if answer else default
 
 
-def _read_answer(number: int, prompt: str, reminder: str, is_valid: Callable[[str], bool]) -> str:
+def _read_answer(fd: int, prompt: str, reminder: str, is_valid: Callable[[str], bool]) -> str:
     """Prompt until the answer is valid. Use the descriptor's terminal, since preloaded processes lack /dev/tty."""
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):  # after `su`, the terminal belongs to another user
-            number = os.open(os.ttyname(number), os.O_RDWR | os.O_NOCTTY)
-            stack.callback(os.close, number)
+            fd = os.open(os.ttyname(fd), os.O_RDWR | os.O_NOCTTY)
+            stack.callback(os.close, fd)
         while True:
-            os.write(number, prompt.encode())
-            if not (line := os.read(number, 4096)):
-                os.write(number, b"\n")
+            os.write(fd, prompt.encode())
+            if not (line := os.read(fd, 4096)):
+                os.write(fd, b"\n")
                 raise KeyboardInterrupt
             if is_valid(answer := line.decode(errors="replace").strip().lower()):
                 return answer
@@ -118,5 +122,5 @@ def command_of(words: Sequence[str]) -> str:
     return quote_words(("quorate", *words))
 
 
-def _own_count() -> int:
+def _count_own_args() -> int:
     return typed.index("--") if "--" in typed else len(typed)

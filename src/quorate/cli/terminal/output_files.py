@@ -26,17 +26,17 @@ def write_whole(path: Path, data: bytes | Iterable[bytes], *, secret: bool, fiel
             return
         write = _write_through if path.is_symlink() else _replace
         write(path, parts, SECRET_MODE if secret else PUBLIC_MODE)
-    except OSError as fault:
-        if isinstance(fault, BrokenPipeError) and os.path.samestat(path.stat(), os.fstat(1)):
+    except OSError as error:
+        if isinstance(error, BrokenPipeError) and os.path.samestat(path.stat(), os.fstat(1)):
             return  # Ignore a closed /dev/stdout, as `cli/terminal/broken_pipe.py` does.
-        if fault.errno in DISK_FULL_CODES:
+        if error.errno in DISK_FULL_CODES:
             raise DiskFull(
-                f"cannot write {path}: {fault.strerror}",
+                f"cannot write {path}: {error.strerror}",
                 field=field,
                 fix="free some disk space, and run the command again",
             ) from None
         raise InvalidField(
-            f"cannot write {path}: {fault.strerror}",
+            f"cannot write {path}: {error.strerror}",
             field=field,
             fix="choose a file in a directory that you may write to",
         ) from None
