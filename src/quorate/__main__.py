@@ -1,4 +1,4 @@
-"""`python -m quorate` is the command line."""
+"""Runs the command line as `python -m quorate`."""
 
 from __future__ import annotations
 

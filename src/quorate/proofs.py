@@ -5,7 +5,7 @@
     proof = qp.make("score.py", "at_least", {"years": 9, "bar": 700}, hidden={"income": 90000, "debts": 4000})
     print(qp.verify(proof.data, "score.py", qp.Expected(arguments={"years": 9, "bar": 700}, result=1)))
 
-A proof does not say that a hidden input is true. Somebody has to vouch for its commitment: `commit`, then `endorse`.
+A proof does not show that a hidden input is true. For that, `commit` to the input and have somebody `endorse` it.
 docs/guides/evidence/proofs.md is the guide. The code is in `client/proofs/`.
 """
 

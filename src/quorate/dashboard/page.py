@@ -1,4 +1,4 @@
-"""The types of pages: what the function of a page or of a button gets, and what it answers."""
+"""The types that the handlers of pages and buttons take and return."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from quorate.market.amount_formatting import MICRO
 
 Tone = Literal["good", "busy", "warn", "bad", "plain"]
 UNSEEN = re.compile(CONTROLS + r"|[\u202a-\u202e\u2066-\u2069\ud800-\udfff]")
-"""Control characters, those that turn the direction of text, and those that UTF-8 lacks."""
+"""Matches control characters, text direction overrides, and surrogates, which UTF-8 cannot encode."""
 _CREDITS = re.compile(r"([0-9]{1,12})(?:\.([0-9]{1,6}))?")
 T = TypeVar("T")
 
 
 class Headline(NamedTuple):
-    """How things stand, in one sentence. `more` gives the reason, or says what to do."""
+    """A page's status in one sentence. `more` gives the reason, or what to do."""
 
     tone: Tone
     sentence: str
@@ -32,7 +32,7 @@ class Headline(NamedTuple):
 
 
 class Care(NamedTuple):
-    """Something that needs the user, with a link to the place where it is mended."""
+    """An item that needs the user's attention, with a link to where it can be fixed."""
 
     tone: Tone
     subject: str
@@ -43,7 +43,7 @@ class Care(NamedTuple):
 
 @dataclass(frozen=True)
 class Page:
-    """The browser asks for the page again after `again_s`. `subject` stands in the title of its tab."""
+    """A page to render. The browser refreshes it after `again_s` seconds, unless 0. `subject` is its tab's title."""
 
     template: str
     headline: Headline
@@ -59,7 +59,7 @@ class Download(NamedTuple):
 
 
 class Elsewhere(NamedTuple):
-    """The browser goes on at this path."""
+    """A redirect to `path`."""
 
     path: str
 
@@ -69,15 +69,14 @@ PageAnswer = Page | Download | Elsewhere
 
 @dataclass(frozen=True)
 class PageRequest(Form):
-    """One request. `fields` are those of the query or the form, and of the path. `opened` has what is costly to find
-    out about settled jobs; it outlasts the request."""
+    """A request with its query, form and path `fields`. `opened` caches settled jobs' results across requests."""
 
     client: Client
     fields: ImmutableMultiDict[str, str | UploadFile]
     opened: MutableMapping[str, Any]
 
     def micro_credits(self, name: str) -> int | None:
-        """Return a field that is typed in credits as micro-credits, or None if it is empty."""
+        """Parse a field that the user entered in credits, and return it in micro-credits, or None if it is empty."""
         if not (text := self.text(name)):
             return None
         if not (found := _CREDITS.fullmatch(text)):
@@ -94,8 +93,10 @@ PageMaker = Callable[[PageRequest], Awaitable[PageAnswer]]
 
 
 class Section(NamedTuple):
-    """What a product adds to the dashboard. Its entry of the menu leads to `/name`, and stands `before` another one.
-    `app.py` has the kernel's own tables of the same names."""
+    """A product's part of the dashboard. Its menu entry links to `/name`, and is inserted ahead of the entry `before`.
+
+    Its tables are merged into those of the same names in `app.py`.
+    """
 
     name: str
     templates: Path
@@ -108,12 +109,12 @@ class Section(NamedTuple):
 
 
 def done(sentence: str, more: str = "", secret: str = "") -> Page:
-    """The answer of a button. A `secret` is shown this once."""
+    """Return the page that confirms a button's action. A `secret` is shown only this once."""
     return Page("outcome", Headline("good", sentence, more), {"secret": secret})
 
 
 async def if_allowed(request: Awaitable[T]) -> T | None:
-    """None if the role of the user or of the node lacks this endpoint. The page then leaves that part out."""
+    """Await an API request, or return None if the role of the user or of the node does not allow it."""
     try:
         return await request
     except (NotAllowed, PolicyRefused):
@@ -121,7 +122,7 @@ async def if_allowed(request: Awaitable[T]) -> T | None:
 
 
 def sentence(text: str) -> str:
-    """Words of the node as a sentence. A name such as provider-1 keeps its small letter."""
+    """Format a node's message as a sentence. A leading name such as provider-1 is not capitalized."""
     text = re.sub(
         r"\b(\d{1,18})( [a-z ]{1,30})\(s\)", lambda found: found[1] + found[2] + ("" if found[1] == "1" else "s"), text
     )

@@ -1,4 +1,4 @@
-"""The labels of a provider: what it runs, and how it stands."""
+"""The labels of a provider: what it runs, and its reputation."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ KINDS = {
 
 
 def runs(capabilities: Iterable[str]) -> list[str]:
-    """Each name once, however many editions and profiles an offer lists."""
+    """Return the sorted display names of an offer's capabilities, without duplicates."""
     runtimes = {edition.capability: edition.name for one in published() for edition in one.variants}
     return sorted({runtimes.get(word) or _kind_name(word) for word in capabilities}, key=str.casefold)
 
@@ -33,7 +33,7 @@ def _kind_name(capability: str) -> str:
 
 
 def standing(score: int) -> str:
-    """A score grows slowly with work, so it is no share of promises kept."""
+    """Return a word for a reputation score. The score grows slowly with work, so it is not a success rate."""
     if score == SCORE_AT_START:
         return "new"
     return "good" if score > SCORE_AT_START else "has lost points"

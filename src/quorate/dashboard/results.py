@@ -1,4 +1,4 @@
-"""Opens the result of a job and checks its receipt, in this process. A page shows only a part of what is long."""
+"""Decrypts the result of a job and checks its receipt, in this process. Long outputs are shortened for display."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ FIGURES_BYTES_MAX = 4_000_000
 FIGURE_TYPES = {"png": "png", "jpg": "jpeg", "jpeg": "jpeg", "gif": "gif", "webp": "webp", "svg": "svg+xml"}
 ERROR_CHARACTERS_MAX = 300
 FAULTS = (UserError, PeerError, JobError, MissingExtra)
-"""These spoil one card of the page. A node that is gone spoils the whole page."""
+"""The errors that affect only one card of the page. Others, such as an unreachable node, fail the whole page."""
 
 
 class Preview(NamedTuple):
-    """`remark` says what is left out."""
+    """An excerpt of an output or a log. `remark` describes what is left out."""
 
     text: str = ""
     remark: str = ""
@@ -62,9 +62,11 @@ class Preview(NamedTuple):
 
 @dataclass
 class OpenedJob:
-    """A fault says why the result or the receipt is missing. `lacked` has the files that a script looked for in vain.
-    `wrong` are operators whose shares did not fit.
-    `check_line` and `is_wrong` tell of this machine's own run of a model. `proved` is what a proof has shown here."""
+    """A job's decrypted result and checked receipt. `result_fault` and `receipt_fault` explain why one is missing.
+
+    `lacked` has the files that a script did not find, and `wrong` the operators whose shares were inconsistent.
+    `check_line` and `is_wrong` report the local check of a model's result. `proved` is the verified proof's statement.
+    """
 
     output: Preview | None = None
     log: Preview = field(default_factory=Preview)
@@ -108,13 +110,13 @@ async def opened(request: PageRequest, job: JobView) -> OpenedJob:
 
 
 async def checked(client: Client, job: str, vote: Vote | None = None) -> ReceiptCheck:
-    """The report on the receipt of a job. A node must not get a false result called valid with a true receipt."""
+    """Check a job's receipt. Raises BadCommitment if the node returned the receipt of another job or result."""
     receipt = await client.receipt(job)
     proof = None
-    with contextlib.suppress(UnknownBlob):  # the report then says that it is not at hand
+    with contextlib.suppress(UnknownBlob):  # The report then notes that the proof is missing.
         proof = await client.proof(job) if receipt.proved else None
     report = await asyncio.to_thread(check, receipt, network=client.parties.network, proof=ProofAtHand(proof))
-    claims = report.outcome != "invalid" and report.steps  # that of a job that ran here claims nothing
+    claims = report.outcome != "invalid" and report.steps  # The receipt of a local job has no steps to check.
     if claims and (report.job != job or vote not in (None, receipt.verdict.vote)):
         raise BadCommitment(
             "the node returned the receipt of another job or result", field="receipt", fix="do not trust this node"
@@ -143,8 +145,7 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
 
 
 def figures_of(files: Mapping[str, bytes]) -> dict[str, str]:
-    """The pictures as data URLs, because a request for an image cannot bring the form key. As an image, an SVG runs no
-    script and loads nothing."""
+    """Return the images as data URLs, as an image request cannot send the form key. An SVG image runs no script."""
     found, left = {}, FIGURES_BYTES_MAX
     for path, content in files.items():
         if (media := FIGURE_TYPES.get(path.rpartition(".")[2].lower())) and 0 < len(content) <= left:
@@ -154,7 +155,7 @@ def figures_of(files: Mapping[str, bytes]) -> dict[str, str]:
 
 
 def error_in(log: str) -> str:
-    """The exception of the last traceback, whose message may have several lines. Without one, the last line."""
+    """Return the exception message of the log's last traceback, or the last line if there is no traceback."""
     *before, end = re.split(r'(?m)^  File ".*\n(?:  .*\n)*', log)
     lines = [line.strip(" |") for line in end.splitlines() if any(map(str.isalnum, line))]
     text = " ".join(lines if before else lines[-1:])
@@ -162,7 +163,7 @@ def error_in(log: str) -> str:
 
 
 def output_of(job: JobView, result: Result) -> bytes:
-    """What the program wrote. The runs of an array follow one another, each from a new line."""
+    """Return the program's output. Each run of an array starts on a new line."""
     if tier_in_view(job.privacy).is_joint:
         return "".join(f"{line}\n" for line in value_lines(plain_value(result.value()))).encode()
     if job.output_media == CALL_OUTCOME and result.ok:
@@ -173,7 +174,7 @@ def output_of(job: JobView, result: Result) -> bytes:
 
 
 def _runs(result: Result) -> tuple[Element, ...]:
-    """A model's outputs become lines, and a file each."""
+    """Return the result's runs. A model's outputs are converted to lines of text, and to one file each."""
     runs = result.elements()
     return (shown_outputs(runs[0], result.labels, save_all=True).element,) if isinstance(result, ModelResult) else runs
 
@@ -190,7 +191,7 @@ def files_of(result: Result) -> dict[str, FileContent]:
 def excerpt(data: bytes) -> Preview:
     if len(data) <= INDENTED_BYTES_MAX and data.startswith(b"{") and b"[" not in data:
         with contextlib.suppress(msgspec.DecodeError):
-            data = msgspec.json.format(data)  # changes only white space
+            data = msgspec.json.format(data)  # Changes only whitespace.
     whole = len(data) <= TEXT_BYTES_MAX
     try:
         text = codecs.getincrementaldecoder("utf-8")().decode(data[:TEXT_BYTES_MAX], final=whole)

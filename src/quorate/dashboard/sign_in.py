@@ -1,7 +1,7 @@
-"""The sign-in of the dashboard. Only the browser that brought the printed code gets in.
+"""The sign-in of the dashboard. Only the browser that presents the code printed in the terminal is admitted.
 
-That browser gets two secrets. The cookie shows pages. A browser sends its cookies to every port of a host, so forms,
-results and logs also need the form key. The page keeps that one in the storage of its own port.
+That browser gets two secrets: a cookie, which is enough to view pages, and a *form key*. A browser sends cookies to
+every port of a host, so forms, results and logs also need the form key, which the page keeps in per-port storage.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ CODE_S = 60
 
 
 class BrowserSession:
-    """Its secrets are in memory only, so they end with the process. `command` is the one that prints the code."""
+    """The secrets of a session, which exist only in memory. `command` is the command that prints the sign-in code."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic, command: str = "quorate dashboard") -> None:
         self._command = command
@@ -28,13 +28,13 @@ class BrowserSession:
         self._form_key = secrets.token_urlsafe(32)
 
     def new_code(self) -> str:
-        """Ends the code before it."""
+        """Return a new sign-in code, and invalidate the previous one."""
         self._code = secrets.token_urlsafe(16)
         self._code_until_s = self._now_s() + CODE_S
         return self._code
 
     def admit(self, code: str) -> tuple[str, str]:
-        """The cookie and the form key. Raises NotSignedIn."""
+        """Redeem a sign-in code, and return the cookie and the form key. Raises NotSignedIn."""
         if not _same(code, self._code) or self._now_s() > self._code_until_s:
             raise NotSignedIn(
                 "the sign-in code is wrong, already used or expired",
@@ -46,7 +46,7 @@ class BrowserSession:
         return self._cookie, self._form_key
 
     def require(self, cookie: str, form_key: str | None) -> None:
-        """`form_key` is None for a request that changes nothing and opens nothing. Raises NotSignedIn."""
+        """Raise NotSignedIn for a wrong secret. Pass None as `form_key` if the request needs only the cookie."""
         if not _same(cookie, self._cookie) or not (form_key is None or _same(form_key, self._form_key)):
             raise NotSignedIn(
                 f"this browser has not signed in with the code that {self._command} printed",

@@ -1,1 +1,1 @@
-"""One file for each subject. To add a page, write its function and template, and name it in `dashboard/app.py`."""
+"""One module for each subject. To add a page, write its handler and template, and list it in `dashboard/app.py`."""

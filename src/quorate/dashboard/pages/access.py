@@ -1,4 +1,4 @@
-"""The page of tenants, tokens and grants. The node decides each button; the page only asks."""
+"""The page of tenants, tokens and grants. The node, not this page, authorizes each action."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from quorate.receipt.verify import STEPS, to_json
 from quorate.verify.methods import method_named
 
 JURY_TERMS_S = 2.0
-"""The page does not wait longer for a ledger that is away."""
+"""The timeout for asking the ledger about a jury, so that an unreachable ledger does not block the page."""
 
 
 async def show(request: PageRequest) -> Page:
@@ -31,7 +31,7 @@ async def show(request: PageRequest) -> Page:
     job, live = timeline.job, None
     found = await results.opened(request, job)
     if job.round and not job.ended:
-        with contextlib.suppress(*results.FAULTS):  # the job of a colleague is sealed for this user too
+        with contextlib.suppress(*results.FAULTS):  # This user may lack the key of a colleague's job.
             live = await client.live(job.job)
             found.log = results.end_of(b"".join(part.data for part in live.log))
     name, is_own = job_labels.name(client, job), job.requester == client.parties.requester.hex()
@@ -65,7 +65,7 @@ async def show(request: PageRequest) -> Page:
 
 
 async def _team(client: Client, job: JobView, found: results.OpenedJob) -> dict[str, object]:
-    """A node of an earlier release names no `kind`, and has no threads."""
+    """Return the template data for sharing and comments. An older node sets no `kind`, and has no comment threads."""
     thread = await if_allowed(client.team.thread(job.job)) if job.kind else None
     caller = await if_allowed(client.access.caller()) if thread else None
     is_ours = thread is not None and DID + job.requester in (did_of(client.parties.requester), *thread.colleagues)
@@ -76,7 +76,7 @@ async def _team(client: Client, job: JobView, found: results.OpenedJob) -> dict[
 
 
 async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
-    """Empty if the ledger would take a dispute now, else its reason. None if there is nothing to say."""
+    """Return why the ledger would refuse a dispute now, "" if it would accept one, or None if unknown or irrelevant."""
     if not (job.is_public and job.settled and job.has_result) or job.refuted_by or method_named(job.proof).is_proved:
         return None
     try:
@@ -89,7 +89,7 @@ async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
 
 
 def _doubt(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline | None:
-    """What this device has found out counts more than the word of the node."""
+    """Return a headline for a dispute or a problem found locally, which overrides the state that the node reports."""
     if found.report and found.report.outcome == "invalid":
         return Headline("bad", "The receipt of this job is invalid", found.report.line)
     if job.refuted_by:
@@ -117,7 +117,8 @@ def _doubt(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline 
 async def save_result(request: PageRequest) -> Download:
     job = await request.client.status(request.text("job"))
     result = await request.client.result(job.job)
-    mark = f"refuted-by-{short(job.refuted_by)}-" if job.refuted_by else ""  # a download has no other place for it
+    # Only the name can show this in a download.
+    mark = f"refuted-by-{short(job.refuted_by)}-" if job.refuted_by else ""
     if not (path := "".join(request.texts("file"))):
         return Download(f"{mark}result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))
     content = results.files_of(result).get(path)
@@ -142,7 +143,7 @@ async def save_receipt(request: PageRequest) -> Download:
 
 
 async def save_proof(request: PageRequest) -> Download:
-    """Its name is that of the receipt, so that `quorate verify` finds it."""
+    """Download the proof under the receipt's name, so that `quorate verify` finds it beside the receipt."""
     job = request.text("job")
     return Download(f"receipt-{short(job)}{PROOF_SUFFIX}", await request.client.proof(job))
 
@@ -153,7 +154,7 @@ async def dispute(request: PageRequest) -> Page:
 
 
 async def give_key(request: PageRequest) -> Page:
-    with contextlib.suppress(errors.WorldError):  # whoever waits for a job first gives its key
+    with contextlib.suppress(errors.WorldError):  # Waiting for a job sends its key first.
         await request.client.wait_settled(request.text("job"), timeout_s=0)
     if (await request.client.status(request.text("job"))).needs_wraps:
         raise errors.MissingKey(

@@ -1,4 +1,4 @@
-"""The list of jobs. Its filter stands in the address."""
+"""The list of jobs. Its filter is in the URL's query."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _headline(counts: Counts, found: JobNeeds) -> Headline:
 
 
 async def needs(client: Client, counts: Counts) -> JobNeeds:
-    """Return the jobs that wait for their key, and the newest that failed in part or whole in the time of `counts`."""
+    """Return the jobs that need attention: those that wait for their key, and recent complete or partial failures."""
     waiting = (await client.page(limit=ROWS, state="open")).jobs if counts.need_wraps else ()
     count = min(EXAMINED_MAX, _went_wrong(counts))
     wrong = (await client.page(limit=count, state=WENT_WRONG)).jobs if count else ()
@@ -88,7 +88,7 @@ async def needs(client: Client, counts: Counts) -> JobNeeds:
 
 
 async def cancel(request: PageRequest) -> Page:
-    """One unknown id cancels nothing."""
+    """Cancel the selected jobs. All ids are looked up first, so that nothing is cancelled if one is unknown."""
     chosen = [await request.client.status(job) for job in dict.fromkeys(request.texts("job"))]
     if not chosen:
         raise InvalidField("no job is selected", field="job", fix="select the jobs to cancel")

@@ -1,4 +1,4 @@
-"""The page of the user's money, and of who orders the ledger that holds it."""
+"""The page of the user's money, and of the ledger's sequencer or validators."""
 
 from __future__ import annotations
 

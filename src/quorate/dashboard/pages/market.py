@@ -13,7 +13,7 @@ from quorate.model.responses.monitoring_views import ProviderList, ProviderView
 
 CARE_MAX = 5
 FUELS = {"Run of 1 billion": 10**9, "Run of 100 billion": 10**11}
-"""The sizes of the runs whose prices are compared."""
+"""The amounts of fuel for which prices are compared."""
 NOBODY = Headline("bad", "No provider is ready", "No job can run. Run quorate node status on a provider's machine.")
 
 
@@ -41,7 +41,7 @@ async def prices(request: PageRequest) -> Page:
 
 
 def offers(listed: ProviderList) -> list[ProviderView]:
-    """The providers that take jobs, the cheapest first."""
+    """Return the providers that accept jobs, the cheapest first."""
     return sorted((one for one in listed.providers if one.state == "ready"), key=lambda one: one.base_micro)
 
 

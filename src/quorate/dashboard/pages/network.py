@@ -1,4 +1,4 @@
-"""The first page: whether all is well, and the buttons of the user's node."""
+"""The start page: the health of the network, and the controls of the user's node."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ RUNNING_MAX = 5
 async def show(request: PageRequest) -> Page:
     client = request.client
     node, ledger = await client.node_state(), await client.ledger_state()
-    caller = await if_allowed(client.access.caller())  # a node without tenants has only its owner
+    caller = await if_allowed(client.access.caller())  # A node without tenants has only its owner.
     may_operate = caller is None or "node:operate" in caller.scopes
     backups = await if_allowed(client.backups()) if may_operate else None
     friends = await if_allowed(client.friends()) if may_operate else None

@@ -42,7 +42,7 @@ async def quote(request: PageRequest) -> Page:
 
 
 def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
-    """Each quote has a key of its own, so a second click starts no second job."""
+    """Return a quote's headline and data, with a new idempotency key so that a double click starts only one job."""
     draft, found = fitted
     return price_headline(draft, _most(found)), {"quote": found, "most": _most(found), "key": secrets.token_hex(16)}
 
@@ -60,7 +60,7 @@ async def send(request: PageRequest) -> Elsewhere:
 
 
 def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
-    """The draft, with the price that the user has seen as its budget."""
+    """Return the draft with the quote as its budget. Raises if that exceeds the price that the user has agreed to."""
     agreed, key = request.number("agreed"), request.text("key")
     if agreed is None or not key:
         raise InvalidField(

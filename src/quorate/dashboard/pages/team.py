@@ -58,12 +58,12 @@ def _page(original: OriginalJob, headline: Headline, **quoted: object) -> Page:
 
 
 def _lines(text: str) -> str:
-    """A browser sends each line break as CRLF."""
+    """Convert the CRLF line breaks that a browser sends to LF."""
     return text.replace("\r\n", "\n")
 
 
 def _source(original: OriginalJob) -> str | None:
-    """None unless a field of a form gives it back as it is."""
+    """Return the script's text for editing, or None if it is not a small Python file that a form would preserve."""
     content = original.files.get(original.script, b"")
     if original.script.endswith(".py") and len(content) <= EDITED_BYTES_MAX:
         with contextlib.suppress(UnicodeDecodeError):
@@ -73,7 +73,7 @@ def _source(original: OriginalJob) -> str | None:
 
 
 def _arguments(original: OriginalJob) -> str | None:
-    """Like `_source`."""
+    """Return the arguments as one line for editing, or None if a form would not preserve them."""
     text = shlex.join(original.arguments)
     return text if text.isprintable() else None
 
@@ -99,12 +99,12 @@ def changes_in(request: Form, original: OriginalJob) -> CopyChanges:
         arguments=shell_words(request.text("arguments")) if request.texts("arguments") else None,
         files=files,
         input=inputs[0].file.read() if inputs else None,
-        budget_micro=max(original.core.budget_micro, BUDGET_DEFAULT_MICRO),  # the user agrees to the price itself
+        budget_micro=max(original.core.budget_micro, BUDGET_DEFAULT_MICRO),  # The user confirms the actual price.
     )
 
 
 def _path_of(name: str, original: OriginalJob) -> str:
-    """A browser does not tell the folder of a file."""
+    """Return the job path of an uploaded file, found by its name, because a browser does not send the directory."""
     paths = [path for path in original.files if path.rpartition("/")[2] == name] or [name]
     if paths[1:]:
         fix = "specify the path with quorate team copy JOB --file NAME=PATH"

@@ -1,4 +1,4 @@
-"""Checks a receipt step by step: one from a file, or that of a job. Or checks the report of an enclave."""
+"""The page that checks a receipt step by step, from a file or a job, or checks an enclave's attestation report."""
 
 from __future__ import annotations
 
