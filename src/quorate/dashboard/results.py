@@ -95,15 +95,15 @@ async def opened(request: PageRequest, job: JobView) -> OpenedJob:
     try:
         if job.has_result:
             await _open_result(request.client, job, found)
-    except FAULTS as fault:
-        found.result_fault = str(fault)
-        found.is_wrong = isinstance(fault, WrongResult)
-        found.lacks_key = isinstance(fault, MissingKey)
+    except FAULTS as error:
+        found.result_fault = str(error)
+        found.is_wrong = isinstance(error, WrongResult)
+        found.lacks_key = isinstance(error, MissingKey)
     try:
         if job.settled and job.rounds_max:
             found.report = await checked(request.client, job.job, found.vote)
-    except FAULTS as fault:
-        found.receipt_fault = str(fault)
+    except FAULTS as error:
+        found.receipt_fault = str(error)
     if job.settled and not found.result_fault and not found.receipt_fault:
         request.opened[job.job] = found
     return found

@@ -38,20 +38,20 @@ async def show(request: PageRequest) -> Page:
         "token_days": TOKEN_DAYS,
         "seen_by_token": {"": "all tenants"} | {one.name: one.name for one in tenants},
     }
-    care = [*(one for name, use in uses.items() for one in _reached(name, *use)), *_ending(tokens)]
-    said_paused = "It has been paused since a restore. Remove the people who left after the backup, then resume it."
-    care += [Care("warn", one.name, said_paused, f"#tenant-{one.name}") for one in tenants if one.paused]
+    care = [*(one for name, use in uses.items() for one in _list_reached_quotas(name, *use)), *_list_expiring(tokens)]
+    paused = "It has been paused since a restore. Remove the people who left after the backup, then resume it."
+    care += [Care("warn", one.name, paused, f"#tenant-{one.name}") for one in tenants if one.paused]
     if caller.tenant:
-        said = (
+        texts = (
             f"You are {caller.role} of {caller.tenant}",
             "You see the jobs of this tenant, and what is granted to you.",
         )
     else:
-        said = "You own this node", f"It has {plural(len(tenants), 'tenant')} and {plural(len(tokens), 'token')}."
-    return Page("access", Headline("good", *said), facts, care, again_s=5)
+        texts = "You own this node", f"It has {plural(len(tenants), 'tenant')} and {plural(len(tokens), 'token')}."
+    return Page("access", Headline("good", *texts), facts, care, again_s=5)
 
 
-def _reached(tenant: str, quotas: Quotas, used: QuotaUse) -> Iterator[Care]:
+def _list_reached_quotas(tenant: str, quotas: Quotas, used: QuotaUse) -> Iterator[Care]:
     names = {
         "jobs_open": "open jobs",
         "spend_day_micro": "credits",
@@ -63,7 +63,7 @@ def _reached(tenant: str, quotas: Quotas, used: QuotaUse) -> Iterator[Care]:
             yield Care("warn", tenant, f"Its quota of {name} is reached.", f"#tenant-{tenant}")
 
 
-def _ending(tokens: Sequence[TokenView]) -> Iterator[Care]:
+def _list_expiring(tokens: Sequence[TokenView]) -> Iterator[Care]:
     for token in tokens:
         if 0 < (left_ms := token.expires_ms - time.time_ns() // 1_000_000) < SOON_MS:
             yield Care("warn", token.name, f"This token expires in {age(left_ms)}. Create a new one.", "#tokens")

@@ -58,7 +58,7 @@ async def show(request: PageRequest) -> Page:
         "is_here": not method_named(job.proof).is_bought,
     }
     usual = job_labels.headline(job, client.genesis.caps.limits, found.error)
-    headline = _doubt(job, found, is_own=is_own) or usual
+    headline = _find_problem(job, found, is_own=is_own) or usual
     if facts["proving"]:
         headline = headline._replace(sentence="Proving: the provider has run it, and is generating the proof")
     return Page("job", headline, facts, subject=name, again_s=5 if job.settled else 1)
@@ -81,14 +81,14 @@ async def _why_no_jury(request: PageRequest, job: JobView) -> str | None:
         return None
     try:
         await asyncio.wait_for(request.client.jury_terms(job.job), JURY_TERMS_S)
-    except (errors.NotDisputable, errors.NeverSettled, errors.DisputeTooLate, errors.JuryTooSmall) as fault:
-        return fault.message
+    except (errors.NotDisputable, errors.NeverSettled, errors.DisputeTooLate, errors.JuryTooSmall) as error:
+        return error.message
     except (errors.QuorateError, TimeoutError):
         return None
     return ""
 
 
-def _doubt(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline | None:
+def _find_problem(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline | None:
     """Return a headline for a dispute or a problem found locally, which overrides the state that the node reports."""
     if found.report and found.report.outcome == "invalid":
         return Headline("bad", "The receipt of this job is invalid", found.report.line)
@@ -107,8 +107,8 @@ def _doubt(job: JobView, found: results.OpenedJob, *, is_own: bool) -> Headline 
     if found.receipt_fault:
         return Headline("warn", "There is a result, but no receipt confirms it", found.receipt_fault)
     if found.lacked:
-        said = f"It looked for {some(found.lacked)}. If you have such files, its result may be wrong: upload them too."
-        return Headline("warn", "The script could not find some files", said)
+        text = f"It looked for {some(found.lacked)}. If you have such files, its result may be wrong: upload them too."
+        return Headline("warn", "The script could not find some files", text)
     if job.runs_failed:
         return Headline("warn", job.runs_line, found.error)
     return None

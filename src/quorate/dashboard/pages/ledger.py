@@ -17,8 +17,8 @@ async def show(request: PageRequest) -> Page:
     headline = Headline("bad", "The ledger has halted", sentence(ledger.halted))
     try:
         account = None if ledger.halted else await client.account()
-    except WorldError as fault:
-        headline = Headline("bad", "The ledger does not respond", str(fault))
+    except WorldError as error:
+        headline = Headline("bad", "The ledger does not respond", str(error))
     if account:
         more = f"The ledger is at block {network.ledger_height:,}. {sentence(ledger.tolerance)}"
         headline = Headline(

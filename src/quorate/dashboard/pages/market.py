@@ -66,5 +66,5 @@ def care(listed: ProviderList) -> list[Care]:
 
 def _absent(one: ProviderView, now_ms: int) -> Care:
     since = f" (for {age(now_ms - one.absent_since_ms)})" if one.absent_since_ms else ""
-    said = f"It {one.why}{since}. Its operator can find the reason with quorate node status."
-    return Care("warn", one.name or short(one.node), said, f"/providers#p{short(one.node)}")
+    text = f"It {one.why}{since}. Its operator can find the reason with quorate node status."
+    return Care("warn", one.name or short(one.node), text, f"/providers#p{short(one.node)}")

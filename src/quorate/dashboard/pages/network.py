@@ -89,17 +89,17 @@ def _list_cares(node: NodeView) -> list[Care]:
 
 
 def _health(listed: ProviderList, jobs_open: int, network: NetworkView) -> Headline:
-    said = market.readiness(listed)
+    status = market.readiness(listed)
     more = f"{plural(jobs_open, 'job')} running. The ledger is at block {network.ledger_height:,}."
-    if said.tone == "good":
-        return Headline("good", "The network is healthy", f"{said.sentence}. {more}")
-    return said._replace(more=f"{said.more} {more}")
+    if status.tone == "good":
+        return Headline("good", "The network is healthy", f"{status.sentence}. {more}")
+    return status._replace(more=f"{status.more} {more}")
 
 
 def _clocks(network: NetworkView) -> Iterator[Care]:
     for peer, off_ms in network.clocks_off_ms.items():
-        said = f"Its clock and that of your node are {duration(abs(off_ms))} apart. Set the clocks."
-        yield Care("warn", short(peer), said, "/providers")
+        text = f"Its clock and that of your node are {duration(abs(off_ms))} apart. Set the clocks."
+        yield Care("warn", short(peer), text, "/providers")
 
 
 async def drain(request: PageRequest) -> Page:

@@ -36,15 +36,19 @@ async def quote(request: PageRequest) -> Page:
     notes: list[str] = []
     try:
         headline, facts = priced(await _fitted(request, notes))
-    except UserError as fault:
-        return _page(Headline("bad", "This job cannot be sent", str(fault)))
+    except UserError as error:
+        return _page(Headline("bad", "This job cannot be sent", str(error)))
     return _page(headline, notes=notes, **facts)
 
 
 def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
     """Return a quote's headline and data, with a new idempotency key so that a double click starts only one job."""
     draft, found = fitted
-    return price_headline(draft, _most(found)), {"quote": found, "most": _most(found), "key": secrets.token_hex(16)}
+    return price_headline(draft, _max_cost(found)), {
+        "quote": found,
+        "most": _max_cost(found),
+        "key": secrets.token_hex(16),
+    }
 
 
 def price_headline(draft: Draft, most_micro: int) -> Headline:
@@ -67,13 +71,13 @@ def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
             "the job was sent before its price was shown", field="quote", fix="wait for the price, then send the job"
         )
     draft, found = fitted
-    if _most(found) > agreed:
-        said = f"the job's price has risen to {money(_most(found))}"
-        raise UnaffordableJob(said, field="price", limit=money(agreed), fix="get a new quote")
+    if _max_cost(found) > agreed:
+        text = f"the job's price has risen to {money(_max_cost(found))}"
+        raise UnaffordableJob(text, field="price", limit=money(agreed), fix="get a new quote")
     return replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
 
 
-def _most(found: Quote) -> int:
+def _max_cost(found: Quote) -> int:
     return found.most_micro + found.attempts_micro
 
 
@@ -84,6 +88,6 @@ async def _fitted(request: PageRequest, notes: list[str]) -> Fitted:
 async def with_quote(request: PageRequest, draft: Draft) -> Fitted:
     fitted = await request.client.fit(draft)
     if fitted.quote.error:
-        said = "; ".join((fitted.quote.detail, *fitted.quote.removed[:3]))
-        raise PolicyRefused(said, field="providers", fix="lower a limit, or choose fewer providers")
+        text = "; ".join((fitted.quote.detail, *fitted.quote.removed[:3]))
+        raise PolicyRefused(text, field="providers", fix="lower a limit, or choose fewer providers")
     return fitted

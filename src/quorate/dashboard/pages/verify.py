@@ -52,11 +52,11 @@ async def check_report(request: PageRequest) -> Page:
         certificates, b"".join(collateral), anchors, request.text("at"), request.text("nonce"), *lists
     )
     check = await asyncio.to_thread(question.check, report[0])
-    said = check.line.partition(": ")[2]
+    reason = check.line.partition(": ")[2]
     headline = {
-        "valid": Headline("warn" if check.measured and check.measured.debug else "good", "Valid", sentence(said)),
-        "valid_simulated": Headline("warn", "Valid, but SIMULATED", sentence(said)),
-        "invalid": Headline("bad", f"Rejected: {check.error}", sentence(said)),
+        "valid": Headline("warn" if check.measured and check.measured.debug else "good", "Valid", sentence(reason)),
+        "valid_simulated": Headline("warn", "Valid, but SIMULATED", sentence(reason)),
+        "invalid": Headline("bad", f"Rejected: {check.error}", sentence(reason)),
     }[check.outcome]
     return Page("verify", headline, {**_page(request, None).facts, "evidence": check}, again_s=0)
 
