@@ -1,7 +1,4 @@
-"""The names and help texts of the job commands.
-
-The main help page and the front of the warm process need them without loading the commands' code.
-"""
+"""Names and help texts of the job commands, so that help and the warm process's front need not import their code."""
 
 JOB_COMMANDS = {
     "run": (

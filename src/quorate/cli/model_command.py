@@ -1,4 +1,4 @@
-"""`quorate model`: what a provider could learn from the middle of a model."""
+"""`quorate model`: tests what a provider that runs the middle layers of a split model could learn about the input."""
 
 from __future__ import annotations
 

@@ -21,8 +21,8 @@ WINDOW_BYTES = 8
 
 @dataclass(frozen=True)
 class Onlooker:
-    """One party. `found` of its `searched` files hold a piece of the plaintext. `was_given_key`: the receipt says that
-    it got the key of the input."""
+    """The search result for one party: `found` of its `searched` files contain a piece of the plaintext.
+    `was_given_key` is true if the receipt shows that the party received the input's key."""
 
     party: str
     was_given_key: bool
@@ -31,7 +31,7 @@ class Onlooker:
 
 
 def onlookers(home: Path, receipt: Receipt, pieces: frozenset[bytes]) -> list[Onlooker]:
-    """Every party of the local network under `home`."""
+    """Search the files of every party of the local network under `home`, and return a result for each party."""
     members = {member.hex() for member in executors(receipt)}
     drawn = {name for name, node in node_ids(home).items() if node in members}
     providers = sorted(home.glob("provider-*"), key=lambda path: int(path.name.rpartition("-")[2]))
@@ -40,13 +40,13 @@ def onlookers(home: Path, receipt: Receipt, pieces: frozenset[bytes]) -> list[On
 
 
 def executors(receipt: Receipt) -> set[NodeId]:
-    """The members that were given the input's key."""
+    """Return the members that were given the input's key."""
     given = [decode(signed.body, Assignment) for past in receipt.rounds for signed in past.assignments]
     return {order.member for order in given}
 
 
 def windows(secrets: Iterable[bytes], public: Iterable[bytes]) -> frozenset[bytes]:
-    """All pieces of eight bytes of `secrets` that do not occur in `public`."""
+    """Return all eight-byte pieces of `secrets` that do not occur in `public`."""
     pieces = {
         secret[start : start + WINDOW_BYTES] for secret in secrets for start in range(len(secret) - WINDOW_BYTES + 1)
     }
@@ -55,7 +55,7 @@ def windows(secrets: Iterable[bytes], public: Iterable[bytes]) -> frozenset[byte
 
 
 def search(folder: Path, pieces: frozenset[bytes]) -> tuple[int, int]:
-    """How many files there are below `folder`, and how many of them hold one of the pieces."""
+    """Return the number of files below `folder`, and how many of them contain one of the pieces."""
     searched = found = 0
     for path in sorted(folder.rglob("*")):
         if path.is_file() and not path.is_symlink():

@@ -1,4 +1,4 @@
-"""What the products add to the command line. A product is loaded only when a command needs it."""
+"""The registry of commands and hooks that products add to the command line. A product is imported only when needed."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ COMMANDS: dict[str, list[Command]] = {
         Command("policy", "clauses.cli.policy", "Manage signed rules on what may run where, and who may read it.")
     ],
 }
-"""By their group in `quorate --help-all`."""
+"""The products' commands, by their group in `quorate --help-all`."""
 DATA_COMMANDS = [
     Command("describe", "requests.cli.data:describe_app", "List the columns and types of tables, without any value."),
     Command("publish", "requests.cli.data:publish_app", "Sign a description, and write mock tables for analysts."),
 ]
-"""Further commands of `quorate data`."""
+"""The subcommands that products add to `quorate data`."""
 _TABLE_OPTIONS = "--rows --where --missing --operators --here --quote --budget"
 COMMON_OPTIONS = {
     "serve": "--name --env --file --public --days --domain --here --port",
@@ -84,7 +84,7 @@ COMMON_OPTIONS = {
     "shares classify": f"--bias --public-weights {_TABLE_OPTIONS}",
     "shares network": f"--public-weights {_TABLE_OPTIONS}",
 }
-"""The options that `--help` shows of the products' long commands; see `cli/help_layout.py`."""
+"""For product commands with many options, the options that `--help` shows. See `cli/help_layout.py`."""
 DEMOS = [
     Command(
         "flood",
@@ -98,7 +98,7 @@ PRELOADED_WITH_NUMPY = [
     "quorate.products.shares.client.sessions.job_hook",
     "quorate.tables.csv_source",
 ]
-"""Modules for the warm process that has numpy."""
+"""The modules that the warm process imports in advance, in its variant with numpy."""
 
 
 def job_runner(tier: Tier) -> JobRunner | None:
@@ -110,7 +110,7 @@ def job_runner(tier: Tier) -> JobRunner | None:
 
 
 def function_runner(options: JobOptions, words: Sequence[str], here: bool = False) -> JobRunner | None:
-    """For a function whose input the client prepares."""
+    """Return the runner for a model, whose input the client must prepare, or None if `words` names no model."""
     from quorate.client.drafting.request_to_job import is_function
 
     if not words or options.container or options.wasm or not (is_function(words[0]) or words[0].startswith("hf:")):
@@ -126,7 +126,7 @@ def function_runner(options: JobOptions, words: Sequence[str], here: bool = Fals
 
 
 def result_printer(result: Result) -> Callable[[Result, OutputOptions], None] | None:
-    """For a result that is a value, without output and files."""
+    """Return the printer for a result on secret shares, which is a value without files. Otherwise return None."""
     if result.operators:
         from quorate.products.shares.cli.output import print_with_operators
 
@@ -135,7 +135,7 @@ def result_printer(result: Result) -> Callable[[Result, OutputOptions], None] | 
 
 
 def job_senders(options: JobOptions | None = None) -> list[JobSender]:
-    """Those that the options ask for. Without options, all of them."""
+    """Return the job senders that the options select, or all senders if `options` is None."""
     if options is None or options.anonymous:
         from quorate.products.anonymity.cli.anonymous import AnonymousSender
 
@@ -144,7 +144,7 @@ def job_senders(options: JobOptions | None = None) -> list[JobSender]:
 
 
 def unspent_money(users: Sequence[Path]) -> list[str]:
-    """Names the money that exists only as files in these folders of keys."""
+    """Describe the unspent notes and tickets, which exist only as files in these users' key directories."""
     from quorate.products.anonymity.client.unspent import unspent_in
 
     return unspent_in(users)
@@ -157,7 +157,7 @@ def file_kinds() -> list[FileKind]:
 
 
 def verify_request_file(asked: VerifyRequest) -> int:
-    """Check a request, an answer or their record, and return the exit code."""
+    """Verify a data request, its answer or a release record, and return the exit code."""
     from quorate.products.requests.cli.verify_files import verify
 
     return verify(asked)
@@ -166,14 +166,13 @@ def verify_request_file(asked: VerifyRequest) -> int:
 def rerun_request_file(
     path: Path, given: Sequence[str], inputs: InputOptions, output: OutputOptions, rerun_bundle: Callable[[Path], int]
 ) -> int:
-    """Rerun a request or an answer, and return the exit code."""
     from quorate.products.requests.cli.rerun_files import rerun
 
     return rerun(path, given, inputs, output, rerun_bundle)
 
 
 def http_api(client: Client, key: str) -> ASGIApp:
-    """What `quorate api` serves beside scripts."""
+    """Return the OpenAI-compatible API for models, which `quorate api` serves in addition to scripts."""
     from quorate.products.models.client.openai_api.app import OpenAiApi
 
     return OpenAiApi(client, key)

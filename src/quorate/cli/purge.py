@@ -1,4 +1,4 @@
-"""Names what a `--purge` would destroy, and asks before it does."""
+"""Lists what `--purge` would destroy, and asks the user for confirmation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.home.paths import spans_machines
 
 
 def confirm_purge(losses: Sequence[str], *, yes: bool, as_json: bool, needs_consent: bool = False) -> None:
-    """Raises PolicyRefused. Where nobody can answer, only a purge that `needs_consent` is refused."""
+    """Raise PolicyRefused unless the user confirms. Without a terminal, --yes is required only if `needs_consent`."""
     said = f"a purge destroys {'; '.join(losses)}"
     can_ask = all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
     if yes or not (needs_consent or can_ask):
@@ -32,12 +32,12 @@ def confirm_purge(losses: Sequence[str], *, yes: bool, as_json: bool, needs_cons
 
 
 def confirm_home_purge(home: Path, *, yes: bool, as_json: bool, unattended_ok: bool = False) -> list[str]:
-    """Returns the losses. It reads only files, because the node may be down.
-    With `unattended_ok`, no loss needs --yes where nobody can answer."""
+    """Confirm the purge of `home`, and return what will be lost. Only files are read, because the node may be down.
+    With `unattended_ok`, a purge without a terminal never requires --yes."""
     from quorate.node.deployment.control import has_deployment
     from quorate.node.deployment.shared_home import require_not_running_elsewhere
 
-    require_not_running_elsewhere(home)  # before the user is asked
+    require_not_running_elsewhere(home)  # fail before prompting the user
     if not has_deployment(home):
         return []
     keys = [*home.glob("*/identity.key"), *home.glob("*/as/*/identity.key")]

@@ -92,7 +92,7 @@ def rerun(
     progress = print_progress(is_json=output.json)
     with rerunning.take_bundle(bundle, progress, sign=options.sign, network=options.network) as path:
         if options.on or options.slurm is not None:
-            from quorate.cli.hosts.starting import start_rerun  # other reruns should not wait for this
+            from quorate.cli.hosts.starting import start_rerun  # imported late, to keep local reruns fast
 
             if is_request_file(path):
                 raise errors.ContradictoryOptions("only a bundle can be rerun elsewhere", fix="omit --on and --slurm")
@@ -154,7 +154,7 @@ def _list_given(*groups: RerunOptions | InputOptions) -> list[str]:
 
 
 def _run_on_network(run: RecipeRun, budget: int | None, output: OutputOptions) -> RerunEnd:
-    """Have providers run the recipe and vote. A rerun on this machine should not wait for these imports."""
+    """Have providers run the recipe and vote. The imports are deferred to keep local reruns fast."""
     from quorate.cli.jobs.job_draft import budget_of
     from quorate.cli.jobs.live_log import LiveLog
     from quorate.cli.jobs.progress import ending, follow, transient_display

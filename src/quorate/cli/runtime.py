@@ -1,4 +1,4 @@
-"""`quorate runtime`: the interpreters that the providers of this machine offer for scripts."""
+"""`quorate runtime`: installs, lists and removes the interpreters that this machine's providers offer for scripts."""
 
 from __future__ import annotations
 
@@ -171,7 +171,8 @@ def _plain_native() -> dict[str, Any]:
 
 
 def _fault_of_native() -> str:
-    """Return why the installed runtime cannot run on this machine, with the fix. A passed self-test is not repeated."""
+    """Return why the installed native runtime cannot run here and how to fix it, or "". A passed self-test is
+    cached."""
     from quorate.execute.native import host_requirements
     from quorate.execute.native.selftest import self_test_once
     from quorate.execute.native.store import NativeStore
@@ -186,12 +187,13 @@ def _fault_of_native() -> str:
 
 
 def _fitting(quote: Quote) -> int:
-    """A roster takes only some machines of one operator."""
+    """Count the offers that fit the job, including those dropped only by the roster's limit on machines per
+    operator."""
     return len(quote.offers) + sum(line.startswith("rule roster ") for line in quote.removed)
 
 
 def _wait_for_offers(program: Program, description: bytes) -> None:
-    """If a local network is up, waits until its node has the new offers. The next command may be `quorate run`."""
+    """If a local network is up, wait until its node has the new offers, because `quorate run` may come next."""
     from quorate import connect
     from quorate.client.drafting.builder import Builder
     from quorate.client.drafting.defaults import AskedLimits, least_demanding

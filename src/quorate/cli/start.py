@@ -1,6 +1,6 @@
-"""The first code of the program `quorate`. It offers the command to a warm process, and else runs it here.
+"""The entry point of `quorate`. It hands the command to a warm (preloaded) process if possible, or else runs it here.
 
-Each import of this file delays every command, so `cli/main.py` is loaded only when it is needed.
+Every import in this file slows down every command, so `cli/main.py` is loaded only when it is needed.
 """
 
 from __future__ import annotations
@@ -16,8 +16,9 @@ INTERRUPTED = 130
 
 
 def start() -> int:
-    """Runs the command of this process; the answer is the exit code."""
-    # Loading makes many objects and almost no garbage. A short command so ends before the first search.
+    """Run the command in `sys.argv`, and return its exit code."""
+    # Imports create many objects but little garbage. This threshold lets a short command end before the first
+    # collection.
     gc.set_threshold(300_000, 20, 20)
     given = sys.argv[1:]
     try:
@@ -39,7 +40,7 @@ def start() -> int:
 
 
 def _unless_interrupted(code: int) -> int:
-    """Ends an interrupted command by SIGINT. A shell shows 130 either way, but only the signal stops its loop."""
+    """Return `code`, or die by SIGINT if interrupted. A shell shows 130 either way, but only the signal ends a loop."""
     if code == INTERRUPTED:
         import signal
 

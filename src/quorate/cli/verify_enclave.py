@@ -1,4 +1,4 @@
-"""The part of `quorate verify` for the report of an enclave: its options, and what it prints."""
+"""The options and output of `quorate verify` for an enclave's attestation report."""
 
 from __future__ import annotations
 
@@ -49,7 +49,8 @@ NO_EVIDENCE = EvidenceOptions()
 
 
 def is_report(data: bytes, options: EvidenceOptions) -> bool:
-    """A file that is neither a receipt nor a report is taken for what the options are for."""
+    """Return whether to treat the file as an enclave report: it is not JSON, and looks like one or has report
+    options."""
     given = [field.name for field in fields(options) if getattr(options, field.name)]
     if data.lstrip().startswith(b"{"):
         if given:
@@ -75,4 +76,4 @@ def print_check(check: EvidenceCheck, colour: str, output: OutputOptions) -> Non
         if " " in text:
             render.say_field(name, text, names=12)
         else:
-            render.say(f"{name:<12} {text}")  # hex stays on one line, to be copied
+            render.say(f"{name:<12} {text}")  # keep hex on one line, so that it can be copied

@@ -1,4 +1,4 @@
-"""What `quorate verify` is asked: a file and the options."""
+"""The arguments of `quorate verify`, collected in one object that is passed to the checker of each kind of file."""
 
 from __future__ import annotations
 
@@ -16,8 +16,6 @@ from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_pro
 
 @dataclass(frozen=True)
 class VerifyRequest:
-    """A file, and all options of the command."""
-
     file: Path
     network_id: str
     log_key: str
@@ -31,13 +29,13 @@ class VerifyRequest:
 
     @property
     def bundle_options(self) -> list[str]:
-        """The names of the given options that apply only to bundles."""
+        """Return the names of the given options that apply only to bundles."""
         given = {"signer": self.signers, "id": self.id is not None, "has": self.has}
         return [name for name, value in given.items() if value]
 
     @cached_property
     def data(self) -> bytes:
-        """The file may be a pipe, so it is read once."""
+        """Return the file's content. It is cached, because a pipe can be read only once."""
         from quorate.bundle.plain_receipts import read_receipt
 
         is_large = is_proof_file(self.file, self.demands)
@@ -53,13 +51,14 @@ class VerifyRequest:
 
 
 def is_proof_file(path: Path, demands: ProofDemands) -> bool:
-    """Who asks about a proof must never hear that some other kind of file is valid."""
+    """Return whether to check the file as a proof. Proof options force this unless it is .json, so that a user who
+    expects a proof never gets "valid" for another kind of file."""
     if path.suffix.lower() == PROOF_SUFFIX or (demands != NO_DEMANDS and path.suffix.lower() != ".json"):
         return True
     return path.is_file() and is_proof(read_some(path, 32))
 
 
 def refuse_options(options: list[str], why: str, fix: str = "") -> None:
-    """Reject the first of `options`, if there is any, with the message `why`. The default fix is to omit it."""
+    """Raise ContradictoryOptions for the first of `options`, if any, with the message `why`."""
     if options:
         raise errors.ContradictoryOptions(why, field=options[0], fix=fix or f"omit --{options[0].replace('_', '-')}")

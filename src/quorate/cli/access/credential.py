@@ -49,13 +49,13 @@ def _credential_store() -> CredentialStore:
 
 
 def _text_in(path: Path) -> str:
-    """A DID document, or a token. That has no white space of its own, but mail wraps it."""
+    """Read a DID document or a token. Whitespace is removed from a token, because email may have wrapped it."""
     text = read_text(path, "file", 128 * 1024, error=errors.BadCredential).strip()
     return text if text.startswith("{") else "".join(text.split())
 
 
 def _given(credential: str) -> str:
-    """An id stays as it is, and a file gives its text."""
+    """Return a credential id unchanged. Treat anything else as a path, and return the credential in that file."""
     if re.fullmatch("[0-9a-f]{1,16}", credential):
         return credential
     read_credential(text := _text_in(Path(credential)))

@@ -1,4 +1,4 @@
-"""`quorate grant`: lets another person of your node use a job, a result, a blob, a data set or a function."""
+"""`quorate grant`: lets another user of the same node use a job, a result, a blob, a data set or a function."""
 
 from __future__ import annotations
 

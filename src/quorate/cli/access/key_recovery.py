@@ -1,7 +1,4 @@
-"""`quorate key hold`, `share`, `give` and `recover`: recover an identity on a new device.
-
-`cli/access/keys.py` registers these commands.
-"""
+"""`quorate key hold`, `share`, `give` and `recover` (registered in `keys.py`): recover an identity on a new device."""
 
 from __future__ import annotations
 
