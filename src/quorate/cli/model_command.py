@@ -73,8 +73,8 @@ def invert(
     places = f"after layers {found.depths[0]} and {found.depths[1]} of {found.layers}"
     render.say_field("cut", f"{places}; {prod(found.shape):,} values of one sample are sent")
     render.say_field("middle", f"{middle_percent} % of the multiply-adds")
-    whose = "The figure is the highest of all samples tried at this cut"
-    render.say_field("test", f"{whose}. A low one would not prove privacy; only an epsilon is a guarantee.")
+    scope = "The figure is the highest of all samples tried at this cut"
+    render.say_field("test", f"{scope}. A low one would not prove privacy; only an epsilon is a guarantee.")
     return 0
 
 

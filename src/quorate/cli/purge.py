@@ -15,20 +15,20 @@ from quorate.home.paths import spans_machines
 
 def confirm_purge(losses: Sequence[str], *, yes: bool, as_json: bool, needs_consent: bool = False) -> None:
     """Raise PolicyRefused unless the user confirms. Without a terminal, --yes is required only if `needs_consent`."""
-    said = f"a purge destroys {'; '.join(losses)}"
+    message = f"a purge destroys {'; '.join(losses)}"
     can_ask = all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
     if yes or not (needs_consent or can_ask):
         if not as_json:
-            render.note(said)
+            render.note(message)
         return
     if can_ask:
         on_interruption("interrupted; nothing was stopped or removed")
-        render.note(said)
+        render.note(message)
         print("Type yes to continue: ", end="", file=sys.stderr, flush=True)
         if sys.stdin.readline().strip() == "yes":
             return
-        said = "nothing was stopped or removed"
-    raise errors.PolicyRefused(said, field="purge", fix="add --yes, or omit --purge")
+        message = "nothing was stopped or removed"
+    raise errors.PolicyRefused(message, field="purge", fix="add --yes, or omit --purge")
 
 
 def confirm_home_purge(home: Path, *, yes: bool, as_json: bool, unattended_ok: bool = False) -> list[str]:
@@ -44,9 +44,9 @@ def confirm_home_purge(home: Path, *, yes: bool, as_json: bool, unattended_ok: b
     unspent = products.unspent_money([path.parent for path in keys])
     losses = [*unspent, f"the keys of {render.plural(len(keys), 'account')}, and so their credits, stakes and results"]
     losses += ["the logs and cases of its agents"] if any(home.glob("agents/*")) else []
-    if has_desk := (home / "authority.key").exists() and spans_machines(str(home)):
+    if can_admit := (home / "authority.key").exists() and spans_machines(str(home)):
         losses.append("a key that admits members: without other governors and validators, the network ends for all")
-    confirm_purge(losses, yes=yes, as_json=as_json, needs_consent=(has_desk or bool(unspent)) and not unattended_ok)
+    confirm_purge(losses, yes=yes, as_json=as_json, needs_consent=(can_admit or bool(unspent)) and not unattended_ok)
     if not as_json and any(home.glob("backups/*")):
         render.note(f"the backups in {home / 'backups'} are kept; they contain the keys, and are not encrypted")
     return losses

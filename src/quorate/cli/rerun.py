@@ -100,8 +100,8 @@ def rerun(
         if not is_request_file(path):
             return rerun_and_print(path, options, inputs, output)
         if options.report:
-            said = "--report describes only a bundle, and this is a request or an answer"
-            raise errors.ContradictoryOptions(said, field="report", fix="omit --report")
+            message = "--report describes only a bundle, and this is a request or an answer"
+            raise errors.ContradictoryOptions(message, field="report", fix="omit --report")
         rerun_mock = partial(rerun_and_print, options=options, inputs=inputs, output=output)
         return products.rerun_request_file(path, _list_given(options, inputs), inputs, output, rerun_mock)
 

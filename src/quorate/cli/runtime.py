@@ -92,8 +92,8 @@ def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     """List the runtimes, and show which are installed here. --json adds the versions of their packages."""
     store = RuntimeStore()
     native = _plain_native()
-    if fault := _fault_of_native():
-        native |= {"state": "cannot run here", "fault": fault}
+    if problem := _diagnose_native():
+        native |= {"state": "cannot run here", "fault": problem}
     found = [*(_plain(known, store) for known in published()), native]
     if output.json:
         render.say_json({"runtimes": found})
@@ -101,8 +101,8 @@ def list_runtimes(*, output: OutputOptions = PLAIN) -> int:
     rows = [(row["name"], row["version"], row["state"], row["digest"][:16], row["contents"]) for row in found]
     render.say_table(("runtime", "version", "state", "digest", "has"), rows)
     render.note(f"`quorate runtime add NAME` installs one in {store.folder}")
-    if fault:
-        render.note(f"native cannot run here: {fault}")
+    if problem:
+        render.note(f"native cannot run here: {problem}")
     for known in filter(store.is_for_another_build, published()):
         render.note(
             f"{known.name} was prepared for another build of the WebAssembly engine; fix: run quorate runtime add "
@@ -170,7 +170,7 @@ def _plain_native() -> dict[str, Any]:
     }
 
 
-def _fault_of_native() -> str:
+def _diagnose_native() -> str:
     """Return why the installed native runtime cannot run here and how to fix it, or "". A passed self-test is
     cached."""
     from quorate.execute.native import host_requirements
@@ -182,8 +182,8 @@ def _fault_of_native() -> str:
         return ""
     try:
         return host_requirements.lack(is_own=True) or asyncio.run(self_test_once(store))
-    except errors.UnsupportedMachine as fault:
-        return str(fault)
+    except errors.UnsupportedMachine as error:
+        return str(error)
 
 
 def _fitting(quote: Quote) -> int:
@@ -200,12 +200,12 @@ def _wait_for_offers(program: Program, description: bytes) -> None:
 
     builder = Builder().program(program, description).workspace(NO_WORKSPACE).array([b""])
     draft = least_demanding(builder.everyday(AskedLimits()).build())
-    until = time.monotonic() + OFFERED_WITHIN_S
+    deadline = time.monotonic() + OFFERED_WITHIN_S
     with contextlib.suppress(errors.QuorateError), connect() as client:
         while (offering := _fitting(client.quote(draft))) < (
             providers := min(WANTED, client.network().standing_offers)
         ):
-            if time.monotonic() > until:
+            if time.monotonic() > deadline:
                 render.note(
                     f"{offering} of {providers} providers offer it (too little memory, or another QUORATE_RUNTIMES?)"
                 )

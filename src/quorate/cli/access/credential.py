@@ -80,8 +80,8 @@ def _did_of(kind: str, name: str) -> str:
     members = (one for one in foreground.ask(admission.members, None) if one.state != "removed")
     found = [one.id for one in members if one.name == name or (len(name) >= 8 and one.id.startswith(name))]
     if len(found) != 1:
-        said = f"{len(found)} nodes are named {name[:64]!a}, but a credential must be about exactly one"
-        raise errors.UnknownAccount(said, field="subject", fix="use a name or an id from quorate network members")
+        message = f"{len(found)} nodes are named {name[:64]!a}, but a credential must be about exactly one"
+        raise errors.UnknownAccount(message, field="subject", fix="use a name or an id from quorate network members")
     return DID + found[0]
 
 
@@ -102,7 +102,7 @@ def _day(at_ms: int) -> str:
     return f"{datetime.fromtimestamp(at_ms // 1000, UTC):%Y-%m-%d}"
 
 
-def _said(view: CredentialView) -> str:
+def _shown(view: CredentialView) -> str:
     return ", ".join(f"{name}={value}" for name, value in view.claims.items()) or "none"
 
 
@@ -112,7 +112,7 @@ def _say(view: CredentialView, first: str, output: OutputOptions) -> int:
         return 0
     render.say(f"credential {view.id} {first}")
     render.say(f"{view.kind:<9}{view.subject}")
-    render.say(f"claims   {_said(view)}")
+    render.say(f"claims   {_shown(view)}")
     render.say(f"issuer   {view.issuer}")
     render.say(f"until    {_day(view.expires_ms)}")
     return 0
@@ -192,7 +192,7 @@ def show(
         )
     views = list({one.id: one for one in (*store.issued(), *store.held())}.values())
     rows = [
-        (one.id, one.kind, one.subject.rpartition(":")[2][:12], _said(one), one.fault or "is valid") for one in views
+        (one.id, one.kind, one.subject.rpartition(":")[2][:12], _shown(one), one.fault or "is valid") for one in views
     ]
     titles = ("credential", "kind", "subject", "claims", "now")
     return output.table(
@@ -256,17 +256,17 @@ def _write_w3c_status_lists(directory: Path) -> None:
     files = _credential_store().export_w3c_status_lists()
     try:
         directory.mkdir(parents=True, exist_ok=True)
-    except OSError as fault:
-        raise world_error(fault, directory, "creating") from None
+    except OSError as error:
+        raise world_error(error, directory, "creating") from None
     for name, text in files.items():
         _write(directory / name, text, secret=False)
 
 
-def _changed(published: IssuerPapers, said: str, out: Path | None, output: OutputOptions) -> int:
+def _report(published: IssuerPapers, change: str, out: Path | None, output: OutputOptions) -> int:
     _write(out, published.status_list, secret=False)
     how = f"quorate credential add {out}" if out else "quorate credential issuer --status-list FILE writes it"
     return output.answer(
-        published, f"{said} on this machine", f"Other machines learn it from the new status list: {how}"
+        published, f"{change} on this machine", f"Other machines learn it from the new status list: {how}"
     )
 
 
@@ -285,7 +285,7 @@ def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, ou
     """
     _require_place(out)
     published = _credential_store().set_status(credential, "suspended" if suspend else "revoked")
-    return _changed(published, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
+    return _report(published, f"{credential} is {'suspended' if suspend else 'revoked'}", out, output)
 
 
 @app.command(help_epilogue=epilogue("quorate credential resume ID", *REFUSED))
@@ -300,7 +300,7 @@ def resume(credential: str, /, *, out: OutFile = None, output: OutputOptions = P
         Write the new status list to this file.
     """
     _require_place(out)
-    return _changed(_credential_store().set_status(credential, "valid"), f"{credential} is not suspended", out, output)
+    return _report(_credential_store().set_status(credential, "valid"), f"{credential} is not suspended", out, output)
 
 
 @app.command(help_epilogue=epilogue("quorate credential add did.json status.jwt", *REFUSED, errors.UnreadableFile))

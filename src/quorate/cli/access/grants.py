@@ -59,8 +59,8 @@ def add(
 
     async def work(client: Client) -> int:
         if kind in ("result", "job") and client_of_job(what):
-            said = "this job was paid anonymously with a ticket or a note, and a grant would link it to you"
-            raise errors.PolicyRefused(said, field="job", fix="send the result to that person yourself")
+            message = "this job was paid anonymously with a ticket or a note, and a grant would link it to you"
+            raise errors.PolicyRefused(message, field="job", fix="send the result to that person yourself")
         view = await client.grants.add(what, to, days=days, kind=kind)
         if output.json:
             render.say_json(view)

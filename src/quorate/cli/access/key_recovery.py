@@ -84,9 +84,9 @@ def give(
     out
         The file to write for the owner. Only the new device can decrypt it.
     """
-    asked = _read(request, RecoveryRequest, "request", "quorate key recover --id ID")
+    recovery = _read(request, RecoveryRequest, "request", "quorate key recover --id ID")
     owner = _id(account, "id")
-    given = _run(lambda steps: steps.give(asked, code, owner))
+    given = _run(lambda steps: steps.give(recovery, code, owner))
     path = out or Path(f"{given.holder.hex()[:8]}.share")
     write_whole(path, encode(given), secret=False)
     return output.answer(
@@ -129,11 +129,11 @@ def recover(
             fix="begin with quorate key recover --id ID",
         )
     if account:
-        return _ask(account, out or Path(REQUEST_FILE), output)
+        return _request(account, out or Path(REQUEST_FILE), output)
     return _finish(shares, _ids(holders, "with") if holders else [], needed, output)
 
 
-def _ask(account: str, path: Path, output: OutputOptions) -> int:
+def _request(account: str, path: Path, output: OutputOptions) -> int:
     named = _id(account, "id")
     require_place(path)
     request, plan = _run(lambda steps: steps.request(named))
@@ -184,18 +184,18 @@ def _ids(text: str, field: str) -> list[NodeId]:
 def _id(text: str, field: str) -> NodeId:
     try:
         return account_of(text)
-    except errors.InvalidField as fault:
+    except errors.InvalidField as error:
         fix = "pass the complete id, as quorate key list shows it to its owner"
-        raise errors.InvalidField(fault.message, field=field, limit=fault.limit, fix=fix) from None
+        raise errors.InvalidField(error.message, field=field, limit=error.limit, fix=fix) from None
 
 
 def _read(path: Path, kind: type[V], field: str, maker: str) -> V:
     try:
         with path.open("rb") as file:
             return decode(file.read(kind.size_max + 1), kind)
-    except OSError as fault:
+    except OSError as error:
         raise errors.UnreadableFile(
-            f"cannot read {path}: {fault.strerror}", field=field, fix="pass the path of an existing file"
+            f"cannot read {path}: {error.strerror}", field=field, fix="pass the path of an existing file"
         ) from None
     except errors.MalformedBytes:
         raise errors.UnreadableFile(
