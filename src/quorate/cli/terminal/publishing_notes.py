@@ -1,4 +1,4 @@
-"""Prints what `quorate.publishing` reports while it works."""
+"""Prints the progress messages of `quorate.publishing`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from quorate.files.user_notes import ImportantNote, StatusNote, WaitingNote
 
 
 def print_progress(*, is_json: bool) -> Callable[[str, str], None]:
-    """Return a `Progress` that writes to standard error. With --json, it writes only the important notes."""
+    """Return a progress callback that writes to standard error. With --json, it omits routine notes."""
     status = ""
 
     def redraw(line: str) -> None:

@@ -1,8 +1,7 @@
-"""Prints the output of the command line: text with units, tables, JSON. Colour appears only on a terminal that supports
-it.
+"""Prints the CLI's text, tables and JSON, with colour only on a terminal that supports it.
 
-Answers go to standard output, hints and progress to standard error, so that output can be piped. `rich` is loaded only
-for tables and live views.
+Results go to standard output, and hints and progress to standard error, so that results can be piped. `rich` is
+imported only when it is needed.
 """
 
 from __future__ import annotations
@@ -30,13 +29,13 @@ if TYPE_CHECKING:
     from rich.text import Text
 
 FILLED_MAX = 100
-"""The longest line of a sentence, in columns."""
+"""The maximum width of wrapped text, in columns."""
 PLAIN_WIDTH = 200
 """Columns to use without a terminal, so that nothing is cut off in a file."""
 NOTE_NAMES = 8
 WORD_MAX = 16
 CELL_FRAME = 2
-"""Tables may break words that are longer than this; the columns that the frame of a cell takes."""
+"""The columns of padding around a cell. Tables may break words that are longer than `WORD_MAX`."""
 MARKS = {
     "real": "green",
     "works": "green",
@@ -51,12 +50,12 @@ MARKS = {
     "timed out": "red",
     "stopped": "red",
 }
-"""The colour of a word that stands alone in a cell."""
+"""The colour of a table cell whose whole text is one of these words."""
 _STEERING = rf"(?!\x1b\[[0-9;]*m){CONTROLS}"
 
 
 def say(line: str = "") -> None:
-    """Print a line of the answer to standard output."""
+    """Print a line of the command's result to standard output."""
     print(_tamed(line, sys.stdout), flush=True)
 
 
@@ -69,11 +68,8 @@ def note(line: str, end: str = "\n") -> None:
 
 
 def _tamed(text: str, stream: IO[str] | None) -> str:
-    """Replace control characters other than colour codes if `stream` is a terminal.
-
-    Programs and providers may colour their text, but not give a terminal other commands, such as to fill the clipboard.
-    A pipe or a file gets the text unchanged.
-    """
+    """Replace control characters other than colour codes if `stream` is a terminal, so that a program or provider
+    cannot send it commands, such as to set the clipboard."""
     return only_coloured(text) if stream is not None and stream.isatty() else text
 
 
@@ -98,20 +94,17 @@ def silence(stream: IO[str]) -> None:
 
 
 def say_json(plain: Any) -> None:
-    """Print the answer as one JSON document, with digests in hexadecimal."""
+    """Print the result as one JSON document, with bytes in hexadecimal."""
     print(_json_text(plain, 2), flush=True)
 
 
 def say_json_line(plain: Any) -> None:
-    """Print one JSON document of a stream, on a line of its own."""
+    """Print a JSON document on a single line, for streamed output."""
     print(_json_text(plain, None), flush=True)
 
 
 def _json_text(plain: Any, indent: int | None) -> str:
-    """Serialise `plain` as JSON, and escape lone surrogates.
-
-    A file name that is not UTF-8 contains them. As escapes they are valid, and `os.fsencode` restores the bytes.
-    """
+    """Serialise `plain` as JSON. Escape the lone surrogates of non-UTF-8 file names; `os.fsencode` restores them."""
     text = json.dumps(plain, indent=indent, ensure_ascii=False, default=_plain)
     return text.encode(errors="backslashreplace").decode()
 
@@ -123,11 +116,8 @@ def _plain(item: Any) -> Any:
 
 
 def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
-    """Write the bytes to standard output, unchanged for a pipe or a file.
-
-    End an unfinished last line on a terminal, so that the prompt starts on a new one. With `before_notes`, also end it
-    if notes go to the same file.
-    """
+    """Write bytes to standard output, unchanged for a pipe or a file. Add a missing final newline on a terminal and,
+    with `before_notes`, also if standard error goes to the same file."""
     write_output(data)
     end_output(data, before_notes=before_notes)
 
@@ -144,7 +134,6 @@ def end_output(last: bytes, *, before_notes: bool) -> None:
 
 
 def write_log(data: bytes) -> None:
-    """Write a piece of a program's log to standard error."""
     note(data.decode(errors="replace"), end="")
 
 
@@ -166,11 +155,7 @@ def wants_motion(stream: IO[str]) -> bool:
 
 
 def say_table(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
-    """Print a table.
-
-    A terminal shows a line under the titles; other outputs separate columns by spaces. If the terminal is too narrow,
-    each row becomes a list of titles and values.
-    """
+    """Print a table. If the terminal is too narrow, print each row as a list of titles and values instead."""
     from rich import box
     from rich.table import Table
 
@@ -228,7 +213,7 @@ def _say_records(titles: Sequence[str], rows: Sequence[Sequence[object]], stream
 def _cell(item: object) -> Text:
     from rich.text import Text
 
-    text = re.sub(CONTROLS, "?", str(item))  # any member of the network may have written it
+    text = re.sub(CONTROLS, "?", str(item))  # The text may come from any member of the network.
     return Text(text, style=MARKS.get(text, ""))
 
 
@@ -238,7 +223,7 @@ def say_wrapped(text: str) -> None:
 
 
 def say_field(name: str, text: str, names: int = 9) -> None:
-    """Print a name and its text, wrapped to the terminal. `names` is the width of the longest name."""
+    """Print a name and its text, wrapped to the terminal. `names` is the width of the name column."""
     say_filled(text, f"{name:<{names}} ", " " * (names + 1))
 
 
@@ -249,7 +234,6 @@ def say_filled(text: str, first: str = "", others: str = "") -> None:
 
 
 def title(text: str) -> None:
-    """Print the heading of a part of the answer."""
     say()
     console().print(text, style="bold")
 

@@ -1,8 +1,8 @@
 """Decides whether standard input is meant for the program, and reads the options that take a file or `-`.
 
-A command often inherits a pipe that nobody will ever write to or close, as under `ssh` or a test runner. Waiting for it
-would hang. A slow command in front of `|` looks the same at first, and going on without its data would give a wrong
-result. The two differ in that the second pipe is the standard output of a process.
+Under `ssh` or a test runner, a command often inherits a pipe that is never written or closed, so reading would hang. A
+slow command before `|` looks the same at first, but skipping its data would give a wrong result. The difference is that
+only the slow command's pipe is the standard output of a process.
 """
 
 from __future__ import annotations
@@ -21,10 +21,7 @@ PATIENCE_S = 1.0
 
 
 def is_redirected(descriptor: int = 0) -> bool:
-    """Return whether a file or another command feeds this descriptor.
-
-    Read nothing; print a note if a pipe is silent.
-    """
+    """Return whether a file or another command feeds this descriptor. Read nothing; print a note if no data comes."""
     try:
         found = os.fstat(descriptor)
     except OSError:
@@ -50,7 +47,7 @@ def _is_ready(descriptor: int, seconds: float) -> bool:
 
 def _is_output_of_a_process(pipe: os.stat_result) -> bool:
     if not os.path.exists("/proc/self"):
-        return True  # nobody can tell, and a wait is better than a wrong result
+        return True  # Without /proc, assume so: waiting is better than a wrong result.
     for pid in filter(str.isdecimal, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             if os.path.samestat(os.stat(f"/proc/{pid}/fd/1"), pipe):
@@ -64,10 +61,7 @@ def file_or_input(file: Path | str, option: str, bytes_max: int, fix: str) -> by
 
 
 def warn_unless_utf8(lines: list[bytes], option: str) -> None:
-    """Warn about the first line that is not UTF-8.
-
-    Such a line may be meant as bytes, or come from an editor that saves in a code page.
-    """
+    """Warn about the first line that is not UTF-8. It may be meant as bytes, or be text in another encoding."""
     for number, line in enumerate(lines, 1):
         try:
             line.decode()

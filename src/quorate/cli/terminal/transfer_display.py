@@ -11,12 +11,11 @@ from quorate.cli.terminal import render
 CLEAR_LINE = "\r\x1b[K"
 REDRAW_S = 0.1
 ESTIMATE_AFTER_S = 0.5
-"""A rate that is measured over less time says little."""
+"""A rate measured over a shorter time is unreliable."""
 
 
 class TransferMeter:
-    """Describes a transfer that consists of named steps. The rate is measured from the first report of a step, so the
-    bytes that a resumed transfer already had do not count."""
+    """Formats a transfer's progress. The rate is measured from each step's first report, to exclude resumed bytes."""
 
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
         self._now_s = now_s

@@ -1,1 +1,1 @@
-"""`quorate verify`: checks a bundle, a receipt, a proof or an enclave's report. Begin at `command`."""
+"""`quorate verify`: checks a bundle, a receipt, a proof or an enclave report. The entry point is in `command`."""

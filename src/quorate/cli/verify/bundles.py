@@ -1,4 +1,4 @@
-"""`quorate verify` for a bundle."""
+"""Verifies a bundle for `quorate verify`, and prints the report."""
 
 from __future__ import annotations
 

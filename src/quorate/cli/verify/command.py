@@ -1,4 +1,4 @@
-"""`quorate verify`: checks a bundle, receipt, proof, case or enclave report offline, and detects which a file is."""
+"""`quorate verify`: detects whether a file is a bundle, receipt, proof, case or enclave report; checks it offline."""
 
 from __future__ import annotations
 
@@ -197,7 +197,7 @@ def _is_note(asked: VerifyRequest) -> bool:
 
 
 def _note_report(asked: VerifyRequest) -> tuple[NoteCheck, str, dict[str, str]]:
-    """Check the receipt of a note. Return the report, what pins the network, and the fields of the history."""
+    """Check a note's receipt. Return the report, the source of the trusted network id, and the history fields."""
     from quorate.receipt.note import check_note_receipt
 
     pinned, source = pinned_network(asked.network_id)
@@ -232,7 +232,7 @@ def _verify_report(asked: VerifyRequest) -> int:
 
 
 def _answer_report(asked: VerifyRequest) -> tuple[AnswerCheck, str, dict[str, str]]:
-    """Check the receipt of a service. Return the report, what pins the network, and the fields of the history."""
+    """Check a service's receipt. Return the report, the source of the trusted network id, and the history fields."""
     from quorate.receipt.service import check_service_receipt
 
     pinned, source = pinned_network(asked.network_id)
@@ -267,7 +267,7 @@ def _print_answer(report: AnswerCheck, source: str) -> None:
 
 
 def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]]:
-    """Check the receipt of a job. Return the report, what pins the network, and the history and refutation fields."""
+    """Check a job's receipt. Return the report, the trusted network id's source, and history and refutation fields."""
     from quorate.bundle.plain_receipts import check_plain_receipt
 
     asked.refuse_demands()
@@ -278,7 +278,7 @@ def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]
 
 
 def _receipt_report(asked: VerifyRequest) -> tuple[ReceiptCheck | AnswerCheck | NoteCheck, str, dict[str, str]]:
-    """Check a receipt of any kind. Return the report, what pins the network, and further fields for --json."""
+    """Check any receipt. Return the report, the source of the trusted network id, and extra fields for --json."""
     if _is_answer(asked):
         return _answer_report(asked)
     if _is_note(asked):
@@ -349,10 +349,9 @@ def _claims(asked: VerifyRequest) -> list[HistoryClaim]:
 
 
 def _first_network(asked: VerifyRequest) -> tuple[Digest, str] | None:
-    """Return the network id to expect in a receipt of release 0.1.0, and the home directory that it comes from.
+    """Return the network id to expect in a receipt of release 0.1.0, and the home that has or had that network.
 
-    It is the id that this home's network has, or had before its migration. Return None for other receipts, with
-    --network-id, or if there is no such network.
+    Return None for other receipts, with --network-id, or if there is no such network.
     """
     from quorate.home.paths import home_path
     from quorate.receipt.verify import is_of_first_release
@@ -384,14 +383,14 @@ FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest
     (_is_note, _verify_note),
     (lambda asked: True, _verify_job),
 )
-"""How a kind of file is recognised and checked. The first that fits counts, after those of the products."""
+"""A (detect, verify) pair for each kind of file. The first match is used, after the kinds that products define."""
 
 
 def say_outcome(line: str, outcome: str) -> None:
     if sys.stdout.isatty():
         render.console().print(line, style=f"bold {COLOURS[outcome]}", soft_wrap=True)
     else:
-        render.say(line)  # loading the console takes longer than checking a receipt
+        render.say(line)  # Importing rich takes longer than checking a receipt.
 
 
 def say_trust(sentences: tuple[str, ...]) -> None:
@@ -402,10 +401,7 @@ def say_trust(sentences: tuple[str, ...]) -> None:
 
 
 def pinned_network(given: str) -> tuple[Digest | None, str]:
-    """Return the network id that the receipt must have, and where that id comes from.
-
-    Unless it is `given`, it is read from the home directory; no node is asked. Without a network, the id is None.
-    """
+    """Return the trusted network id and its source: `given`, or else the home's genesis file, or else (None, "")."""
     from quorate.crypto.digests import value_digest
     from quorate.home.config import home_folder, load_genesis
 
@@ -419,17 +415,13 @@ def pinned_network(given: str) -> tuple[Digest | None, str]:
 
 
 def check_file(path: Path, network: Digest | None) -> ReceiptCheck:
-    """Check the receipt in a file, and return the report.
-
-    A file that is not a receipt gives an invalid report. Raise UnreadableFile if it cannot be read.
-    """
+    """Check a receipt file. Any other file gives an invalid report, and an unreadable one raises UnreadableFile."""
     from quorate.bundle.plain_receipts import check_plain_receipt, read_receipt
 
     return check_plain_receipt(path, read_receipt(path), network)
 
 
 def print_report(report: ReceiptCheck, source: str) -> None:
-    """Print the outcome first, then the steps and the trust list."""
     from quorate.receipt.report import format_notes, format_report
 
     say_outcome(render.printable(report.line), report.outcome)

@@ -1,4 +1,4 @@
-"""Lets the node of this home compare a verified receipt with the history that the present validators have."""
+"""Detects forged ledger history in a receipt, by comparing it through the local node with the validators' history."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def with_history(report: Report, claims: Callable[[], Sequence[HistoryClaim]]) -
 
 
 def say_history(fields: dict[str, str], lead: str = "\n") -> None:
-    """Print the result of the comparison, if there was one. `lead` separates it from the text before it."""
+    """Print the comparison's result, if any, after `lead`. "unpinned" means that the history is unconfirmed."""
     if "history" in fields:
         render.say(f"{lead}history    {fields['history']}: {render.printable(fields['history_detail'])}")
     if fields.get("history") == "unpinned":

@@ -1,6 +1,6 @@
-"""Asks the node of this home directory whether a jury has refuted the job of a valid receipt.
+"""Checks with the local node whether a jury has since refuted the job of a valid receipt.
 
-A receipt records only what happened at its time, so it stays valid. A node knows only about its own jobs.
+The receipt stays valid, because it records only what happened at the time. A node has records only of its own jobs.
 """
 
 from __future__ import annotations
@@ -18,14 +18,11 @@ if TYPE_CHECKING:
     from quorate.receipt.verify import ReceiptCheck
 
 RESPONSE_S = 5
-"""A node that hangs must not hold up a check that needs no node."""
+"""A short timeout, so that an unresponsive node does not delay a check that works offline."""
 
 
 def find_refutation(report: ReceiptCheck) -> dict[str, str]:
-    """Return the field `refuted_by` for --json, with the id of the jury's job, if the job of `report` was refuted.
-
-    The result is empty if no node runs here, or if it knows of no refutation.
-    """
+    """Return {"refuted_by": the jury's job id} if the local node is running and reports a refutation, or else {}."""
     if report.outcome == "invalid" or not report.job or not has_listener(home_path()):
         return {}
     from quorate.cli.terminal import foreground
@@ -48,7 +45,6 @@ async def _fetch_status(job: str) -> JobView:
 
 
 def say_refutation(fields: dict[str, str]) -> None:
-    """Print the refutation that `find_refutation` has put into `fields`, if there is one."""
     if jury := fields.get("refuted_by"):
         said = f"your node reports that a jury has since refuted this result; the jury's result is in job {jury[:12]}"
         render.say(f"\nREFUTED    {render.printable(said)}")

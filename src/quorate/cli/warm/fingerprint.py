@@ -1,4 +1,5 @@
-"""What a fork cannot take over from the front. A warm process serves only fronts for which all of this is equal."""
+"""The properties that must match between a warm (preloaded) process and a "front", the process that the user
+started."""
 
 from __future__ import annotations
 
@@ -10,20 +11,20 @@ import zlib
 from quorate import __version__
 
 READ_AT_START = ("PYTHON", "LC_", "LANG", "LD_", "OPENSSL_", "TZ", "TMPDIR", "HOME")
-"""Python and its libraries read the variables whose names begin like this only once."""
+"""Prefixes of the environment variables that Python and its libraries read only once, so a fork cannot change them."""
 RIGHTS = (b"Uid", b"Gid", b"Groups", b"Cap", b"NoNewPrivs", b"Seccomp", b"Cpus_allowed", b"Mems_allowed")
-"""Lines of /proc/PID/status."""
+"""Prefixes of the lines in /proc/PID/status that describe a process's privileges."""
 PLAIN, WITH_NUMPY, WITH_WORKERS = range(3)
-"""The kinds of warm processes: for most commands, for jobs on shares, and for `run --here`."""
+"""The kinds of warm process: for most commands, for jobs on secret shares, and for `run --here`."""
 
 
 def start_variables() -> dict[str, str]:
-    """The whole environment of a warm process. Other variables may hold secrets; only the fork gets them."""
+    """Return the environment for a warm process. Other variables may hold secrets, so only the fork gets them."""
     return {name: os.environ[name] for name in sorted(os.environ) if name.startswith(READ_AT_START)}
 
 
 def interpreter() -> bytes:
-    """Which Python this is, how it was started, where it finds its code, and the release of that code."""
+    """Return a fingerprint of this Python's version, options, import path and environment, and Quorate's release."""
     path = sys.path if sys.flags.safe_path else sys.path[1:]
     options = (sys.flags.optimize, sys.flags.ignore_environment, sys.warnoptions, sys._xoptions)
     encodings = (sys.getfilesystemencoding(), sys.stdout.encoding, sys.stdout.errors)
@@ -31,8 +32,7 @@ def interpreter() -> bytes:
 
 
 def confinement(pid: int) -> bytes:
-    """What the kernel allows a process: its rights, limits, namespaces and share of the machine. Raises OSError if this
-    process may not look into that one, as in a Landlock sandbox."""
+    """Return a process's privileges, limits, namespaces and priority. Raise OSError if denied, as under Landlock."""
     if os.readlink("/proc/self") != str(os.getpid()):
         raise PermissionError("/proc belongs to another PID namespace, so its ids refer to other processes")
     place = f"/proc/{pid}"
@@ -45,13 +45,13 @@ def confinement(pid: int) -> bytes:
 
 
 def socket_name(kind: int) -> str:
-    """The name of the socket for processes like this one. It only finds the warm process: both sides compare the whole
-    texts afterwards. Its path is shorter than that of the API's socket, so it fits wherever that fits."""
+    """Return the socket name for this process's fingerprint. A collision is harmless, since both sides compare the full
+    fingerprints later. The path is shorter than that of the API socket, so it is valid wherever that one is."""
     return f"{zlib.crc32(interpreter() + confinement(os.getpid()), kind):08x}"
 
 
 def peer_of(connection: _socket.socket) -> int:
-    """The id of the process at the other end. Raises PermissionError if that is another user's."""
+    """Return the pid of the connection's peer. Raise PermissionError if it belongs to another user."""
     pid, uid, _ = memoryview(connection.getsockopt(_socket.SOL_SOCKET, _socket.SO_PEERCRED, 12)).cast("I")
     if uid != os.geteuid():
         raise PermissionError("the peer process belongs to another user")
@@ -59,13 +59,13 @@ def peer_of(connection: _socket.socket) -> int:
 
 
 def require_alike(pid: int) -> None:
-    """Raises OSError unless the kernel allows that process the same as this one."""
+    """Raise OSError unless the process `pid` has the same privileges and limits as this one."""
     if confinement(pid) != confinement(os.getpid()):
         raise PermissionError("the peer process has different privileges or limits")
 
 
 def is_traced() -> bool:
-    """Whether a debugger or strace watches this process."""
+    """Return whether a debugger or strace is attached to this process."""
     return b"TracerPid:\t0\n" not in _read("/proc/self/status")
 
 

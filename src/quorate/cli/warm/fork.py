@@ -1,4 +1,4 @@
-"""A fork of the warm process. It takes the place of one front, runs its command, and ends."""
+"""A fork of the warm (preloaded) process. It runs one command for a "front", the process that the user started."""
 
 from __future__ import annotations
 
@@ -22,8 +22,7 @@ PATIENCE_S = 10.0
 
 
 def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
-    """Runs the command of the front at `connection`. Every refusal just ends the connection; the front then runs the
-    command itself."""
+    """Run the command from `connection`, then exit. If it is rejected, just exit; the front then runs it itself."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
@@ -38,7 +37,7 @@ def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
         code = _run(command.arguments, place)
         _let_go(command.numbers)
         connection.send(b"%d" % code)
-        connection.recv(1)  # while the front may send signals, no other process must get this id
+        connection.recv(1)  # Keep this pid reserved while the front may still send signals to it.
     finally:
         os._exit(0)
 
@@ -57,7 +56,7 @@ def _receive(connection: socket.socket) -> tuple[HandedCommand, list[int]]:
 
 
 def _moved_above(number: int, descriptors: list[int]) -> list[int]:
-    """Gives the descriptors higher numbers, so that the front's numbers are free."""
+    """Renumber the descriptors above `number`, so that the numbers that the front uses are free."""
     moved = [fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, number + 1) for descriptor in descriptors]
     for descriptor in descriptors:
         os.close(descriptor)
@@ -71,8 +70,7 @@ def _place_with_workers(server: int) -> Place:
 
 
 def _die_with_front(lifeline: int) -> None:
-    """Only the front has the other end of this pipe. When it closes, the kernel kills this process, even if that is
-    stopped or busy (fcntl(2), F_SETSIG)."""
+    """Have the kernel kill this process, even if stopped, when the front's end of the pipe closes (F_SETSIG)."""
     fcntl.fcntl(lifeline, fcntl.F_SETOWN, os.getpid())
     fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
     fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
@@ -94,14 +92,14 @@ def _take_place(command: HandedCommand, folder: int, inherited: list[int]) -> No
 
 
 def _reopened(stream: TextIO) -> TextIO:
-    """A stream remembers what kind of file it had at its start, so the front's files need new ones."""
+    """Return a new stream for the same descriptor. The old stream has cached the type of its original file."""
     raw = io.FileIO(stream.fileno(), stream.mode, closefd=False)
     buffer = io.BufferedReader(raw) if raw.readable() else io.BufferedWriter(raw)
     return io.TextIOWrapper(buffer, stream.encoding, stream.errors, "\n", line_buffering=True)
 
 
 def _run(arguments: list[str], place: Place | None) -> int:
-    """The exit code that Python itself would make of the command's end."""
+    """Run the command, and return the exit code that the Python interpreter would give it."""
     try:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGINT})
         return main(arguments, place)
@@ -117,7 +115,7 @@ def _run(arguments: list[str], place: Place | None) -> int:
 
 
 def _let_go(numbers: list[int]) -> None:
-    """Closes the front's files, so that a pipe or a lock ends when the front does."""
+    """Flush and close the front's files, so that its pipes and locks are released when the front exits."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError):
             stream.flush()

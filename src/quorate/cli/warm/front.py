@@ -1,5 +1,5 @@
-"""The process that the user started. It hands its command to a fork of the warm process, passes signals on, and waits
-for the exit code. If anything is in the way before the command has begun, the command runs cold: in this process."""
+"""The "front": the process that the user started. It passes its command to a fork of the warm (preloaded) process,
+forwards signals, and waits for the exit code. If the handover fails, the front runs the command itself."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ else:
 VARIABLE = "QUORATE_WARM_SECONDS"
 IDLE_S, IDLE_S_MAX = 600, 86_400
 SHARES = "shares"
-"""Commands with this word get a warm process of their own, so that the others do not pay for numpy."""
+"""Commands with this word use a separate warm process, so that the others need not load numpy."""
 RERUN = "rerun"
 PUBLISH = "publish"
 GROUPS = (
@@ -31,18 +31,19 @@ GROUPS = (
     "event", "friend", "grant", "market", "note", "policy", "reservation", "service", "stake", "tenant", "ticket",
     "token",
 )  # fmt: skip
-"""The groups that mostly ask the node. Others start processes, serve for hours, or must work without a network."""
+"""Command groups that mostly call the node's API. Others start processes, run for hours, or must work offline."""
 OWN_CODE = ["contract", "test"]
-"""It runs the user's Python, which may need the terminal, `sys.argv` or `atexit`."""
+"""This command runs the user's Python code, which may need the terminal, `sys.argv` or `atexit`, so it is not
+forked."""
 PATIENCE_S = 5.0
-"""How long a front waits for a fork. A new warm process needs a part of this time to load."""
+"""How long a front waits for a fork, including the time that a new warm process needs to load."""
 _terminations: list[int] = []
-"""The signals that were passed on as Ctrl-C. The exit code reports the first."""
+"""The signals that were forwarded as SIGINT. The exit code reports the first."""
 
 
 def hand_over(given: list[str]) -> int | None:
-    """The exit code of the command, or None if it has not begun. Raises InvalidField for a wrong VARIABLE, and
-    WorldError if the fork was killed."""
+    """Run the command in a fork and return its exit code, or return None if the caller must run it. Raise InvalidField
+    for an invalid QUORATE_WARM_SECONDS, and WorldError if the fork was killed."""
     home, words = _without_home(given)
     if not _may_be_warm(words) or not (idle_s := _idle_s()):
         return None
@@ -67,7 +68,7 @@ def hand_over(given: list[str]) -> int | None:
 def _may_be_warm(words: list[str]) -> bool:
     names = [word for word in words if not word.startswith("-")]
     if any(word.partition("=")[0] in ("--on", "--slurm") or word.startswith("on-") for word in words):
-        return False  # ssh needs the terminal for its questions
+        return False  # ssh needs the terminal for its prompts.
     return bool(words) and words[0] in (*GROUPS, SHARES, RERUN, PUBLISH, *JOB_COMMANDS) and names[:2] != OWN_CODE
 
 
@@ -76,20 +77,20 @@ def _runs_here(words: list[str]) -> bool:
         return "--network" not in words
     if words[0] != "run":
         return words[0] == PUBLISH
-    # Only the fork knows which options take a value. A word that follows no option is surely not one.
+    # Find the first word that is certainly positional, since only the fork knows which options take a value.
     end = next((at for at in range(1, len(words)) if "-" not in (words[at - 1][:1], words[at][:1])), None)
     is_saved = "--save" in words[:end] or (end is None and _has_saved_command())
     return is_saved or "--here" in words or "--bundle" in words
 
 
 def _has_saved_command() -> bool:
-    from quorate.files.project_files import SAVED_COMMAND_FILE  # other commands must not wait for this import
+    from quorate.files.project_files import SAVED_COMMAND_FILE  # Lazy, to keep other commands fast.
 
     return os.path.lexists(SAVED_COMMAND_FILE)
 
 
 def _place_without_network() -> str:
-    """`run --here` needs no home, and leaves nothing in one."""
+    """Return the directory for the warm process of `run --here`, which neither needs nor writes to a home."""
     folder = os.environ.get("XDG_RUNTIME_DIR") or os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     return os.path.abspath(os.path.join(folder, "quorate"))
 
@@ -108,7 +109,7 @@ def _idle_s() -> int:
 
 
 def _without_home(given: list[str]) -> tuple[str, list[str]]:
-    """The value of --home, and the other words. This only finds the warm process; the fork reads all words again."""
+    """Return the value of --home and the other words. This only locates the warm process; the fork parses again."""
     given = given[: given.index("--")] if "--" in given else given
     words = [part for word in given for part in (word.split("=", 1) if word.startswith("--") else [word])]
     if "--home" not in words[:-1]:
@@ -118,15 +119,15 @@ def _without_home(given: list[str]) -> tuple[str, list[str]]:
 
 
 def _is_device(word: str) -> bool:
-    """Whether the word names a terminal or another device. Only a process of the terminal's own session can open
-    /dev/tty, and only such a process is stopped when it reads in the background."""
+    """Return whether the word names a device, such as a terminal. A fork runs in another session, so it could not open
+    /dev/tty and would not be stopped when it reads in the background."""
     if word == "-":
         return os.isatty(0)
     return word != os.devnull and os.path.exists(word) and stat.S_ISCHR(os.stat(word).st_mode)
 
 
 def _inherited() -> list[int]:
-    """The open descriptors, without the one that lists them. `--input <(...)` names one of them."""
+    """Return all open descriptors except that of the listing itself. `--input <(...)` may refer to any of them."""
     return sorted(int(name) for name in os.listdir("/proc/self/fd") if os.path.lexists(f"/proc/self/fd/{name}"))
 
 
@@ -147,15 +148,15 @@ def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
 
 
 def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
-    """Offers the command, and says whether a fork has begun it."""
+    """Send the command, and return whether a fork has started it."""
     try:
         fingerprint.peer_of(connection)
-        # The fork speaks first. Descriptors that wait in a socket would keep the caller's pipes open.
+        # Wait for the fork's greeting first: descriptors queued in a socket would keep the caller's pipes open.
         fork = _first_speaker(connection)
         fingerprint.require_alike(fork)
     except (OSError, ValueError):
         return False
-    # From here on only the fork decides who runs the command. So there is no time limit, and Ctrl-C waits.
+    # Now only the fork decides who runs the command, so wait without a timeout and defer Ctrl-C.
     connection.settimeout(None)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTSTP})
     try:
@@ -169,7 +170,7 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
 
 
 def _first_speaker(connection: _socket.socket) -> int:
-    """The id of the fork. Raises ValueError unless the kernel confirms it: a confined process could name any id."""
+    """Receive the fork's pid. Raise ValueError unless the kernel confirms it, since a confined peer could lie."""
     said, ((_, _, credentials),), _, _ = connection.recvmsg(NUMBER_BYTES_MAX, _socket.CMSG_LEN(12))
     if int(said) != memoryview(credentials).cast("I")[0]:
         raise ValueError("the peer reported a process id that is not its own")
@@ -181,7 +182,7 @@ def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) 
     os.umask(umask)
     command = HandedCommand(fingerprint.interpreter(), umask, numbers, given, dict(os.environb))
     try:
-        lifeline, _ = os.pipe()  # the other end stays open until this process ends, however it ends
+        lifeline, _ = os.pipe()  # The write end stays open until this process exits, for any reason.
         descriptors = (lifeline, os.open(".", os.O_PATH), *numbers)
         packed = b"".join(number.to_bytes(4, sys.byteorder) for number in descriptors)
         connection.sendmsg([command.to_bytes()], [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, packed)])
@@ -191,7 +192,7 @@ def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) 
 
 
 def _pass_signals_to(fork: int) -> None:
-    """Ctrl-C and Ctrl-Z reach the fork. Signals that end this process need nothing: the lifeline ends the fork."""
+    """Forward Ctrl-C and Ctrl-Z to the fork. If a signal kills this process, the `lifeline` pipe kills the fork."""
 
     def send(number: int, _: object = None) -> None:
         try:
@@ -212,7 +213,7 @@ def _pass_signals_to(fork: int) -> None:
 
 
 def _interrupt_on_termination(fork: int) -> None:
-    """A run on this machine has files to remove, so its fork gets the first SIGTERM or SIGHUP as Ctrl-C."""
+    """Forward the first SIGTERM or SIGHUP to the fork as SIGINT, so that a local run can remove its files."""
 
     def interrupt(received: int, _: object) -> None:
         _terminations.append(received)
@@ -239,7 +240,7 @@ def _exit_code(connection: _socket.socket, group: str) -> int:
 
 
 def _next_packet(connection: _socket.socket) -> bytes:
-    """Empty if the fork has ended."""
+    """Return the fork's next packet, or b"" if it has exited."""
     try:
         return connection.recv(NUMBER_BYTES_MAX)
     except ConnectionError:

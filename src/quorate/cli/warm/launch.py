@@ -1,4 +1,4 @@
-"""Starts a warm process. The front opens the socket for it, so that other fronts can queue there while it loads."""
+"""Starts a warm (preloaded) process. The command opens its socket first, so others can queue there while it loads."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from quorate.cli.warm.fingerprint import start_variables
 from quorate.home.processes import record_warm, warm_processes
 
 PROCESSES_MAX = 4
-"""For one home. Without a limit, commands that each have a container of their own would fill the memory."""
+"""The limit per home. Without it, commands that each run in their own container would exhaust the memory."""
 LOCK_STEPS, LOCK_STEP_S = 200, 0.01
 
 
 def connect_or_launch(connection: _socket.socket, path: str, idle_s: int) -> None:
-    """Connects to `path`. Starts a warm process there, unless another front was faster. Raises OSError."""
+    """Connect to `path`, first starting a warm process there if none is listening. May raise OSError."""
     with _locked(Path(path).parent):
         try:
             connection.connect(path)
@@ -51,9 +51,9 @@ def _launch(path: Path, idle_s: int) -> None:
     try:
         record_warm(home, child.pid)
     except BaseException:
-        child.kill()  # `localnet down` would not find it
+        child.kill()  # `localnet down` could not find an unrecorded process.
         raise
-    child.returncode = 0  # it is meant to outlive this process, so `subprocess` must not warn of that
+    child.returncode = 0  # The child must outlive this process, so suppress the warning of `subprocess`.
 
 
 @contextlib.contextmanager
@@ -67,7 +67,7 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _lock(descriptor: int) -> None:
-    """The wait has a limit, because Ctrl-Z may have stopped the front that holds the lock."""
+    """Take the lock with a timeout, because Ctrl-Z may have stopped the command that holds it."""
     for _ in range(LOCK_STEPS):
         with contextlib.suppress(BlockingIOError):
             return fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

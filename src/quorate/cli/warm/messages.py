@@ -1,11 +1,11 @@
-"""What a front and a fork say to each other. Each message is one packet.
+"""The protocol between a "front" (the process that the user started) and the fork that runs its command.
 
     fork    its process id, which the kernel confirms (SO_PASSCRED)
-    front   the command, with descriptors: the lifeline, the working folder, and all that the front has inherited
+    front   the command, with descriptors: a pipe that closes on exit, the working directory, and all inherited ones
     fork    BEGUN, before it does anything for the command
     fork    the exit code, after it has closed the inherited descriptors
 
-If the connection ends before BEGUN, the front runs the command itself. After BEGUN it never does.
+Each message is one packet. The front runs the command itself only if the connection closes before BEGUN.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ NUMBER_BYTES_MAX = 16
 
 
 class HandedCommand:
-    """A command with its surroundings. `numbers` are the numbers that the inherited descriptors have in the front."""
+    """A command with its process context. `numbers` are the front's inherited file descriptor numbers."""
 
     def __init__(
         self, interpreter: bytes, umask: int, numbers: list[int], arguments: list[str], variables: dict[bytes, bytes]
@@ -31,14 +31,14 @@ class HandedCommand:
         self.variables = variables
 
     def to_bytes(self) -> bytes:
-        """Zero bytes separate the parts, because no argument or variable can hold one."""
+        """Serialize the command with NUL separators, which no argument or variable can contain."""
         head = b" ".join(b"%d" % number for number in (self.umask, len(self.arguments), *self.numbers))
         variables = (name + b"=" + value for name, value in self.variables.items())
         return b"\0".join((self.interpreter, head, *map(os.fsencode, self.arguments), *variables))
 
     @classmethod
     def from_bytes(cls, data: bytes) -> HandedCommand:
-        """Raises ValueError."""
+        """Parse the output of `to_bytes`. Raise ValueError if it is malformed."""
         interpreter, head, *rest = data.split(b"\0")
         umask, count, *numbers = map(int, head.split(b" "))
         if not 0 <= count <= len(rest):

@@ -1,8 +1,8 @@
-"""The warm process: `python -m quorate.cli.warm.process SOCKET IDLE_SECONDS`, with the listening socket as its input.
+"""The warm process: `python -m quorate.cli.warm.process SOCKET IDLE_SECONDS`, with the listening socket as stdin.
 
-It loads the code and forks for each connection. It never reads from a connection and opens no key file, so it has no
-secret to keep. It ends when it is idle, when its socket or the node's API is gone, or when its code has changed.
-The one for `run --here` needs no API, but its pool server. Commands that have begun go on without it.
+It preloads the code and forks for each command. It reads no connection and no key file, so it holds no secret. It exits
+when it is idle, its code has changed, or its socket or the node's API is gone. The variant for `run --here` depends on
+its worker pool server instead of the API. Running commands are not affected by the exit.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ POLL_S = 1.0
 
 
 class LoadedFiles:
-    """The files of all loaded modules, as they are now. `since_ns` is a time before the first of them was read."""
+    """Detects changes to the files of the loaded modules. `since_ns` is a time before the first was loaded."""
 
     def __init__(self, since_ns: int) -> None:
         paths = (getattr(module, "__file__", None) for module in list(sys.modules.values()))
@@ -39,7 +39,7 @@ class LoadedFiles:
 
 
 def _changed_ns(path: str | Path) -> int:
-    """When the kernel saw the last change; unlike the time of modification, no tool sets it back. 0 without a file."""
+    """Return the file's ctime, which tools cannot set back as they can the mtime, or 0 if the file is missing."""
     try:
         return os.stat(path).st_ctime_ns
     except OSError:
@@ -47,7 +47,7 @@ def _changed_ns(path: str | Path) -> int:
 
 
 def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> None:
-    """Loads the code, and forks for each connection, until there is a reason to end."""
+    """Load the code, and fork for each connection until one of the exit conditions holds."""
     gc.set_threshold(50_000, 20, 20)
     chores = (preload_shares() if path.name == socket_name(WITH_NUMPY) else []) + preload()
     server = _fork_pool_server(listener) if path.name == socket_name(WITH_WORKERS) else None
@@ -60,7 +60,7 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
         if not (spare or chores):
             spare = SpareFork(listener, server, previous_pid)
         if select.select([listener], [], [], 0 if chores else POLL_S)[0]:
-            if files.have_changed() or (server and select.select([server], [], [], 0)[0]):  # readable once it is gone
+            if files.have_changed() or (server and select.select([server], [], [], 0)[0]):  # EOF: server exited
                 return
             spare = spare or SpareFork(listener, server, previous_pid)
             spare.hand_over(listener)
@@ -71,7 +71,7 @@ def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> No
 
 
 def _fork_pool_server(listener: socket.socket) -> socket.socket:
-    """The way to a new pool server."""
+    """Fork a server for the worker pool, and return the socket that is connected to it."""
     from quorate.cli.jobs import run_here  # noqa: F401 - loaded for the forks
     from quorate.cli.warm.workers import keep
 
@@ -80,17 +80,17 @@ def _fork_pool_server(listener: socket.socket) -> socket.socket:
         if os.fork() == 0:
             gc.freeze()
             ours.close()
-            os.dup2(sys.stderr.fileno(), listener.fileno())  # no front may queue at a socket that only it holds
+            os.dup2(sys.stderr.fileno(), listener.fileno())  # Drop the listener, or commands could queue unserved.
             keep(theirs)
     return ours
 
 
 def _reset_signals() -> None:
-    """The first front may ignore or block signals, as background jobs do. Later commands must not inherit that."""
+    """Reset the signal state inherited from the launching command, which may ignore or block signals."""
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes ended forks
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel then reaps exited forks.
 
 
 def main() -> None:
@@ -98,7 +98,7 @@ def main() -> None:
     bound_ns, listener = _changed_ns(path), socket.socket(fileno=0)
     _reset_signals()
     try:
-        # The name differs if the front's Python has options that this one lacks.
+        # The name differs if the launching command's Python has options that this one lacks.
         if bound_ns and path.name in map(socket_name, (PLAIN, WITH_NUMPY, WITH_WORKERS)):
             serve(listener, path, bound_ns, idle_s)
     finally:
