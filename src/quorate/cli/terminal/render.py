@@ -51,23 +51,23 @@ MARKS = {
     "stopped": "red",
 }
 """The colour of a table cell whose whole text is one of these words."""
-_STEERING = rf"(?!\x1b\[[0-9;]*m){CONTROLS}"
+_UNSAFE_CONTROLS = rf"(?!\x1b\[[0-9;]*m){CONTROLS}"
 
 
 def say(line: str = "") -> None:
     """Print a line of the command's result to standard output."""
-    print(_tamed(line, sys.stdout), flush=True)
+    print(_clean(line, sys.stdout), flush=True)
 
 
 def note(line: str, end: str = "\n") -> None:
     """Print progress, a hint or a warning to standard error. If that fails, the command continues."""
     try:
-        print(_tamed(line, sys.stderr), end=end, file=sys.stderr, flush=True)
+        print(_clean(line, sys.stderr), end=end, file=sys.stderr, flush=True)
     except OSError:
         silence(sys.stderr)
 
 
-def _tamed(text: str, stream: IO[str] | None) -> str:
+def _clean(text: str, stream: IO[str] | None) -> str:
     """Replace control characters other than colour codes if `stream` is a terminal, so that a program or provider
     cannot send it commands, such as to set the clipboard."""
     return only_coloured(text) if stream is not None and stream.isatty() else text
@@ -75,7 +75,7 @@ def _tamed(text: str, stream: IO[str] | None) -> str:
 
 def only_coloured(text: str) -> str:
     """Replace control characters other than colour codes with `?`, and reset the colour at the end."""
-    text = re.sub(_STEERING, "?", text)
+    text = re.sub(_UNSAFE_CONTROLS, "?", text)
     return f"{text}\x1b[0m" if "\x1b" in text else text
 
 
@@ -124,7 +124,7 @@ def say_bytes(data: bytes, *, before_notes: bool = False) -> None:
 
 def write_output(data: bytes) -> None:
     sys.stdout.flush()
-    sys.stdout.buffer.write(_tamed(data.decode(errors="replace"), sys.stdout).encode() if sys.stdout.isatty() else data)
+    sys.stdout.buffer.write(_clean(data.decode(errors="replace"), sys.stdout).encode() if sys.stdout.isatty() else data)
     sys.stdout.buffer.flush()
 
 

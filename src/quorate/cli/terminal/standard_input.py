@@ -66,6 +66,6 @@ def warn_unless_utf8(lines: list[bytes], option: str) -> None:
         try:
             line.decode()
         except UnicodeDecodeError:
-            said = f"line {number} of --{option} is not UTF-8, and is treated as bytes; if it is text, save it as UTF-8"
-            render.note_field("warning", said)
+            text = f"line {number} of --{option} is not UTF-8, and is treated as bytes; if it is text, save it as UTF-8"
+            render.note_field("warning", text)
             return

@@ -178,13 +178,13 @@ def _verify_file(asked: VerifyRequest) -> int:
     may_be_bundle = asked.bundle_options or (file.suffix.lower() == ".zip" and not asked.demands.given())
     if may_be_bundle and not file.exists():
         raise errors.UnreadableFile(f"{file} does not exist", field="file", fix="check the file name")
-    said = f"this option applies only to a bundle, and {file} is not one and contains none"
-    refuse_options(asked.bundle_options, said, "pass the bundle; if it is in a zip within a zip, unpack the outer one")
+    text = f"this option applies only to a bundle, and {file} is not one and contains none"
+    refuse_options(asked.bundle_options, text, "pass the bundle; if it is in a zip within a zip, unpack the outer one")
     kinds = (*((kind.applies, kind.verify) for kind in products.file_kinds()), *FILE_KINDS)
     return next(check for applies, check in kinds if applies(asked))(asked)
 
 
-def _is_answer(asked: VerifyRequest) -> bool:
+def _is_service(asked: VerifyRequest) -> bool:
     from quorate.model.services.service_receipt import SERVICE_FORMAT
 
     return read_format_name(asked.data) == SERVICE_FORMAT
@@ -201,7 +201,7 @@ def _note_report(asked: VerifyRequest) -> tuple[NoteCheck, str, dict[str, str]]:
     from quorate.receipt.note import check_note_receipt
 
     pinned, source = pinned_network(asked.network_id)
-    report, history = with_history(check_note_receipt(asked.data, pinned), lambda: _claims(asked))
+    report, history = with_history(check_note_receipt(asked.data, pinned), lambda: _list_claims(asked))
     return report, source, history
 
 
@@ -236,7 +236,7 @@ def _answer_report(asked: VerifyRequest) -> tuple[AnswerCheck, str, dict[str, st
     from quorate.receipt.service import check_service_receipt
 
     pinned, source = pinned_network(asked.network_id)
-    report, history = with_history(check_service_receipt(asked.data, pinned), lambda: _claims(asked))
+    report, history = with_history(check_service_receipt(asked.data, pinned), lambda: _list_claims(asked))
     return report, source, history
 
 
@@ -273,13 +273,13 @@ def _job_report(asked: VerifyRequest) -> tuple[ReceiptCheck, str, dict[str, str]
     asked.refuse_demands()
     pinned, source = _first_network(asked) or pinned_network(asked.network_id)
     report = check_plain_receipt(asked.file, asked.data, pinned, asked.demands.verifier)
-    report, history = with_history(report, lambda: _claims(asked))
+    report, history = with_history(report, lambda: _list_claims(asked))
     return report, source, history | find_refutation(report)
 
 
 def _receipt_report(asked: VerifyRequest) -> tuple[ReceiptCheck | AnswerCheck | NoteCheck, str, dict[str, str]]:
     """Check any receipt. Return the report, the source of the trusted network id, and extra fields for --json."""
-    if _is_answer(asked):
+    if _is_service(asked):
         return _answer_report(asked)
     if _is_note(asked):
         return _note_report(asked)
@@ -294,9 +294,9 @@ def _verify_folder(asked: VerifyRequest) -> int:
     refuse_options(given, "this option applies only to a single file, not to a directory of receipts")
     checked = {path.name: _receipt_report(replace(asked, file=path)) for path in sorted(asked.file.glob("*.json"))}
     if not checked:
-        said = f"the directory {asked.file} contains no .json file"
+        message = f"the directory {asked.file} contains no .json file"
         fix = "write a receipt there with quorate receipt JOB"
-        raise errors.UnreadableFile(said, field="receipt", fix=fix)
+        raise errors.UnreadableFile(message, field="receipt", fix=fix)
     reports = [report for report, _, _ in checked.values()]
     outcomes = [report.outcome for report in reports]
     worst = max(outcomes, key=list(CODES).index)
@@ -333,7 +333,7 @@ def _verify_job(asked: VerifyRequest) -> int:
     return CODES[report.outcome]
 
 
-def _claims(asked: VerifyRequest) -> list[HistoryClaim]:
+def _list_claims(asked: VerifyRequest) -> list[HistoryClaim]:
     from quorate.receipt.history import list_history_claims, list_receipt_history_claims
     from quorate.receipt.note import decode_note_receipt
     from quorate.receipt.service import decode_service_receipt
@@ -342,7 +342,7 @@ def _claims(asked: VerifyRequest) -> list[HistoryClaim]:
     if _is_note(asked):
         note = decode_note_receipt(asked.data)
         return list_history_claims(note.genesis, note.spent.handovers, note.spent.proven)
-    if _is_answer(asked):
+    if _is_service(asked):
         answer = decode_service_receipt(asked.data)
         return list_history_claims(answer.genesis, answer.seats.handovers, answer.seats.proven)
     return list_receipt_history_claims(from_json(asked.data))
@@ -379,7 +379,7 @@ FILE_KINDS: tuple[tuple[Callable[[VerifyRequest], bool], Callable[[VerifyRequest
     (lambda asked: asked.file.is_dir() and not is_proof_file(asked.file, asked.demands), _verify_folder),
     (lambda asked: is_proof(asked.data) or is_proof_file(asked.file, asked.demands), _verify_proof),
     (lambda asked: is_report(asked.data, asked.evidence), _verify_report),
-    (_is_answer, _verify_answer),
+    (_is_service, _verify_answer),
     (_is_note, _verify_note),
     (lambda asked: True, _verify_job),
 )

@@ -26,7 +26,7 @@ def with_history(report: Report, claims: Callable[[], Sequence[HistoryClaim]]) -
 
     if report.outcome == "invalid" or not (claimed := claims()):
         return report, {}
-    view = _compared(claimed)
+    view = _compare(claimed)
     if view.detail.startswith((NO_VALIDATORS, OTHER_NETWORK, NO_NODE)) and not names_validators(claimed):
         return report, {}
     if view.history == "forged":
@@ -46,7 +46,7 @@ def say_history(fields: dict[str, str], lead: str = "\n") -> None:
         )
 
 
-def _compared(claims: Sequence[HistoryClaim]) -> HistoryView:
+def _compare(claims: Sequence[HistoryClaim]) -> HistoryView:
     from quorate.api.endpoints.overview import compare_history
     from quorate.cli.terminal import foreground
 
@@ -56,6 +56,6 @@ def _compared(claims: Sequence[HistoryClaim]) -> HistoryView:
             views.append(foreground.ask(compare_history, claim, wait_ms=WAIT_MS))
             if views[-1].detail in (NO_VALIDATORS, OTHER_NETWORK):
                 break
-    except errors.QuorateError as fault:
-        views.append(HistoryView("unpinned", f"{NO_NODE} ({type(fault).__name__})"))
+    except errors.QuorateError as error:
+        views.append(HistoryView("unpinned", f"{NO_NODE} ({type(error).__name__})"))
     return min(views, key=lambda view: ("forged", "unpinned", "pinned").index(view.history))

@@ -46,5 +46,5 @@ async def _fetch_status(job: str) -> JobView:
 
 def say_refutation(fields: dict[str, str]) -> None:
     if jury := fields.get("refuted_by"):
-        said = f"your node reports that a jury has since refuted this result; the jury's result is in job {jury[:12]}"
-        render.say(f"\nREFUTED    {render.printable(said)}")
+        text = f"your node reports that a jury has since refuted this result; the jury's result is in job {jury[:12]}"
+        render.say(f"\nREFUTED    {render.printable(text)}")

@@ -27,15 +27,15 @@ def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         command, received = _receive(connection)
-        own, lifeline, folder, *inherited = _moved_above(max(command.numbers), [connection.detach(), *received])
-        place = _place_with_workers(*_moved_above(max(command.numbers), [server.detach()])) if server else None
+        own, lifeline, folder, *inherited = _move_above(max(command.numbers), [connection.detach(), *received])
+        place = _place_with_workers(*_move_above(max(command.numbers), [server.detach()])) if server else None
         connection = socket.socket(fileno=own)
         connection.setblocking(True)
         _die_with_front(lifeline)
-        _take_place(command, folder, inherited)
+        _adopt_context(command, folder, inherited)
         connection.send(BEGUN)
         code = _run(command.arguments, place)
-        _let_go(command.numbers)
+        _close_files(command.numbers)
         connection.send(b"%d" % code)
         connection.recv(1)  # Keep this pid reserved while the front may still send signals to it.
     finally:
@@ -55,7 +55,7 @@ def _receive(connection: socket.socket) -> tuple[HandedCommand, list[int]]:
     return command, descriptors
 
 
-def _moved_above(number: int, descriptors: list[int]) -> list[int]:
+def _move_above(number: int, descriptors: list[int]) -> list[int]:
     """Renumber the descriptors above `number`, so that the numbers that the front uses are free."""
     moved = [fcntl.fcntl(descriptor, fcntl.F_DUPFD_CLOEXEC, number + 1) for descriptor in descriptors]
     for descriptor in descriptors:
@@ -78,7 +78,7 @@ def _die_with_front(lifeline: int) -> None:
         raise ConnectionError("the calling process has already exited")
 
 
-def _take_place(command: HandedCommand, folder: int, inherited: list[int]) -> None:
+def _adopt_context(command: HandedCommand, folder: int, inherited: list[int]) -> None:
     os.fchdir(folder)
     os.umask(command.umask)
     os.environb.clear()
@@ -86,12 +86,12 @@ def _take_place(command: HandedCommand, folder: int, inherited: list[int]) -> No
     for descriptor, number in zip(inherited, command.numbers, strict=True):
         os.dup2(descriptor, number)
         os.close(descriptor)
-    sys.stdin = _reopened(sys.stdin)
-    sys.stdout = _reopened(sys.stdout)
-    sys.stderr = _reopened(sys.stderr)
+    sys.stdin = _reopen(sys.stdin)
+    sys.stdout = _reopen(sys.stdout)
+    sys.stderr = _reopen(sys.stderr)
 
 
-def _reopened(stream: TextIO) -> TextIO:
+def _reopen(stream: TextIO) -> TextIO:
     """Return a new stream for the same descriptor. The old stream has cached the type of its original file."""
     raw = io.FileIO(stream.fileno(), stream.mode, closefd=False)
     buffer = io.BufferedReader(raw) if raw.readable() else io.BufferedWriter(raw)
@@ -114,7 +114,7 @@ def _run(arguments: list[str], place: Place | None) -> int:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
 
 
-def _let_go(numbers: list[int]) -> None:
+def _close_files(numbers: list[int]) -> None:
     """Flush and close the front's files, so that its pipes and locks are released when the front exits."""
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(OSError):

@@ -48,19 +48,19 @@ def hand_over(given: list[str]) -> int | None:
     if not _may_be_warm(words) or not (idle_s := _idle_s()):
         return None
     try:
-        home, numbers = home_path(home), _inherited()
+        home, numbers = home_path(home), _list_fds()
         kind = fingerprint.WITH_NUMPY if SHARES in words else fingerprint.PLAIN
         if not kind and _runs_here(words):
-            home, kind = _place_without_network(), fingerprint.WITH_WORKERS
+            home, kind = _find_runtime_dir(), fingerprint.WITH_WORKERS
         elif not (has_listener(home) and has_todays_format(home)):
             return None
         if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or fingerprint.is_traced():
             return None
-        connection = _connected(os.path.join(home, WARM), idle_s, kind)
+        connection = _connect(os.path.join(home, WARM), idle_s, kind)
     except OSError:
         return None
     try:
-        return _exit_code(connection, words[0]) if _begins(connection, given, numbers) else None
+        return _exit_code(connection, words[0]) if _start_in_fork(connection, given, numbers) else None
     finally:
         connection.close()
 
@@ -89,7 +89,7 @@ def _has_saved_command() -> bool:
     return os.path.lexists(SAVED_COMMAND_FILE)
 
 
-def _place_without_network() -> str:
+def _find_runtime_dir() -> str:
     """Return the directory for the warm process of `run --here`, which neither needs nor writes to a home."""
     folder = os.environ.get("XDG_RUNTIME_DIR") or os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     return os.path.abspath(os.path.join(folder, "quorate"))
@@ -126,12 +126,12 @@ def _is_device(word: str) -> bool:
     return word != os.devnull and os.path.exists(word) and stat.S_ISCHR(os.stat(word).st_mode)
 
 
-def _inherited() -> list[int]:
+def _list_fds() -> list[int]:
     """Return all open descriptors except that of the listing itself. `--input <(...)` may refer to any of them."""
     return sorted(int(name) for name in os.listdir("/proc/self/fd") if os.path.lexists(f"/proc/self/fd/{name}"))
 
 
-def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
+def _connect(folder: str, idle_s: int, kind: int) -> _socket.socket:
     os.makedirs(folder, 0o700, exist_ok=True)
     found = os.lstat(folder)
     if found.st_uid != os.geteuid() or found.st_mode & 0o077:
@@ -147,12 +147,12 @@ def _connected(folder: str, idle_s: int, kind: int) -> _socket.socket:
     return connection
 
 
-def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
+def _start_in_fork(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
     """Send the command, and return whether a fork has started it."""
     try:
         fingerprint.peer_of(connection)
         # Wait for the fork's greeting first: descriptors queued in a socket would keep the caller's pipes open.
-        fork = _first_speaker(connection)
+        fork = _receive_pid(connection)
         fingerprint.require_alike(fork)
     except (OSError, ValueError):
         return False
@@ -160,7 +160,7 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
     connection.settimeout(None)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTSTP})
     try:
-        if begun := _is_taken(connection, given, numbers):
+        if begun := _send_command(connection, given, numbers):
             _pass_signals_to(fork)
             if _runs_here(_without_home(given)[1]):
                 _interrupt_on_termination(fork)
@@ -169,15 +169,15 @@ def _begins(connection: _socket.socket, given: list[str], numbers: list[int]) ->
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def _first_speaker(connection: _socket.socket) -> int:
+def _receive_pid(connection: _socket.socket) -> int:
     """Receive the fork's pid. Raise ValueError unless the kernel confirms it, since a confined peer could lie."""
-    said, ((_, _, credentials),), _, _ = connection.recvmsg(NUMBER_BYTES_MAX, _socket.CMSG_LEN(12))
-    if int(said) != memoryview(credentials).cast("I")[0]:
+    packet, ((_, _, credentials),), _, _ = connection.recvmsg(NUMBER_BYTES_MAX, _socket.CMSG_LEN(12))
+    if int(packet) != memoryview(credentials).cast("I")[0]:
         raise ValueError("the peer reported a process id that is not its own")
-    return int(said)
+    return int(packet)
 
 
-def _is_taken(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
+def _send_command(connection: _socket.socket, given: list[str], numbers: list[int]) -> bool:
     umask = os.umask(0o077)
     os.umask(umask)
     command = HandedCommand(fingerprint.interpreter(), umask, numbers, given, dict(os.environb))
