@@ -75,17 +75,11 @@ class Bundle:
 
     @classmethod
     def in_memory(cls, files: Mapping[str, bytes], large_folder: Path) -> Bundle:
-        """Return a checked bundle of files that have not been written yet.
-
-        `files` has their content by name, and `large_folder` is the directory for the large files. Raises BadBundle.
-        """
+        """Return a checked bundle of `files` (content by name) that are not written yet. Raises BadBundle."""
         return cls({name: StoredFile(len(data), partial(iter, [data])) for name, data in files.items()}, large_folder)
 
     def with_evidence(self, name: str, data: bytes) -> Bundle:
-        """Return an in-memory copy of the bundle with one more signature or receipt, so that it can be verified first.
-
-        `name` is the new file's path in the bundle, and `data` its content.
-        """
+        """Return an in-memory copy with the signature or receipt file `name` added, to verify it before writing."""
         other = copy.copy(self)
         other._stored = {**self._stored, name: StoredFile(len(data), partial(iter, [data]))}
         other._contents = {**self._contents, name: content_of(data)}
@@ -168,10 +162,7 @@ class Bundle:
         return {build.source.sha256: self.read(build.carried_path) for build in self.recipe.carried_builds}
 
     def _read_document(self, name: str) -> bytes:
-        """Return the content of the bundle's small file `name`, and record its digest.
-
-        Raises BadBundle if it is missing, too large or altered by git.
-        """
+        """Read the small file `name`, and record its digest. Raises BadBundle if missing, too large or altered."""
         if name not in self._stored:
             raise _build_file_error(
                 name, "the file is missing", f"pass the zip or the directory that has {layout.RECIPE} at its top"
@@ -277,10 +268,7 @@ def open_bundle(path: Path) -> Iterator[Bundle]:
 
 
 def _explain_change(name: str, stored: StoredFile, content: Content) -> BadBundle:
-    """Return the error for a changed file, naming Git LFS or line endings if they are the cause.
-
-    `name` is its path in the bundle, `stored` the file as it is, and `content` its expected digest and size.
-    """
+    """Return the error for a file that does not match `content`, naming Git LFS or line endings if at fault."""
     data = b"".join(stored.blocks()) if stored.size_bytes <= _LINE_END_BYTES_MAX else b""
     if data.startswith(_LFS_POINTER):
         return _build_file_error(name, "the file is only a Git LFS pointer", "run git lfs pull")
@@ -298,5 +286,4 @@ def _count_others(names: list[str]) -> str:
 
 
 def _build_file_error(name: str, message: str, fix: str) -> BadBundle:
-    """Return a BadBundle error about the bundle's file `name`."""
     return BadBundle(message, field=printable(name[-200:]), fix=fix)

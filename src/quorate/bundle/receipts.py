@@ -101,10 +101,7 @@ def _has_all_inputs(bundle: Bundle, paths: Iterable[str]) -> bool:
 
 
 def _compare_terms(bundle: Bundle, core: JobCore) -> str:
-    """Return a phrase for how a job's program, limits, inputs or clock differ from a recipe, or an empty string.
-
-    `core` describes the job of one of the bundle's receipts.
-    """
+    """Return a phrase for how a job's program, limits, inputs or clock differ from the recipe, or else ""."""
     recipe = bundle.recipe
     program = core.program
     limits = bundle.recipe.limits
@@ -172,10 +169,7 @@ def _build_data_sets(recipe: Recipe, file: ReceiptFile) -> tuple[DataSet, ...] |
 
 
 def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile, sets: tuple[DataSet, ...]) -> bool:
-    """Return whether the bundle's files rebuild exactly the input to which the job committed.
-
-    `file` has the salt of the job's input hash, and `sets` are the data sets with its large inputs.
-    """
+    """Return whether the bundle's files, with the salt in `file`, rebuild exactly the job's committed input."""
     recipe = bundle.recipe
     if recipe.stdin.size_bytes + sum(one.size_bytes or 0 for one in recipe.zipped_inputs) > INPUT_BYTES_MAX:
         return False
@@ -190,10 +184,7 @@ def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile, sets: tuple[DataSe
 
 
 def _is_output_of(bundle: Bundle, receipt: Receipt, file: ReceiptFile) -> bool:
-    """Return whether the bundle's outputs rebuild exactly the result that the members voted for.
-
-    `file` is the bundle's document with the key and the run record that are needed to recompute the result's hash.
-    """
+    """Return whether the bundle's outputs, with the key and record in `file`, rebuild the voted result."""
     outcome = bundle.outcome
     size_bytes = outcome.stdout.size_bytes + sum(output.size_bytes or 0 for output in outcome.zipped_files)
     if outcome.withheld or size_bytes > Output.size_max:

@@ -236,10 +236,7 @@ def _describe_outputs(report: BundleCheck) -> str:
 
 
 def _describe_large_files(files: Sequence[LargeFileCheck]) -> Iterator[tuple[str, str]]:
-    """Yield the label and the text of the report's lines about the large files that are stored beside a bundle.
-
-    They list those that were checked, are absent, or could not be compared with a receipt.
-    """
+    """Yield (label, text) lines for the large files that were checked, are absent, or lack a receipt check."""
 
     def list_names(chosen: Sequence[LargeFileCheck]) -> str:
         return _shorten([f"{name_of(one.name.partition('/')[2])} ({file_size(one.size_bytes)})" for one in chosen])

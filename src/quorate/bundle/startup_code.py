@@ -119,10 +119,7 @@ def list_announcements(files: Mapping[str, bytes]) -> list[str]:
 
 
 def require_no_startup_code_in_wheel(file_name: str, members: Iterable[str]) -> None:
-    """Raise BadBundle if a wheel in a bundle has a file that could run before the script.
-
-    `members` are the paths in the wheel, and `file_name` is its name for the error.
-    """
+    """Raise BadBundle if one of `members`, the paths in the wheel `file_name`, could run before the script."""
     for path in members:
         _enforce_rules(load_rules().wheel_members, path, f"{_quote(path)} in the carried wheel {_quote(file_name)}")
 

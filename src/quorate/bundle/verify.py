@@ -409,10 +409,7 @@ def _signer_order(signer: Signer) -> tuple[bool, str, str]:
 
 
 def _check_receipts(bundle: Bundle, trust: ReaderTrust) -> list[ReceiptCheck]:
-    """Verify each receipt of the bundle, and return the reports. Raises BadBundle if one is invalid.
-
-    `trust` has the network that the reader trusts, and optionally a further check of each receipt.
-    """
+    """Verify each receipt against `trust`, and return the reports. Raises BadBundle if one is invalid."""
     reports = []
     for name in bundle.receipts:
         report = check_receipt(bundle, name, trust.network)

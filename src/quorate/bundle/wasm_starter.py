@@ -146,10 +146,7 @@ def _require_small_literal(text: str) -> None:
 
 
 def _require_runnable_main(main: object) -> None:
-    """Raise BadBundle if a WebAssembly bundle runs a notebook or a pickled function, whose code readers cannot check.
-
-    `main` is the startup script's setting that names the module to run.
-    """
+    """Raise BadBundle if the `main` setting runs a notebook or pickled function, which readers cannot check."""
     module = main[0] if type(main) is tuple and main else None
     if module == "_starter.notebook":
         message = "a notebook in WebAssembly runs a translated copy of its cells, which a reader cannot check"

@@ -66,10 +66,7 @@ def add_evidence(path: Path, bundle_id: str, folder: str, data: bytes) -> None:
 
 
 def _require_valid_evidence(bundle: Bundle, name: str) -> None:
-    """Verify a new signature or receipt before it is added. An invalid one would make the whole bundle invalid.
-
-    `name` is the path of the file within the bundle. Raises BadBundle.
-    """
+    """Verify the new signature or receipt `name` before adding it, as a bad one would invalidate the bundle."""
     if name.startswith(layout.SIGNATURES):
         check_signature(bundle, name)
     else:

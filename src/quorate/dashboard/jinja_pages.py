@@ -52,8 +52,7 @@ _templates.globals.update(command="quorate dashboard", is_standalone=False)
 
 
 def load_standalone_templates(directory: Path, command: str, menu: list[str]) -> jinja2.Environment:
-    """Load the templates of pages that `command` serves without a node. They share the dashboard's layout and
-    macros."""
+    """Load the templates of pages that `command` serves without a node. They share the dashboard's layout."""
     templates = _templates.overlay(loader=jinja2.FileSystemLoader([_DIRECTORY, directory]))
     templates.globals = {**_templates.globals, "command": command, "menu": menu, "is_standalone": True}
     return templates

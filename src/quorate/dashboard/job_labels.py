@@ -143,8 +143,7 @@ def _describe_ended(job: JobView, caps: JobLimits) -> tuple[str, str]:
 
 
 def steps(timeline: Timeline, *, proving: bool = False) -> list[StepView]:
-    """Return the job's steps for display. If the program failed, "execute" shows as failed, unlike in the node's
-    view."""
+    """Return the job's steps for display. Unlike the node, mark "execute" as failed if the program failed."""
     job = timeline.job
     tier = tier_in_view(job.privacy)
     sent = "split into shares" if tier.is_joint else "sealed" if tier.wraps_keys else "public"

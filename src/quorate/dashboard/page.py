@@ -93,10 +93,8 @@ PageMaker = Callable[[PageRequest], Awaitable[PageAnswer]]
 
 
 class Section(NamedTuple):
-    """A product's part of the dashboard. Its menu entry links to `/name`, and is inserted ahead of the entry `before`.
-
-    Its tables are merged into those of the same names in `app.py`.
-    """
+    """A product's part of the dashboard. Its tables are merged into those of the same names in `app.py`. Its menu entry
+    links to `/name`, and is inserted ahead of the entry `before`."""
 
     name: str
     templates: Path

@@ -45,8 +45,7 @@ def place_of(submitted_ms: int, job: bytes) -> bytes:
 def make_list(folder: Path, books: Books) -> int:
     """Index the jobs of a copied store, add the payments for jobs that it has as unsettled, and return the job count.
 
-    Raises WorldError if the store has a settlement that the ledger lacks, for example because the ledger is an old
-    copy.
+    Raises WorldError if the store has a settlement that the ledger lacks, as when the ledger is an old copy.
     """
     decoder, unsettled = msgspec.msgpack.Decoder(JobOutline), []
 
@@ -107,8 +106,7 @@ class JobArchive:
         return value
 
     def receipt(self, row: JobRow) -> Receipt:
-        """Return the job's receipt as release 0.1.0 built it. Like that release, sign the node's own statements
-        anew."""
+        """Build the job's receipt as release 0.1.0 did, which includes signing the node's statements again."""
         if not (row.agreement_signed and row.roster and row.escrow and row.terms and row.ended_ms):
             text = "a receipt exists only if the job has ended, and if money was reserved for it"
             raise NotFinished(text, field="job", fix="run the job again")

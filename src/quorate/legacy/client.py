@@ -37,8 +37,7 @@ class CarriedClient(Client):
         await super().close()
 
     async def _find_old_job(self, job: str) -> JobRow | None:
-        """Return the archived job with this id or id prefix, or None. Raises InvalidField if the prefix is
-        ambiguous."""
+        """Return the archived job with this id or prefix, or None. Raises InvalidField if it is ambiguous."""
         require_job_id(text := job.strip().lower())
         if not (found := self._archive.beginning(text)):
             return None
@@ -52,8 +51,7 @@ class CarriedClient(Client):
         return self._archive.row(found[0])
 
     def _find_submitted(self, draft: Draft, key: str) -> str:
-        """Return the id of the archived job with this idempotency key if it had the same program and input, or else
-        ""."""
+        """Return the id of the archived job with this idempotency key, program and input, or else ""."""
         job = self._keyring.job_under(key) if key else None
         if job is None or not self._archive.beginning(job.hex()):
             return ""

@@ -126,8 +126,7 @@ def _ledger_store(folder: Path, scratch: Path) -> Iterator[OldStore]:
 
 
 def _with_books(genesis: Genesis, books: Books) -> Genesis:
-    """Return the genesis with the old accounts and contracts. They replace its starting balances, so no money is
-    made."""
+    """Return the genesis with the old contracts and accounts in place of its own, so no money is created."""
     founders = {node_id(one.bundle): one for one in genesis.accounts}
     accounts = []
     for key, holder in books.accounts.items():

@@ -309,8 +309,7 @@ def check_keys(case: Case) -> str:
 
 
 def check_signatures(case: Case) -> str:
-    """Step 3: check that each statement is covered by a stamp (batch signature) of its signer, and no stamp is
-    unused."""
+    """Step 3: check that each statement has a stamp (batch signature) of its signer, and no stamp is unused."""
     for signed in case.signed:
         case.verify(signed)
     unused = {value_digest(stamp) for stamp in case.receipt.stamps} - {signed.stamp for signed in case.signed}
@@ -659,8 +658,7 @@ def _keep_openings(ballots: Ballots, members: frozenset[NodeId]) -> Ballots:
 
 
 def _check_bounds(case: Case, settlement: Settlement) -> None:
-    """Check that the payments empty the escrow, go only to the parties, and respect the agreed prices, once per
-    member."""
+    """Check that the payments empty the escrow, and pay only drawn members, once each, at the agreed prices."""
     terms = case.agreement
     out = sum(item.amount_micro for item in settlement.payments if item.reason not in ("slash", "transfer"))
     whole = spend_at_most(terms) + (case.job.core.call.deposit_micro if case.job.core.call else 0)

@@ -56,7 +56,7 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
             "made"
         ] or bundle.large_files.keys() != bundle.large_copies.keys():
             raise BadBundle("the host has returned an incomplete bundle", field="bundle", fix="repeat the command")
-        # For example, under a pseudonym.
+        # As with a pseudonym.
         if report.citation and not read_citation(consent.private_names, lambda label, text: None):
             message = "the host's bundle names the authors, which a bundle of this machine would not do"
             raise PolicyRefused(message, field="bundle", fix=f"add --withhold {CITATION_FILE}")

@@ -352,10 +352,7 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
 
 
 def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
-    """Raise a UserError if a program named on the command line is not on this machine.
-
-    Do not pass a saved command: its programs may exist only inside the job.
-    """
+    """Raise a UserError if this machine lacks a typed program. A saved command's may exist only in the job."""
     if words:
         require_program(words[0], words[1:], is_first=True)
     for command in then:

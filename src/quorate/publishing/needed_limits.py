@@ -1,8 +1,7 @@
 """Chooses the limits that a recipe records, and checks them against the machine of a rerun.
 
-The first run may use all resources of the author's machine. The recipe records only what that run needed, so that a
-smaller machine can repeat it. The amounts are rounded coarsely, so that two runs of one script nearly always get the
-same limits.
+The first run may use the author's whole machine. The recipe records only what that run needed, so that a smaller
+machine can repeat it. Amounts are rounded coarsely, so that two runs of one script nearly always get the same limits.
 """
 
 from __future__ import annotations

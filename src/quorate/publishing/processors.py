@@ -1,5 +1,4 @@
-"""Checks whether a rerun may differ only because its processor and the author's compute some instructions
-differently."""
+"""Checks whether a rerun may differ only because the processors compute some instructions differently."""
 
 from __future__ import annotations
 

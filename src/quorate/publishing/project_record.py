@@ -287,7 +287,7 @@ class ProjectRecord:
             if isinstance(name, str)
         )
         files = [name for name in last.found if os.path.isfile(placed(name)[1])]
-        # The user's options take priority.
+        # The user's options win.
         files = [name for name in files if not f"{placed(name)[0]}/".startswith(tops)]
         return dataclasses.replace(
             request,
@@ -348,8 +348,7 @@ def is_gone(step: str) -> bool:
 
 
 def read_clock_ms() -> int:
-    """Return the fixed clock of the project's runs: the time of the first run, or the current time if there was
-    none."""
+    """Return the fixed clock of the project's runs: the time of the first run, or else the current time."""
     return ProjectRecord().state.clock_ms
 
 

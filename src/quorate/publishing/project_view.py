@@ -148,8 +148,7 @@ def _choose_by_products(paths: Collection[str], origin: Origin, record: ProjectR
 
 
 def list_parents(paths: Collection[str]) -> set[str]:
-    """Return all directories above these relative paths, except OUTSIDE: creating that in the job would hide
-    results."""
+    """Return all directories above these paths, except OUTSIDE: creating that in the job would hide results."""
     return {path[: slash.start()] for path in paths for slash in re.finditer("/", path)} - {OUTSIDE[:-1]}
 
 
@@ -161,8 +160,7 @@ def _list_caches(drafted: JobTree, request: RunRequest) -> list[str]:
 
 
 def _simplify_profiles(files: dict[str, bytes | LocalFile]) -> set[str]:
-    """Simplify the profile files that an interpreter runs at startup, and return the paths of those that are
-    removed."""
+    """Simplify the profile files that an interpreter runs at startup. Return the paths of those removed."""
     removed = set()
     for path, language in LANGUAGE_OF_PROFILE.items():
         if isinstance(content := files.get(path), bytes):

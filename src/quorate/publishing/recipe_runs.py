@@ -183,8 +183,7 @@ def require_known_edition(recipe: Recipe, signers: Sequence[Signer]) -> None:
 def draft_run(run: RecipeRun, *, on_network: bool = False, budget_micro: int | None = None) -> Draft:
     """Return the draft of a sealed job that repeats the run. Raises a UserError.
 
-    Its time, fuel and output limits are at least the defaults. A script cannot see them, and this machine may be
-    slower.
+    Its time, fuel and output limits are at least the defaults: a script cannot see them, and machines vary in speed.
     """
     recipe = run.recipe
     limits = run.recipe.limits

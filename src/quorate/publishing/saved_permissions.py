@@ -103,8 +103,7 @@ def remember_links(folders: Sequence[str | os.PathLike[str]]) -> None:
 
 
 def require_link_permission(link: Path, ask: Callable[[str], bool] | None) -> None:
-    """Raise InvalidField unless the user allows saving results through the link, which a repository may have
-    planted."""
+    """Raise InvalidField unless the user allows saving results through a link, which may be untrusted."""
     for permission in list_permissions(SavedCommand(dir=(str(link),))):
         if not os.path.exists(permission.locate()):
             message = printable(f"{link} is a link to {permission.target}, which you have not yet allowed for results")

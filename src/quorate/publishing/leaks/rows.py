@@ -124,8 +124,7 @@ class RowIndex:
         return None
 
     def _match_any_order(self, words: set[str], line_width: int) -> _Match | None:
-        """Return the best match among rows with one of the rarest words. The very rarest may be from an added
-        column."""
+        """Return the best match among rows with one of the rarest words. The rarest may be in an added column."""
         ranked = [self._rows_with[word] for word in sorted(words, key=lambda word: (self._count_rows(word), word))]
         numbers = []
         for at, rows in enumerate(ranked[:_ANCHORS]):
@@ -169,8 +168,7 @@ class RowIndex:
         return bits - math.log2(len(self._rows)) + is_identified * IDENTIFIER_BITS / trials
 
     def _score_group(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
-        """Return the total score of the best matches in the same columns, minus the bits for choosing lines and
-        columns."""
+        """Sum the scores of the best matches in the same columns, less the bits for choosing lines and columns."""
         total = -math.log2(math.comb(self._width, column_count))
         best = 0.0
         for taken, bits in enumerate(sorted((bits for bits in row_bits if bits >= 1), reverse=True)):

@@ -97,8 +97,7 @@ class BundleContents:
         self._withheld_outputs: set[str] = set()
         self._withheld_names: set[str] = set()
         self._answered: set[str] = set()
-        """The outputs that are withheld only because of an answer to a prompt. A public file may have the same
-        content."""
+        """The outputs withheld only by an answer to a prompt. A public file may have the same content."""
         self._newly_public: list[str] = []
         self._steps = list_step_files(run.steps, {file.path for file in recipe.recipe.inputs}, set(self._result.files))
         self._unread: dict[str, bytes] = {}
@@ -229,8 +228,7 @@ class BundleContents:
             self._withheld_outputs.add(WITHHELD_STDOUT)
 
     def _apply_answers(self, private: Sequence[str]) -> None:
-        """Withhold the outputs that the author's answers mark as `private`, also if this command reads them as
-        inputs."""
+        """Withhold the outputs that the author answered are `private`, even if they are also inputs."""
         answers = set(private)
         earlier = set(self._withheld_outputs)
         self._withheld_outputs.update(path for path in self._result.files if is_among(name_of(path), answers))

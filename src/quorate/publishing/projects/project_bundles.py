@@ -133,8 +133,7 @@ class ProjectBundleMaker(BundleMaker):
         require_acceptable_recipe(run)
 
     async def _confirm_early(self, run: ProjectRun, record: ProjectRecord, engine: NativeScripts, folder: str) -> None:
-        """Confirm a step in parallel with its first run, guessing that it needs the same files as in the last
-        bundle."""
+        """Confirm a step in parallel with its first run, guessing that it needs the last bundle's files."""
         view = run.view.tree
         last = record.state.last_bundle
         if last is None or count_slots(run.task.limits.cpu_cores, last.memory_bytes) < 2:
@@ -170,8 +169,7 @@ class ProjectBundleMaker(BundleMaker):
         return made
 
     def publish_run(self, project: Project, first: ProjectRun) -> tuple[MadeBundle, ProjectRun]:
-        """Confirm a successful run and write its bundle. Return the bundle and its run, which may be a repeat of
-        `first`.
+        """Confirm a successful run and write its bundle. Also return the bundled run, which may be a repeat.
 
         Raises a UserError, a JobError or a WorldError.
         """
@@ -354,8 +352,7 @@ class ProjectBundleMaker(BundleMaker):
             earlier = candidate
 
     def _build_recipe(self, run: ProjectRun, tree: JobTree) -> RecipeRun:
-        """Return the recipe of the run on these files. Files that were mounted only for speed go into the zip if they
-        fit."""
+        """Return the run's recipe for these files. Files mounted only for speed go into the zip if they fit."""
         mounted = [
             one for path, one in tree.files.items() if isinstance(one, LocalFile) and path not in run.view.drafted
         ]

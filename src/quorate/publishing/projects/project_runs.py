@@ -108,8 +108,7 @@ class ProjectChoices(NamedTuple):
     excluded: Sequence[Path] = ()
     on_drafted: Callable[[Draft], None] = lambda draft: None
     beside_step: Callable[[ProjectRun, ProjectRecord, NativeScripts, str], Awaitable[None]] | None = None
-    """A task to run in parallel with each step. It gets the run so far, the record, the engine and a result
-    directory."""
+    """Runs in parallel with each step. It gets the run so far, the record, the engine and a result directory."""
     place: Place = HERE
 
 
@@ -142,8 +141,7 @@ class Project:
         return self._run_until_complete(self._attempt, is_observed=True)
 
     def send(self, submit: Callable[[ProjectRun], _Outcome], allowance: RunAllowance) -> _Outcome:
-        """Have `submit` run the steps elsewhere, and repeat if it raises RunAgain. It gets a run without step
-        results."""
+        """Have `submit` run the steps elsewhere, again if it raises RunAgain. It gets a run without results."""
         outcome = self._run_until_complete(lambda draft: submit(self._prepare(draft)), allowance, is_observed=False)
         self._packages.keep()
         return outcome
@@ -207,8 +205,7 @@ class Project:
         return run
 
     def offer_outside_files(self, run: ProjectRun, ask: Callable[[str], bool] | None) -> str:
-        """Offer to copy outside files that the run lacked into the project. Return the directory of the copies, or
-        ""."""
+        """Offer to copy outside files that the run lacked into the project. Return their directory, or ""."""
         for find_files in (find_figure_files, find_tex_files):
             files = find_files(run, self.runner.progress)
             if offer_copies(files, self.record, self.runner.progress, ask):
@@ -241,8 +238,7 @@ class Project:
             self.runner.progress("clock", f"the steps' clock starts at {moment}; --new-clock sets it to now")
 
     def _prepare(self, usual: Draft) -> ProjectRun:
-        """Return the run before its first step. Everything that determines its results is set here, wherever it
-        runs."""
+        """Return the run before its first step, with all that determines its results, wherever it will run."""
         assert usual.origin is not None
         draft = with_machine_limits(
             dataclasses.replace(usual, started_ms=Millis(self.record.state.clock_ms)), self.runner.out
@@ -270,8 +266,7 @@ class Project:
         return ProjectRun(usual, draft, task, view, (), RanHere((), (), 0), self._choices.place)
 
     def _share_memory(self, usual: Draft, draft: Draft) -> Draft:
-        """Divide this machine's memory among an array's parallel elements. Under Slurm, use the default memory
-        limit."""
+        """Divide this machine's memory among an array's elements. Under Slurm, use the default memory limit."""
         memory_bytes = usual.limits.memory_bytes
         if not self._choices.place.cluster:
             if not self._choices.array:
@@ -320,8 +315,7 @@ class Project:
         pending: Sequence[StepInputs],
         watch: Watch | None,
     ) -> dict[StepInputs, _StepEnd]:
-        """Run one step, or an array's elements. If one element fails, the others continue and their results are
-        kept."""
+        """Run one step, or an array's elements. If an element fails, the others finish and are kept."""
         names = some([*map(name_step, chain.groups[len(run.steps)])])
         if not chain.next_folder:
             if watch and chain.groups[1:]:
@@ -427,8 +421,7 @@ class Project:
             names.clear()
 
     def _change_sandboxes(self, run: ProjectRun) -> str:
-        """Switch to a shared sandbox, or stop forcing make, if the run needs that. Return the reason to run again, or
-        ""."""
+        """Share one sandbox, or stop forcing make, if the run needs that. Return why to run again, or ""."""
         step = run.steps[-1]
         done = step.result.done
         if (
@@ -476,7 +469,7 @@ class Project:
         """Tell the user if a failed step has looked for a hidden file, or any step for git's history."""
         done = run.steps[-1].result.done
         sought = {place.lstrip("/") for kind in ("missing", "folders") for place in list_recorded(done, kind)}
-        # Profiles are not results.
+        # Not results.
         names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             message = f"the step did not see the history in {folders[0]}, because that would become public"

@@ -34,9 +34,8 @@ class StepResult(msgspec.Struct, frozen=True):
     """A run of a step, and what it depended on. Files and directories are named by their paths in the job.
 
     `key` is a digest of everything except the user's files. For those, `read` has a digest of content and time, and
-    `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories that it
-    needed. A path that appears or disappears matters if it is in `created`, or matches a pattern in `listings` or
-    `sought`.
+    `tested` the size and time. `visible` has all paths that the step could see, and `used` the directories it needed. A
+    path that appears or disappears matters if it is in `created`, or matches `listings` or `sought`.
     """
 
     key: bytes
@@ -159,8 +158,7 @@ class StepInputs:
         return digest(purpose, msgspec.msgpack.encode((given, parts)))
 
     def _hash(self, path: str) -> object:
-        """Return a value that changes with the file's content. For a user's large file, use size and times, not a
-        hash."""
+        """Return a file's digest. For a user's large file, return its size and times, to avoid reading it."""
         content = self.tree.files[path]
         if isinstance(output := self._outputs.get(path), LargeFile):
             return output.sha256

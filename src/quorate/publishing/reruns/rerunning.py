@@ -183,8 +183,7 @@ class _Published(NamedTuple):
 
 @contextlib.contextmanager
 def take_bundle(path: Path, progress: Progress, *, sign: bool, network: bool) -> Iterator[Path]:
-    """Yield the bundle that `path` is or contains. Raises a UserError if `sign` or `network` would change only a
-    copy."""
+    """Yield the bundle at or inside `path`. Raises a UserError if `sign` or `network` would modify only a copy."""
     with find_bundle(path) as found:
         is_copy = bool(found.inner) and not path.is_dir()
         if is_copy and (sign or network):
@@ -327,8 +326,7 @@ def _write_report(facts: RerunFacts, options: RerunChoices, progress: Progress) 
 def _restrict_to_sample(
     published: _Published, given: GivenInputs, count: int
 ) -> tuple[_Published, GivenInputs, tuple[str, ...]]:
-    """Restrict the results and the inputs to `count` random elements, and return both with those elements'
-    directories."""
+    """Restrict the results and inputs to `count` random elements. Also return those elements' directories."""
     run, folders = draw_sample(given.run, count)
     tops = tuple(f"{folder}/" for folder in folders)
     files = {path: one for path, one in list_contents(published.result.files).items() if path.startswith(tops)}
