@@ -228,16 +228,14 @@ class Books:
     def _punish(self, posted: Posted) -> None:
         """Take the bond of a party that signed two contradictory statements. Do nothing if the escrow is still open."""
         proof = decode(posted.body, Equivocation)
-        signed_values = [decode(signed.body, _CONTRADICTED[signed.noun]) for signed in (proof.first, proof.second)]
-        if (escrow := self._escrow(signed_values[0].agreement)) is None:
+        pair = [decode(signed.body, _CONTRADICTED[signed.noun]) for signed in (proof.first, proof.second)]
+        if (escrow := self._escrow(pair[0].agreement)) is None:
             return
         terms = escrow.terms.agreement
-        if isinstance(signed_values[0], Commit):
-            self._move(
-                signed_values[0].member, terms.requester, self._free_stake(signed_values[0].member, terms.bond_micro)
-            )
+        if isinstance(pair[0], Commit):
+            self._move(pair[0].member, terms.requester, self._free_stake(pair[0].member, terms.bond_micro))
             return
-        named = {member for one in signed_values if isinstance(one, RoundClose) for member in one.members}
+        named = {member for one in pair if isinstance(one, RoundClose) for member in one.members}
         harmed = [member for member in escrow.terms.members if member in named] or [posted.signer]
         share, rest = divmod(escrow.kept_micro or self._free_stake(terms.requester, terms.bond_micro), len(harmed))
         for place, member in enumerate(harmed):

@@ -723,7 +723,7 @@ def effect_of(case: Case, settlement: Settlement) -> CallEffect:
     assert outcome is not None
     after = (outcome.state, call.version + 1)
     require((settled.state, settled.version) == after, "the head is not the one that the outcome leads to")
-    return CallEffect(settled, _check_call_payments(case, call, outcome, settlement), 0)
+    return CallEffect(settled, _list_payments(case, call, outcome, settlement), 0)
 
 
 def _list_call_results(case: Case, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
@@ -753,9 +753,7 @@ def check_outcome(case: Case) -> None:
         require(vote is not None and public_result_tag(outcome) == vote.tag, "the outcome is not the one agreed on")
 
 
-def _check_call_payments(
-    case: Case, call: ContractCall, outcome: CallOutcome, settlement: Settlement
-) -> tuple[Payment, ...]:
+def _list_payments(case: Case, call: ContractCall, outcome: CallOutcome, settlement: Settlement) -> tuple[Payment, ...]:
     """Return the settlement's deposit and transfers, after checking them against the call and its outcome."""
     account = NodeId(call.contract)
     paid_in = tuple(payment for payment in settlement.payments if payment.reason == "deposit")

@@ -115,9 +115,7 @@ def show_project(
             continue
         if name.endswith("/"):
             folders.add(path)
-        elif len(files) < FILES_MAX // 2 and (
-            found := _copy_or_mount(path, name, _choose_copy_limit(name, room_bytes))
-        ):
+        elif len(files) < FILES_MAX // 2 and (found := _load_file(path, name, _choose_copy_limit(name, room_bytes))):
             files[path], times_ns[path] = found
             sources[path] = Path(name)
             room_bytes -= len(found[0]) if isinstance(found[0], bytes) else 0
@@ -236,7 +234,7 @@ def _list_tracked_outside() -> Iterator[str]:
     yield from names[:ENTRIES_MAX]
 
 
-def _copy_or_mount(path: str, name: str, copy_bytes_max: int) -> tuple[bytes | LocalFile, int] | None:
+def _load_file(path: str, name: str, copy_bytes_max: int) -> tuple[bytes | LocalFile, int] | None:
     """Return a file's content (or a LocalFile to mount) and its modification time, or None if neither is possible."""
     with contextlib.suppress(OSError):
         if not os.path.isfile(name):

@@ -87,12 +87,10 @@ def require_permissions(command: SavedCommand, typed: Sequence[Permission], ask:
     if not missing:
         return
     listed = ", ".join(f"{quote_words(one.words)} ({one.effect})" for one in missing)
-    message = f"quorate.toml has options that you have not yet allowed in this directory: {listed}"
-    if not (ask and ask(f"{message}. Allow them from now on?")):
+    text = f"quorate.toml has options that you have not yet allowed in this directory: {listed}"
+    if not (ask and ask(f"{text}. Allow them from now on?")):
         options = quote_words([word for one in missing for word in one.words])
-        raise NotAllowed(
-            message, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}"
-        )
+        raise NotAllowed(text, fix=f"remove them from quorate.toml, or allow them by adding to your command: {options}")
     remember_permissions(missing)
 
 

@@ -44,9 +44,9 @@ async def quote(request: PageRequest) -> Page:
 def priced(fitted: Fitted) -> tuple[Headline, dict[str, object]]:
     """Return a quote's headline and data, with a new idempotency key so that a double click starts only one job."""
     draft, found = fitted
-    return price_headline(draft, _max_cost(found)), {
+    return price_headline(draft, _cost(found)), {
         "quote": found,
-        "most": _max_cost(found),
+        "most": _cost(found),
         "key": secrets.token_hex(16),
     }
 
@@ -71,13 +71,13 @@ def as_agreed(request: PageRequest, fitted: Fitted) -> Draft:
             "the job was sent before its price was shown", field="quote", fix="wait for the price, then send the job"
         )
     draft, found = fitted
-    if _max_cost(found) > agreed:
-        text = f"the job's price has risen to {money(_max_cost(found))}"
+    if _cost(found) > agreed:
+        text = f"the job's price has risen to {money(_cost(found))}"
         raise UnaffordableJob(text, field="price", limit=money(agreed), fix="get a new quote")
     return replace(draft, budget_micro=MicroCredits(max(1, found.escrow_micro - found.bond_micro)))
 
 
-def _max_cost(found: Quote) -> int:
+def _cost(found: Quote) -> int:
     return found.most_micro + found.attempts_micro
 
 

@@ -101,16 +101,14 @@ class RowIndex:
                 by_columns[match.columns].append(match)
                 if (matches := matches + 1) >= MATCHES_MAX:
                     break
-        weighed = {
+        scores = {
             columns: {match.row: self._measure(match, seen, trials) for match in group if match.row is not None}
             for columns, group in by_columns.items()
             if not _are_groups(group)
         }
-        if all(
-            self._score_group(bits.values(), len(columns), trials) < EVIDENCE_BITS for columns, bits in weighed.items()
-        ):
+        if all(self._sum_bits(bits.values(), len(columns), trials) < EVIDENCE_BITS for columns, bits in scores.items()):
             return 0
-        return len({row for by_row in weighed.values() for row, bits in by_row.items() if bits >= 1})
+        return len({row for by_row in scores.values() for row, bits in by_row.items() if bits >= 1})
 
     def _match_in_order(self, words: Cell) -> _Match | None:
         """Return the match with the row that has exactly these words, ignoring an added first or last column."""
@@ -167,7 +165,7 @@ class RowIndex:
         is_identified = len(match.shares) > 2 and any(word in self._identifiers for word, _ in match.shares)
         return bits - math.log2(len(self._rows)) + is_identified * IDENTIFIER_BITS / trials
 
-    def _score_group(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
+    def _sum_bits(self, row_bits: Iterable[float], column_count: int, trials: int) -> float:
         """Sum the scores of the best matches in the same columns, less the bits for choosing lines and columns."""
         total = -math.log2(math.comb(self._width, column_count))
         best = 0.0

@@ -176,11 +176,11 @@ def require_no_secret_settings(run: RecipeRun) -> None:
     recipe = run.recipe
     for file in recipe.withheld:
         if is_never_withheld(file.path, run.files, run.files[file.path]):
-            message = (
+            text = (
                 f"{printable(name_of(file.path))} is code, which readers must be able to see, so the bundle cannot "
                 "withhold it"
             )
-            raise PolicyRefused(message, field="withhold", fix="withhold only data, also in quorate.toml")
+            raise PolicyRefused(text, field="withhold", fix="withhold only data, also in quorate.toml")
     steps = recipe.runtime.settings.steps if isinstance(recipe.runtime, NativeRuntime) else ()
     arguments = [*recipe.arguments, *(word for step in steps for word in step.arguments)]
     _require_no_password_in_address("an argument", " ".join(arguments).encode())
@@ -189,10 +189,8 @@ def require_no_secret_settings(run: RecipeRun) -> None:
         name = entry.partition("=")[0]
         _require_no_password_in_address(f"the variable {name}", entry.encode())
         if _SECRET_VARIABLE.fullmatch(name):
-            message = f"the variable {printable(name)} seems to contain a secret, and the bundle would publish it"
-            raise PolicyRefused(
-                message, field="bundle", fix="omit the variable, or read the secret from a withheld file"
-            )
+            text = f"the variable {printable(name)} seems to contain a secret, and the bundle would publish it"
+            raise PolicyRefused(text, field="bundle", fix="omit the variable, or read the secret from a withheld file")
 
 
 def list_public_inputs(run: RecipeRun) -> list[str]:

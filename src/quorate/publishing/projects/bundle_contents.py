@@ -255,10 +255,8 @@ class BundleContents:
         search = LeakSearch({name_of(path): content for path, content in withheld.items()})
         if not search.unread:
             return search
-        message = (
-            f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
-        )
-        progress("note", ImportantNote(f"{message}; check them yourself"))
+        text = f"no table could be read from {some(search.unread)}, so the results could not be searched for its rows"
+        progress("note", ImportantNote(f"{text}; check them yourself"))
         # A step may have converted such a file into a readable table that is withheld too.
         contents = list_contents(self._result.files)
         paths = sorted(self._withheld_outputs - self._answered)
@@ -272,11 +270,9 @@ class BundleContents:
             return Findings({}, [])
         names = list_undisclosed(map(name_of, self._result.files), disclosed)
         if leak := search.search_names(names):
-            message = (
-                f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
-            )
+            text = f"the names of the outputs, which are always public, repeat {leak.what} of {printable(leak.source)}"
             fix = "let the script number its files, or add --disclose with their directory to allow the names"
-            raise errors.PolicyRefused(message, field="withhold", fix=fix)
+            raise errors.PolicyRefused(text, field="withhold", fix=fix)
         contents = list_contents(self._result.files)
         outputs = [(name_of(path), _locate(contents[path])) for path in self._public_outputs]
         inputs = [

@@ -146,20 +146,18 @@ class StepChecker:
             if done.status is RunStatus.SUCCESS and LargeFile not in map(type, list_outputs(done).values()):
                 self.spare_runs[_hash_task(check.task)] = done, folder
 
-        pending = []
+        todo = []
         for check in _list_confirmations(run, chain):
             if check.key in record.state.checks:
                 continue
             if self.spare_runs and (spare := self.spare_runs.pop(_hash_task(check.task), None)):
                 judge(check, *spare)
             else:
-                pending.append(check)
-        if pending:
-            subject = (
-                "it" if len(pending) == len(run.steps) else some([*dict.fromkeys(one.step.name for one in pending)])
-            )
+                todo.append(check)
+        if todo:
+            subject = "it" if len(todo) == len(run.steps) else some([*dict.fromkeys(one.step.name for one in todo)])
             self._progress("again", f"running {subject} {self._turn}, to check that it produces the same bytes")
-            await _run_checks(pending, draft, run.place, chain, judge)
+            await _run_checks(todo, draft, run.place, chain, judge)
         self._turn = "once more"
         return Verdict(min(mismatches, key=lambda one: one.step_index, default=None), frozenset(reproduced))
 
@@ -182,13 +180,13 @@ class StepChecker:
 
         published = read_tree(build_task(draft)).files
         probes = [probe for step in _choose_probed_steps(run) for probe in list_probes(run, step, published)]
-        if pending := [
+        if todo := [
             one for one in probes if not any(_hash_finding(one.key, word) in passed for word in get_args(Finding))
         ]:
-            hidden = sorted({name_of(path) for one in pending for path in one.choice.files or [one.choice.folder]})
-            message = f"checking with {plural(len(pending), 'further start')} that these inputs are no old results"
+            hidden = sorted({name_of(path) for one in todo for path in one.choice.files or [one.choice.folder]})
+            message = f"checking with {plural(len(todo), 'further start')} that these inputs are no old results"
             self._progress("again", f"{message}: {some(hidden, 3)}")
-            await _run_checks(pending, draft, run.place, chain, judge)
+            await _run_checks(todo, draft, run.place, chain, judge)
         earlier, unknown = (
             frozenset(path for one in probes if _hash_finding(one.key, word) in passed for path in one.choice.files)
             for word in ("earlier result", "unknown")

@@ -93,25 +93,23 @@ class _Row(NamedTuple):
 def require_report_place(place: Path, bundle_id: str, bundle: Path | None = None) -> None:
     """Raise InvalidField unless a report can be written there. It may replace only a report on the same bundle."""
     head = _HEAD.format(bundle_id).encode()
-    problem = ""
+    issue = ""
     try:
         if place.suffix.lower() not in (".html", ".htm"):
-            problem = "is not the name of a web page"
+            issue = "is not the name of a web page"
         elif not (place.parent.is_dir() and os.access(place.parent, os.W_OK)):
-            problem = "is not in a writable directory"
+            issue = "is not in a writable directory"
         elif bundle and place.parent.resolve().is_relative_to(bundle.resolve()):
-            problem = "is inside the bundle, which a further file makes invalid"
+            issue = "is inside the bundle, which a further file makes invalid"
         elif place.is_symlink() or (place.exists() and not place.is_file()):
-            problem = "exists, and is not a plain file"
+            issue = "exists, and is not a plain file"
         elif place.exists():
             with place.open("rb") as file:
-                problem = "" if file.read(len(head)) == head else "exists, and is not a report on this bundle"
+                issue = "" if file.read(len(head)) == head else "exists, and is not a report on this bundle"
     except OSError as error:
-        problem = f"cannot be used: {error.strerror}"
-    if problem:
-        raise InvalidField(
-            printable(f"{place} {problem}"), field="report", fix="choose another path that ends in .html"
-        )
+        issue = f"cannot be used: {error.strerror}"
+    if issue:
+        raise InvalidField(printable(f"{place} {issue}"), field="report", fix="choose another path that ends in .html")
 
 
 def save_report(place: Path, bundle_id: str, page: bytes) -> None:

@@ -188,10 +188,8 @@ def take_bundle(path: Path, progress: Progress, *, sign: bool, network: bool) ->
         is_copy = bool(found.inner) and not path.is_dir()
         if is_copy and (sign or network):
             option = "sign" if sign else "network"
-            reason = printable(f"--{option} cannot add to {found.inner}, because that is inside {path}")
-            raise errors.ContradictoryOptions(
-                reason, field=option, fix="unpack the archive, and pass the bundle itself"
-            )
+            why = printable(f"--{option} cannot add to {found.inner}, because that is inside {path}")
+            raise errors.ContradictoryOptions(why, field=option, fix="unpack the archive, and pass the bundle itself")
         if found.inner:
             progress("note", ImportantNote(printable(f"only the bundle {found.inner} in {path} is rerun")))
         try:
