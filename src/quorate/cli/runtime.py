@@ -171,8 +171,7 @@ def _plain_native() -> dict[str, Any]:
 
 
 def _diagnose_native() -> str:
-    """Return why the installed native runtime cannot run here and how to fix it, or "". A passed self-test is
-    cached."""
+    """Return why the installed native runtime cannot run here, with the fix, or "". A passed self-test is cached."""
     from quorate.execute.native import host_requirements
     from quorate.execute.native.selftest import self_test_once
     from quorate.execute.native.store import NativeStore
@@ -187,8 +186,7 @@ def _diagnose_native() -> str:
 
 
 def _fitting(quote: Quote) -> int:
-    """Count the offers that fit the job, including those dropped only by the roster's limit on machines per
-    operator."""
+    """Count the offers that fit the job, including those dropped only by a limit on machines per operator."""
     return len(quote.offers) + sum(line.startswith("rule roster ") for line in quote.removed)
 
 

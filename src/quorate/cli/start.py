@@ -17,8 +17,7 @@ INTERRUPTED = 130
 
 def start() -> int:
     """Run the command in `sys.argv`, and return its exit code."""
-    # Imports create many objects but little garbage. This threshold lets a short command end before the first
-    # collection.
+    # Imports create many objects but little garbage. With this threshold, a short command ends before any collection.
     gc.set_threshold(300_000, 20, 20)
     given = sys.argv[1:]
     try:

@@ -49,8 +49,8 @@ NO_EVIDENCE = EvidenceOptions()
 
 
 def is_report(data: bytes, options: EvidenceOptions) -> bool:
-    """Return whether to treat the file as an enclave report: it is not JSON, and looks like one or has report
-    options."""
+    """Return whether to treat the file as an enclave report. JSON is never one. Any other file is, if it has the format
+    of a report or if options for reports were passed."""
     given = [field.name for field in fields(options) if getattr(options, field.name)]
     if data.lstrip().startswith(b"{"):
         if given:

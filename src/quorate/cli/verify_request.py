@@ -29,7 +29,6 @@ class VerifyRequest:
 
     @property
     def bundle_options(self) -> list[str]:
-        """Return the names of the given options that apply only to bundles."""
         given = {"signer": self.signers, "id": self.id is not None, "has": self.has}
         return [name for name, value in given.items() if value]
 

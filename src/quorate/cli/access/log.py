@@ -1,4 +1,4 @@
-"""`quorate tenant log`."""
+"""`quorate tenant log`: shows or exports the node's access log."""
 
 from __future__ import annotations
 

@@ -230,10 +230,8 @@ def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", out
 
 
 def receiver_named(to: str) -> str:
-    """Return the node id of the pseudonym named `to`, or `to` itself if there is no such pseudonym.
-
-    The lookup is local, because sending the pseudonym's name to the node would link the pseudonym to the user.
-    """
+    """Return the node id of the pseudonym named `to`, or `to` itself if there is no such pseudonym. The lookup is
+    local, because sending the pseudonym's name to the node would link the pseudonym to the user."""
     try:
         return pseudonym_keyring(home_folder(), to).identity().node_id.hex()
     except (errors.MissingKey, errors.InvalidField):

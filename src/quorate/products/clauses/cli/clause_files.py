@@ -341,10 +341,8 @@ def sign(file: ClauseFile, /, *, pin: bool = False, output: OutputOptions = PLAI
 
 
 def _complete_text(file: Path, data: bytes, home: Path, *, pin: bool) -> bytes:
-    """Return the clause's text with its edition, names and file digests filled in, and write any new wheel lists.
-
-    A changed file is rejected unless `pin` is set, so that a second signer cannot sign a different program by accident.
-    """
+    """Return the clause's text with its edition, names and file digests filled in, and write any new wheel lists. A
+    changed file is rejected unless `pin` is set, so that a second signer cannot sign another program by accident."""
     from quorate.products.clauses.cli.templates import known_names
     from quorate.products.clauses.cli.wheels import new_wheel_lists
 

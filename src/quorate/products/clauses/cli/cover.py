@@ -45,8 +45,6 @@ app = App(
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class TermOptions:
-    """The terms of a cover."""
-
     witness: tuple[str, ...]
     """A did:quorate, or the name of a key on this machine. Repeat it for each witness."""
     needed: int

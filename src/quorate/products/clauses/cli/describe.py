@@ -30,8 +30,7 @@ RUN_MS = 600_000
 
 
 def confirmed_fields(home: Path, template: str, description: str) -> tuple[str, dict[str, str]]:
-    """Return the template's name and the values that the user confirmed. The model proposes a template if none is
-    given."""
+    """Return the template's name and the values that the user confirmed. The model picks a template if needed."""
     description = " ".join(description.split())
     if not 0 < len(description) <= CHARACTERS_MAX or not description.isprintable():
         fix = f"describe the clause in 1 to {CHARACTERS_MAX} printable characters"

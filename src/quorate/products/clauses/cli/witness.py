@@ -111,8 +111,8 @@ def follow(
 
 
 def _resolve_log(url: str, log_key: str) -> tuple[str, str]:
-    """Return the URL and log key to follow. Only on a localnet, where one person is all parties, is the agent asked for
-    its key."""
+    """Return the URL and log key to follow. Only on a localnet, where one person runs all parties, may the key come
+    from the agent itself. Elsewhere, a key that the agent reports proves nothing."""
     from quorate.products.clauses.cli.audit import with_audits
 
     if url and log_key:

@@ -95,7 +95,6 @@ def bytes_of(text: str) -> bytes:
 
 
 def parse_limits(given: tuple[str, ...]) -> dict[str, int]:
-    """Return the values of options of the form NAME=NUMBER, by name."""
     limits = {}
     for one in given:
         name, _, value = one.partition("=")

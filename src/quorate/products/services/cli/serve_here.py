@@ -84,8 +84,8 @@ async def serve_here(target: str, name: str, version: VersionOptions, port: int 
 
 
 def name_for(target: str) -> str:
-    """Derive a service name from the path. Names select state and cookies, so generic ones such as `app` are
-    skipped."""
+    """Derive a service name from the path. The name selects the stored state and the cookies, so generic parts such as
+    `app` are skipped: `shop/app.py` and `blog/app.py` must get different names."""
     path = Path(os.path.abspath(target if os.path.exists(target) else target.partition(":")[0]))
     labels = (re.sub("[^a-z0-9]+", "-", one.lower())[:63].strip("-") for one in (path.stem, *path.parent.parts[::-1]))
     return next((label for label in labels if label not in USUAL_NAMES), "app")

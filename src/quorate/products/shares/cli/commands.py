@@ -100,8 +100,8 @@ def _table(file: Path, options: LibraryOptions) -> DataTable:
 
 
 def _use(table: DataTable, names: str, *others: str) -> list[str]:
-    """Select the columns `names` and `others`, and return the titles of `names`. A row dropped for one is dropped for
-    all."""
+    """Select the columns `names` and `others`, and return the titles of `names`. The columns are selected together, so
+    that a row that is dropped for one of them is dropped for all."""
     from quorate.products.shares.cli.arguments import titles_of
 
     titles = titles_of(table, names)

@@ -136,8 +136,6 @@ def _show(reading: ProposalReading) -> None:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class OwnerOptions(TableFileOptions):
-    """The options of `quorate shares join`."""
-
     yes: bool = False
     """Join without a confirmation prompt."""
     agree: str = ""
@@ -224,8 +222,6 @@ def _confirm(name: str, output: OutputOptions) -> None:
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class GatherOptions(TableFileOptions):
-    """The options of `quorate shares gather`."""
-
     wait: float = 300
     """How long to wait for owners to join, and again for their keys, in seconds. An average then uses --least."""
     keys_minutes: float = 30
