@@ -55,8 +55,8 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
             money = f"{render.money(ALLOWANCE_MICRO)}, from the account of your node"
         except errors.TooFewCredits as lack:
             money = f"none yet, because your node has too few: {lack.fix}"
-        except errors.QuorateError as fault:
-            fault.extend_fix(f"the keys were created, so afterwards run quorate key fund {name}")
+        except errors.QuorateError as error:
+            error.extend_fix(f"the keys were created, so afterwards run quorate key fund {name}")
             raise
     if output.json:
         render.say_json({"name": name, "did": view.did, "user": view.user, "credits_micro": paid_micro, "note": LINKS})

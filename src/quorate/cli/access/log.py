@@ -48,7 +48,7 @@ def log(*, limit: int | None = None, refused: bool = False, export: bool = False
     return output.table({"lines": lines}, titles, map(_row, lines), "no matching log entries")
 
 
-async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
+async def _read(emit: Callable[[AccessLine], None], limit: int | None, *, refused: bool) -> None:
     api = api_client_for(home_folder())
     before = 0
     taken = 0
@@ -57,7 +57,7 @@ async def _read(take: Callable[[AccessLine], None], limit: int | None, *, refuse
             page = await api.ask(access.access_log, access.AccessPlace(access.LINES_MAX, before))
             wanted = [line for line in page.lines if not refused or line.outcome != "ok"]
             for line in wanted[: limit - taken if limit else None]:
-                take(line)
+                emit(line)
                 taken += 1
             if not (before := page.before) or taken == limit:
                 return
