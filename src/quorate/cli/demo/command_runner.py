@@ -20,8 +20,7 @@ COMMAND_S_MAX = 90
 
 
 class Prompt:
-    """Runs `quorate` commands in the demo's working directory. `typed` records each displayed command and its
-    output."""
+    """Runs `quorate` commands in the demo's directory. `typed` records each displayed command and its output."""
 
     def __init__(self, home: Path, narrator: Narrator) -> None:
         self.home, self.narrator = home, narrator

@@ -53,8 +53,7 @@ class Played:
 
 
 def play(home: Path, narrator: Narrator) -> Played:
-    """Run the whole demo on a new network under `home`. Raise WorldError if a step fails or prints unexpected
-    output."""
+    """Run the demo on a new network under `home`. Raise WorldError if a step fails or has unexpected output."""
     prompt = Prompt(home, narrator)
     _write_inputs(prompt.folder)
     _show_local_and_remote(prompt)

@@ -40,8 +40,7 @@ CANCEL_S = 120
 
 
 class HostedRun:
-    """The directory of one run. Each public method serves a request, except `record_results`, which the driver
-    calls."""
+    """One run's directory. Each public method serves a request, except `record_results`, which the driver calls."""
 
     def __init__(self, name: str) -> None:
         self.folder = Path(os.path.expanduser(os.environ.get(VARIABLE) or "~/quorate-runs"), name).absolute()

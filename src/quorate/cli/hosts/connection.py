@@ -94,8 +94,7 @@ class Connection:
 
 @contextlib.contextmanager
 def connect(ticket: Ticket, *, is_quiet: bool) -> Iterator[Connection]:
-    """Connect to the run's agent, first installing this release on the host if needed. Raise QuorateError on
-    failure."""
+    """Connect to the run's agent, installing this release on the host if needed. May raise QuorateError."""
     try:
         if not ticket.host:
             with open_local_session([sys.executable, "-P", "-m", AGENT, ticket.id]) as session:

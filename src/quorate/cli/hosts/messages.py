@@ -63,8 +63,7 @@ class Pieces(msgspec.Struct, frozen=True):
 
 
 class Status(msgspec.Struct, frozen=True):
-    """A run's state. `key` is the digest of its command and files. `stdout` and `stderr` start at the requested
-    offsets."""
+    """A run's state and newly requested output. `key` is the digest of its command and files."""
 
     state: State
     key: str = ""

@@ -116,8 +116,7 @@ class HostFiles:
 
 
 def _is_own_output(place: Path) -> bool:
-    """Return whether this command's output is redirected to the file (such as nohup.out), which is no project
-    change."""
+    """Return whether this command's output goes to the file, such as nohup.out, so that it changes on every run."""
     with contextlib.suppress(OSError):
         return any(os.path.samestat(place.stat(), os.fstat(stream)) for stream in (1, 2))
     return False

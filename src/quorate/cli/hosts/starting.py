@@ -97,8 +97,7 @@ def start_run(
 
 
 def start_rerun(bundle: Path, named: Path, options: RerunOptions, inputs: InputOptions, output: OutputOptions) -> int:
-    """Rerun `bundle` on the host, and return the exit code. `named` is the user's argument: the bundle or its
-    archive."""
+    """Rerun `bundle` on the host, and return the exit code. `named` is the bundle or archive that the user passed."""
     from quorate.bundle.large_folder import locate_large_folder
     from quorate.bundle.reader import open_bundle
     from quorate.publishing.reruns.rerun_report import require_report_place

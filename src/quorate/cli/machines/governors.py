@@ -1,5 +1,4 @@
-"""Commands with which the governors view, propose and approve decisions: `network governors | govern | approve |
-pay`."""
+"""`quorate network governors | govern | approve | pay`: view, propose and approve the governors' decisions."""
 
 from __future__ import annotations
 

@@ -109,8 +109,7 @@ class MachineReport:
         self.add_outcome(host, "failed", f"failed: {error}", error=problem_of(error))
 
     def finish(self, error: errors.QuorateError | None, **facts: object) -> int:
-        """Return the exit code. With `--json`, print all outcomes and `facts`; otherwise raise `error` if there is
-        one."""
+        """Return the exit code. With `--json`, print all outcomes and `facts`; otherwise raise `error` if set."""
         if self._as_json:
             render.say_json({"machines": self._rows, **facts})
         elif error:

@@ -1,5 +1,4 @@
-"""`quorate network card | found`: several organisations exchange public keys ("cards") and found a network as
-equals."""
+"""`quorate network card | found`: organisations exchange public keys ("cards") and found a network as equals."""
 
 from __future__ import annotations
 

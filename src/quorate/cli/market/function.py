@@ -312,8 +312,7 @@ def _delete(model: CatalogueModel) -> int:
 
 
 def _poll_offers(name: str) -> Iterator[list[FunctionView | None]]:
-    """Poll the local network, if it is up, and yield each ready provider's offer of the function (or None) as a
-    list."""
+    """Poll the local network, if it is up, and yield a list of each ready provider's offer for `name`, or None."""
     from quorate import connect
 
     if is_local(str(home_folder())):

@@ -52,14 +52,12 @@ read -r size && head -c "$size" | tar -xzof - -C "$draft" && mv -T "$draft" "$pl
 status=$?; rm -rf "$draft"; works || exit $status ) || exit; }}
 works && exec "$place/bin/python3" -I -c "$source"
 """
-"""Shell code that runs the installer on a host without a supported Python. It requests a Python archive and caches
-it."""
+"""Shell code that runs the installer on a host with no supported Python. It requests and caches a Python archive."""
 DESTINATION = re.compile(
     r"(?:ssh://)?(?:\w[\w.@+-]*@)?(?:(?P<name>\w[\w.-]*)|\[?(?P<ipv6>[0-9a-fA-F:]{2,})\]?)(?::(?P<port>\d{1,5}))?",
     re.ASCII,
 )
-"""A valid SSH destination cannot be mistaken for an option, and has nothing that a shell would expand in
-ProxyCommand."""
+"""A valid SSH destination cannot look like an option, and has nothing that a shell would expand in ProxyCommand."""
 FAILURES = (
     (
         "IDENTIFICATION HAS CHANGED|Host key for .* has changed",
@@ -123,8 +121,7 @@ def build_remote_command() -> str:
     """Return the remote command that finds a supported Python and runs the program from standard input with it.
 
     The user's login shell parses it first. It is one line without backslashes or exclamation marks, so that csh and
-    fish pass it on unchanged. The local Python version is tried first, because the dependencies are known to support
-    it.
+    fish pass it on unchanged. The local Python version is tried first, because the dependencies surely support it.
     """
     minors = sorted(PYTHON_MINORS, key=lambda minor: minor != sys.version_info.minor)
     names = " ".join([*(f"python3.{minor}" for minor in minors), "python3", "python"])

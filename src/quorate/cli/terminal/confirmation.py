@@ -107,8 +107,7 @@ def _read_answer(fd: int, prompt: str, reminder: str, is_valid: Callable[[str], 
 
 
 def command_with(options: Sequence[str]) -> str:
-    """Return the current command line with `options` inserted after the subcommand, so that the program does not get
-    them.
+    """Return the current command line with `options` right after the subcommand, where Quorate will parse them.
 
     For a command other than `run`, `submit` or `quote`, return "add" followed by the options.
     """

@@ -1,5 +1,4 @@
-"""The properties that must match between a warm (preloaded) process and a "front", the process that the user
-started."""
+"""Properties that must match between a warm (preloaded) process and the process that the user started."""
 
 from __future__ import annotations
 

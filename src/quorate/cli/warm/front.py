@@ -33,8 +33,7 @@ GROUPS = (
 )  # fmt: skip
 """Command groups that mostly call the node's API. Others start processes, run for hours, or must work offline."""
 OWN_CODE = ["contract", "test"]
-"""This command runs the user's Python code, which may need the terminal, `sys.argv` or `atexit`, so it is not
-forked."""
+"""This command is never forked, because it runs user code that may need the terminal, `sys.argv` or `atexit`."""
 PATIENCE_S = 5.0
 """How long a front waits for a fork, including the time that a new warm process needs to load."""
 _terminations: list[int] = []

@@ -1,7 +1,7 @@
-"""The fork for the next command. It is made ahead of time, and copies its memory while nobody waits.
+"""A fork that is created before the next command arrives, and copies its memory pages while it is idle.
 
-A fork shares its pages with the warm process until it writes to them, and Python writes to each object that it uses.
-Those 6,000 page faults would be a third of the processor time of a small `quorate run`.
+A fork shares its pages with the warm (preloaded) process until it writes to them, and Python writes to each object that
+it uses. Those 6,000 page faults would take a third of the processor time of a small `quorate run`.
 """
 
 from __future__ import annotations
@@ -22,27 +22,27 @@ from quorate.execute.linux_calls import pidfd_open
 from quorate.model.units import KIB, MIB
 
 QUIET_S = 0.1
-"""Commands that follow each other faster than this gain nothing from copies, since a command needs only some pages."""
+"""The idle time before copying starts. Faster successive commands gain nothing, as each needs only some pages."""
 _STEP_BYTES = MIB
 _MADV_POPULATE_WRITE = 23
 _WRITABLE_MAPPING = re.compile(rb"(?ms)^([0-9a-f]+)-([0-9a-f]+) rw-p .*?^Anonymous: +(\d+) kB")
 
 
 class SpareFork:
-    """The warm process's handle of a fork that has no command yet. That fork ends when the warm process does."""
+    """The warm process's handle to a fork that has no command yet. That fork exits when the warm process does."""
 
     def __init__(self, listener: socket.socket, server: socket.socket | None, previous_pid: int = 0) -> None:
         self._channel, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         self.pid = os.fork()
         if self.pid == 0:
-            gc.freeze()  # a search for garbage among the inherited objects would copy every page
+            gc.freeze()  # Garbage collection of the inherited objects would copy every page.
             self._channel.close()
             listener.close()
             _attend_next(theirs, server, previous_pid)
         theirs.close()
 
     def hand_over(self, listener: socket.socket) -> None:
-        """Give the fork the next connection. If the fork was killed, the front runs its command itself."""
+        """Pass the next connection to the fork. If the fork was killed, the client runs its command itself."""
         with self._channel, listener.accept()[0] as connection, contextlib.suppress(ConnectionError):
             socket.send_fds(self._channel, [b"front"], [connection.fileno()])
 
@@ -50,7 +50,7 @@ class SpareFork:
 def _attend_next(channel: socket.socket, server: socket.socket | None, previous_pid: int) -> NoReturn:
     try:
         with channel:
-            with contextlib.suppress(OSError):  # the command runs without the copies too
+            with contextlib.suppress(OSError):  # Copying is only an optimization.
                 _wait_for_end(previous_pid, channel)
                 _copy_pages(channel)
             descriptors = socket.recv_fds(channel, 16, 1)[1]
@@ -61,13 +61,13 @@ def _attend_next(channel: socket.socket, server: socket.socket | None, previous_
 
 
 def _wait_for_end(pid: int, channel: socket.socket) -> None:
-    """Leave the processor to the previous command, until it has ended or the next one is there."""
+    """Wait until the previous command exits or the next one arrives, so as not to compete for the processor."""
     with contextlib.suppress(OSError), open(pidfd_open(pid), "rb", buffering=0) as process:
         select.select([process.fileno(), channel.fileno()], [], [])
 
 
 def _copy_pages(channel: socket.socket) -> None:
-    """Stop as soon as a command is there. Linux before 5.14 refuses the advice, and copies nothing."""
+    """Copy the shared pages in advance, until a command arrives. This has no effect before Linux 5.14."""
     if select.select([channel], [], [], QUIET_S)[0]:
         return
     for address, size in _list_written_memory():
@@ -77,7 +77,7 @@ def _copy_pages(channel: socket.socket) -> None:
 
 
 def _list_written_memory() -> Iterator[tuple[int, int]]:
-    """Yield addresses and sizes. Mappings that are mostly unused are left out, because libraries reserve large ones."""
+    """Yield (address, size) for written memory. Skip mostly unused mappings, since libraries reserve large ones."""
     for first, last, written_kib in _WRITABLE_MAPPING.findall(Path("/proc/self/smaps").read_bytes()):
         start, end = int(first, 16), int(last, 16)
         if 2 * int(written_kib) * KIB >= end - start:

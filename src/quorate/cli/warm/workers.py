@@ -1,13 +1,13 @@
-"""Keeps the workers of `quorate run --here` between commands, as a provider keeps them between jobs.
+"""Keeps the workers of `quorate run --here` alive between commands, as a provider does between jobs.
 
-Starting a worker and verifying the files of a runtime cost ten times as much as a small script. So a warm process forks
-one server with an ordinary pool. Only the forks of that warm process can reach it, through a socket without a
-name, and it ends when they and the warm process are gone. If anything is in the way, a command starts its own pool.
+Starting a worker and verifying a runtime's files cost ten times as much as a small script. So the warm (preloaded)
+process forks a server with a worker pool. Only that process's forks can reach it, through an unnamed socket, and it
+exits when they and the warm process have exited. On any failure, a command starts its own pool. The protocol is:
 
-    fork    a new connection, as a descriptor; on it the `TaskOrder`
-    server  any number of `TaskSeen`, then the `TaskEnded`
+    fork    sends a new connection as a descriptor, and then a `TaskOrder` on that connection
+    server  sends any number of `TaskSeen` progress updates, then `TaskEnded`
 
-A connection that closes ends its guest.
+Closing the connection stops the task's guest.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from quorate.execute.runtimes.store import RuntimeStore
 from quorate.model.network import LIMITS_MAX
 
 SLOTS = 64
-"""No command waits for another. A worker starts only when it is needed."""
+"""High enough that no command waits for another. Workers start only on demand."""
 _LENGTH_BYTES = 4
 
 
@@ -49,8 +49,7 @@ class TaskEnded(msgspec.Struct, tag=True):
 
 
 async def run_kept(server: int, task: Task, watch: Watch) -> Execution | None:
-    """Runs a script at the server behind this descriptor. None for other tasks, and if it fails: a pool of one's own
-    then says why."""
+    """Run a script on the pool server. Return None for other tasks or on failure; the caller then uses its own pool."""
     if type(task) is not Task or task.module or task.blocks:
         return None
     ours, theirs = socket.socketpair()
@@ -70,12 +69,12 @@ async def run_kept(server: int, task: Task, watch: Watch) -> Execution | None:
 async def _send(writer: asyncio.StreamWriter, message: TaskOrder | TaskSeen | TaskEnded) -> None:
     data = msgspec.msgpack.encode(message)
     writer.write(len(data).to_bytes(_LENGTH_BYTES, "big") + data)
-    with contextlib.suppress(ConnectionError):  # the next read shows it
+    with contextlib.suppress(ConnectionError):  # The next read detects the closed connection.
         await writer.drain()
 
 
 async def _received(reader: asyncio.StreamReader) -> TaskOrder | TaskSeen | TaskEnded | None:
-    """None if the other side has gone."""
+    """Return the next message, or None if the peer has closed the connection."""
     try:
         data = await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES), "big"))
     except (ConnectionError, asyncio.IncompleteReadError):
@@ -125,7 +124,7 @@ class _PoolServer:
 
 
 def keep(inbox: socket.socket) -> NoReturn:
-    """The life of the server."""
+    """Run the pool server until `inbox` is closed, then exit the process."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         asyncio.run(_PoolServer().serve(inbox))
