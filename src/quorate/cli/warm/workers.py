@@ -61,9 +61,9 @@ async def run_kept(server: int, task: Task, watch: Watch) -> Execution | None:
         except OSError:
             return None
         await _send(writer, TaskOrder(task, os.fsencode(RuntimeStore().folder)))
-        while isinstance(answer := await _received(reader), TaskSeen):
-            await watch(answer.glimpse)
-    return answer.execution if isinstance(answer, TaskEnded) else None
+        while isinstance(reply := await _receive(reader), TaskSeen):
+            await watch(reply.glimpse)
+    return reply.execution if isinstance(reply, TaskEnded) else None
 
 
 async def _send(writer: asyncio.StreamWriter, message: TaskOrder | TaskSeen | TaskEnded) -> None:
@@ -73,7 +73,7 @@ async def _send(writer: asyncio.StreamWriter, message: TaskOrder | TaskSeen | Ta
         await writer.drain()
 
 
-async def _received(reader: asyncio.StreamReader) -> TaskOrder | TaskSeen | TaskEnded | None:
+async def _receive(reader: asyncio.StreamReader) -> TaskOrder | TaskSeen | TaskEnded | None:
     """Return the next message, or None if the peer has closed the connection."""
     try:
         data = await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_BYTES), "big"))
@@ -98,9 +98,9 @@ class _PoolServer:
     async def _attend(self, connection: socket.socket) -> None:
         reader, writer = await asyncio.open_connection(sock=connection)
         with contextlib.closing(writer):
-            if isinstance(order := await _received(reader), TaskOrder):
+            if isinstance(order := await _receive(reader), TaskOrder):
                 running = asyncio.create_task(self._run(order, writer))
-                await _received(reader)
+                await _receive(reader)
                 running.cancel()
                 await asyncio.wait([running])
 
