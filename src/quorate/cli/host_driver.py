@@ -58,7 +58,7 @@ def _run(order: Order, tree: Path, output: OutputOptions) -> int:
         return run_steps(order.words, options, wanted, output, ProjectChoices(order.clock_ms, place=place))
     finally:
         (tree / messages.OWN_FILES).write_bytes(ProjectRecord().export_own_files())
-        # the user's side writes its own and picks what is private
+        # The lock file is not returned. The user's machine updates its own lock file, and decides what is private.
         Path(LOCK_FILE).unlink(missing_ok=True)
         agent.HostedRun(tree.parent.name).record_results(wanted.saved)
 
