@@ -53,8 +53,8 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
             foreground.run(lambda: fund_pseudonym(name))
             paid_micro = ALLOWANCE_MICRO
             money = f"{render.money(ALLOWANCE_MICRO)}, from the account of your node"
-        except errors.TooFewCredits as lack:
-            money = f"none yet, because your node has too few: {lack.fix}"
+        except errors.TooFewCredits as shortage:
+            money = f"none yet, because your node has too few: {shortage.fix}"
         except errors.QuorateError as error:
             error.extend_fix(f"the keys were created, so afterwards run quorate key fund {name}")
             raise
