@@ -236,7 +236,8 @@ def _describe_outputs(report: BundleCheck) -> str:
 
 
 def _describe_large_files(files: Sequence[LargeFileCheck]) -> Iterator[tuple[str, str]]:
-    """Yield (label, text) lines for the large files that were checked, are absent, or lack a receipt check."""
+    """Yield (label, text) lines for the large files that were checked, are absent, or could not be compared with a
+    receipt."""
 
     def list_names(chosen: Sequence[LargeFileCheck]) -> str:
         return _shorten([f"{name_of(one.name.partition('/')[2])} ({file_size(one.size_bytes)})" for one in chosen])

@@ -298,7 +298,10 @@ class Judgement(NamedTuple):
 
 
 def counted(terms: Terms, ballot: Ballot) -> tuple[tuple[NodeId, ...], int]:
-    """Return the members whose openings count (the closing's, or else the first to commit), and the round's size."""
+    """Return the members whose openings count, and the round's size.
+
+    They are the members that the closing lists. Without a closing, they are the first in draw order that committed.
+    """
     proof = terms.agreement.proof
     if ballot.close:
         return ballot.close.members, width_of(proof, ballot.number, ballot.close.audit_seed, ballot.close.commits[0])

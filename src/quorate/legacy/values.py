@@ -227,7 +227,10 @@ class JobCore(Value, frozen=True, tag="job_core"):
             require_bounded_sums(self.limits, self.elements)
 
     def _require_plain_call(self) -> None:
-        """Raise InvalidField unless the call is public, single and has no arguments: state is public, calls serial."""
+        """Raise InvalidField unless the contract call is public, is not an array, and has no arguments.
+
+        A contract's state is public, and its calls run one after the other.
+        """
         if self.privacy_level != "public" or self.privacy:
             raise InvalidField(self.privacy_level, field="privacy_level", limit="public, for a call of a contract")
         if self.elements != 1:

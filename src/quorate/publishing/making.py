@@ -352,7 +352,10 @@ def require_script(program: str | Path, arguments: Sequence[str], *, is_other_ki
 
 
 def require_typed_programs(words: Sequence[str], then: Sequence[str]) -> None:
-    """Raise a UserError if this machine lacks a typed program. A saved command's may exist only in the job."""
+    """Raise a UserError if a program named on the command line is not on this machine.
+
+    The programs of a saved command are not checked, because they may exist only inside the job.
+    """
     if words:
         require_program(words[0], words[1:], is_first=True)
     for command in then:

@@ -117,7 +117,7 @@ def _find_problem(job: JobView, found: results.OpenedJob, *, is_own: bool) -> He
 async def save_result(request: PageRequest) -> Download:
     job = await request.client.status(request.text("job"))
     result = await request.client.result(job.job)
-    # A file can show this only by name.
+    # Put the refutation in the file name, because a download has no other place to show it.
     mark = f"refuted-by-{short(job.refuted_by)}-" if job.refuted_by else ""
     if not (path := "".join(request.texts("file"))):
         return Download(f"{mark}result-{short(job.job)}", await asyncio.to_thread(results.output_of, job, result))

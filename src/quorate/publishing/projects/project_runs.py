@@ -421,7 +421,10 @@ class Project:
             names.clear()
 
     def _change_sandboxes(self, run: ProjectRun) -> str:
-        """Share one sandbox, or stop forcing make, if the run needs that. Return why to run again, or ""."""
+        """Switch to a shared sandbox, or stop forcing make to rebuild, if the run needs that.
+
+        Return the reason to run again, or an empty string.
+        """
         step = run.steps[-1]
         done = step.result.done
         if (
@@ -469,7 +472,7 @@ class Project:
         """Tell the user if a failed step has looked for a hidden file, or any step for git's history."""
         done = run.steps[-1].result.done
         sought = {place.lstrip("/") for kind in ("missing", "folders") for place in list_recorded(done, kind)}
-        # Not results.
+        # Interpreter profiles are hidden too, but they are not old results.
         names = sorted(sought.intersection(map(name_of, run.view.hidden)) - LANGUAGE_OF_PROFILE.keys())
         if folders := [os.path.dirname(name) for name in names if ".git" in Path(name).parts]:
             message = f"the step did not see the history in {folders[0]}, because that would become public"
