@@ -142,7 +142,7 @@ class ProjectBundleMaker(BundleMaker):
         mounted = view.files.keys() - run.view.drafted
         is_small = all(isinstance(view.files.get(path), bytes) or path in mounted for path in paths)
         if is_small:  # Large files would have to be hashed first.
-            files = {path: _clean(path, view.files[path]) for path in paths}
+            files = {path: _strip_notebook(path, view.files[path]) for path in paths}
             with contextlib.suppress(errors.UserError):  # The regular confirmation reports the error.
                 recipe = self._build_recipe(run, JobTree(files, view.times_ns, frozenset(last.folders)))
                 limits = replace(
@@ -342,7 +342,7 @@ class ProjectBundleMaker(BundleMaker):
         earlier = None
         for further, strips in ((set[str](), True), (tested, True), (tested | listed, True), (tested | listed, False)):
             placeholders = frozenset((further & view.files.keys()) - kept)
-            files = {path: _clean(path, view.files[path]) if strips else view.files[path] for path in kept}
+            files = {path: _strip_notebook(path, view.files[path]) if strips else view.files[path] for path in kept}
             files |= _make_placeholders(view, placeholders, sized=tested)
             empty = ((folders | further) & originals) - list_parents(files)
             times_ns = {path: time_ns for path, time_ns in view.times_ns.items() if path in kept or path in tested}
@@ -379,7 +379,7 @@ def _read_replaced(path: Path) -> tuple[str, int]:
     return "", 0
 
 
-def _clean(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
+def _strip_notebook(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
     if not path.lower().endswith(".ipynb"):
         return content
     return strip_outputs(content if isinstance(content, bytes) else Path(content.source).read_bytes())
@@ -387,7 +387,11 @@ def _clean(path: str, content: bytes | LocalFile) -> bytes | LocalFile:
 
 def _list_old_outputs(tree: JobTree) -> list[str]:
     """Return the notebooks that still have their stored outputs."""
-    return [path for path, content in tree.files.items() if is_users_file(path) and _clean(path, content) != content]
+    return [
+        path
+        for path, content in tree.files.items()
+        if is_users_file(path) and _strip_notebook(path, content) != content
+    ]
 
 
 def _make_placeholders(view: JobTree, paths: Collection[str], sized: Collection[str]) -> Mapping[str, bytes]:
