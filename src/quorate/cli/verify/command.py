@@ -1,4 +1,4 @@
-"""`quorate verify`: detects whether a file is a bundle, receipt, proof, case or enclave report; checks it offline."""
+"""`quorate verify`: detects a file's kind (bundle, receipt, proof, case or enclave report) and checks it offline."""
 
 from __future__ import annotations
 
