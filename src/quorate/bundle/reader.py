@@ -268,7 +268,7 @@ def open_bundle(path: Path) -> Iterator[Bundle]:
 
 
 def _explain_change(name: str, stored: StoredFile, content: Content) -> BadBundle:
-    """Return the error for a file that does not match `content`, naming Git LFS or line endings if at fault."""
+    """Return the error for a changed file, naming Git LFS or line endings if they are the cause."""
     data = b"".join(stored.blocks()) if stored.size_bytes <= _LINE_END_BYTES_MAX else b""
     if data.startswith(_LFS_POINTER):
         return _build_file_error(name, "the file is only a Git LFS pointer", "run git lfs pull")
