@@ -18,6 +18,8 @@ from quorate.api.error_codes import listing
 from quorate.cli.command_tree import ROOT_EPILOGUE, app
 from quorate.cli.help_layout import list_paragraphs, split_epilogue
 from quorate.cli.options.global_options import EVERYWHERE
+from quorate.cli.options.modes import HELP_PAGES, MODES
+from quorate.cli.options.option_checks import SCOPES, list_honoured, spell_option
 
 FOLDER = Path(__file__).parent / "reference"
 SHARED_MIN = 8
@@ -205,7 +207,8 @@ def commands_page() -> Iterator[str]:
     yield "# Commands"
     yield (
         "Each command below links to its description, examples and options. At the prompt, `quorate COMMAND --help`\n"
-        "shows examples and the common options, and `--help-all` shows all options and the exit codes."
+        "shows examples and the common options, and `--help-all` shows all options and the exit codes.\n"
+        "[Modes](modes.md) lists which options of `quorate run` go together."
     )
     yield "Every command takes these global options:"
     panels = [panel for panel in app.describe_command(["errors"]).panels if panel.title == EVERYWHERE.name]
@@ -230,6 +233,23 @@ def commands_page() -> Iterator[str]:
             for path, command in commands.items()
         ]
         yield table(("command", "purpose"), rows)
+
+
+def modes_page() -> Iterator[str]:
+    yield "# Modes of `quorate run`"
+    yield (
+        "The program and the options of a command decide its mode. Each mode honours the options listed here, and\n"
+        "refuses any other by name. Within a mode, some options need a certain kind of program, such as a script.\n"
+        "`quorate submit` and `quorate quote` have the modes that make a job. `quorate run --help MODE` prints the\n"
+        "same lists, and [the commands](commands-jobs.md#quorate-run) describe each option."
+    )
+    for name, mode in HELP_PAGES.items():
+        yield f"## {name}"
+        yield f"```text\nquorate {MODES[mode].example}\n```"
+        options = ", ".join(f"`{option}`" for option in list_honoured(mode))
+        yield f"These options apply {MODES[mode].condition}: {options}."
+        if ignored := [f"`{spell_option(name)}`" for name, scope in SCOPES.items() if mode in scope.ignored]:
+            yield f"These have no effect, and the command goes on with a note: {', '.join(ignored)}."
 
 
 def summary(documented: object) -> str:
@@ -485,7 +505,12 @@ def python_page() -> Iterator[str]:
 
 
 def pages() -> dict[Path, str]:
-    parts = {"commands.md": commands_page(), "errors.md": errors_page(), "python.md": python_page()}
+    parts = {
+        "commands.md": commands_page(),
+        "errors.md": errors_page(),
+        "modes.md": modes_page(),
+        "python.md": python_page(),
+    }
     parts |= {f"python/{page}.md": api_page(page, entries) for page, entries in entries_by_page().items()}
     parts |= {group_page_name(title): command_group_page(title, group) for title, group in command_groups().items()}
     notice = "<!-- Written by docs/generate_reference.py. -->\n"

@@ -4,17 +4,14 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Collection, Iterator
-from dataclasses import replace
+from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
 from tests.support.repository import SOURCE
 
-from quorate.cli.command_tree import app
-from quorate.cli.jobs.bundle_making import require_local_script
-from quorate.cli.options.job_options import JobOptions
-from quorate.errors import Options, UserError
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import list_honoured
+from quorate.errors import Options
 
 PLACES = ("environments/**/*.py", "scripts/**/*.py", "publishing/**/*.py", "guest/starter/step_failures.py")
 ELSEWHERE = {
@@ -48,27 +45,12 @@ def list_fixes(path: Path) -> Iterator[str]:
                 yield text.partition("fix:")[2]
 
 
-def is_accepted(option: str, known: Collection[str]) -> bool:
-    name = option.removeprefix("--").replace("-", "_")
-    try:
-        require_local_script(replace(JobOptions(), **({name: "1"} if hasattr(JobOptions, name) else {})), ["a.py"])
-    except UserError:
-        return False
-    return option in known
-
-
-@pytest.fixture(autouse=True)
-def _script(tmp_path, monkeypatch) -> None:
-    monkeypatch.chdir(tmp_path)
-    Path("a.py").write_text("print(1)")
-
-
 def test_a_bundle_accepts_each_suggested_option() -> None:
     suggested: dict[str, set[str]] = {}
     for path in (path for pattern in PLACES for path in SOURCE.glob(pattern)):
         for option in re.findall(r"(?<![\w-])--[a-z][a-z-]+", "\n".join(list_fixes(path))):
             suggested.setdefault(option, set()).add(path.relative_to(SOURCE).as_posix())
     assert {"--nearest-versions", "--skip-missing", "--disclose"} <= suggested.keys()
-    known = {name for argument in app["run"].assemble_argument_collection() for name in argument.names}
-    refused = {option: tuple(sorted(files)) for option, files in suggested.items() if not is_accepted(option, known)}
+    accepted = {"--here", "--json", *list_honoured(Mode.BUNDLE), *list_honoured(Mode.SAVE)}
+    refused = {option: tuple(sorted(files)) for option, files in suggested.items() if option not in accepted}
     assert {option: files for option, files in refused.items() if not {*files} <= {*ELSEWHERE.get(option, ())}} == {}

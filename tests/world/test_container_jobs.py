@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 from tests.support.images import entry, layer, link
+from tests.support.job_drafts import draft_of
 from tests.world.world import World, play
 
 from quorate.cli.jobs.explain_output import refusal
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting import containers

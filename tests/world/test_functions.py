@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
+from tests.support.job_drafts import draft_of
 from tests.support.job_town import Town
 from tests.support.values import made, quorum
 from tests.world.test_placing import owner
 from tests.world.world import World, play
 
 from quorate import Job
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.market.function import usual_prices
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.builder import Builder

@@ -15,6 +15,7 @@ from quorate.cli.hooks import Command
 from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.options.converters import respell
 from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL, PLAIN, OutputOptions
+from quorate.cli.options.modes import HELP_PAGES
 from quorate.cli.terminal.render import say_json
 from quorate.home.paths import home_path
 
@@ -158,10 +159,12 @@ class RootApp(App):
         from quorate.cli import help_layout
 
         parts = self.describe_command(tokens)
-        path, commands, _ = self.parse_commands(tokens)
+        path, commands, rest = self.parse_commands(tokens)
         command = commands[-1] if path else self
         if self.shows_all_help:
             help_layout.print_full_page(console or self.console, parts, command)
+        elif path[-1:] == ("run",) and len(rest) == 1 and rest[0] in HELP_PAGES:
+            help_layout.print_mode_page(console or self.console, parts, HELP_PAGES[rest[0]])
         else:
             help_layout.print_short_page(console or self.console, parts, command, path)
 

@@ -1,4 +1,4 @@
-"""Lays out the two help pages of every command.
+"""Lays out the two help pages of every command, and the page of each mode of `run`.
 
 `--help` fits on one screen: usage, purpose, examples and the common options. `--help-all` has every option and the exit
 codes. cyclopts describes the command and draws the panels; this module chooses and orders what is shown.
@@ -20,6 +20,8 @@ from rich.text import Text
 
 from quorate.cli import products
 from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL
+from quorate.cli.options.modes import HELP_PAGES, MODES, Mode
+from quorate.cli.options.usage_errors import TAKE_PROGRAMS
 
 EXAMPLES_MAX = 6
 DESCRIPTION_CHARACTERS_MAX = 720
@@ -106,7 +108,26 @@ def print_short_page(console: Console, parts: HelpParts, command: App, path: Seq
         _print_commands(console, panels)
     console.print(Text("\nEvery command also takes --json, --home PATH and --as PSEUDONYM."))
     subject = "options" if command.default_command else "commands"
+    if path and path[-1] in TAKE_PROGRAMS:
+        console.print(Text(f"The options of one mode: quorate run --help MODE, one of {', '.join(HELP_PAGES)}"))
     console.print(Text(f"All {subject} and exit codes: {' '.join(('quorate', *path, HELP_ALL))}"))
+
+
+def print_mode_page(console: Console, parts: HelpParts, mode: Mode) -> None:
+    """Print the page of `run --help MODE`, which describes the options of its example, and names all that apply."""
+    from quorate.cli.options.option_checks import list_honoured  # other pages should not wait for the options of jobs
+
+    text = MODES[mode]
+    console.print(Text(f"These options apply {text.condition}.\n\nExample:\n  quorate {text.example}\n"))
+    words = set(text.example.split())
+    entries = [entry for panel in parts.panels for entry in panel.entries if words.intersection(entry.names)]
+    DefaultFormatter()(console, console.options, HelpPanel(format="parameter", title="In the example", entries=entries))
+    honoured = list_honoured(mode)
+    for panel in parts.panels:
+        if names := [name for entry in panel.entries for name in entry.names if name in honoured]:
+            lines = textwrap.wrap(" ".join(names), console.width - 2, break_on_hyphens=False)
+            console.print(Text("\n  ".join((f"{panel.title}:", *lines))))
+    console.print(Text(f"\nWhat each option means: quorate run {HELP_ALL}"))
 
 
 def _print_head(console: Console, parts: HelpParts, paragraphs: Sequence[str], examples: Sequence[str]) -> None:

@@ -190,7 +190,8 @@ def _list_options(words: list[str]) -> list[str]:
 
 def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> str:
     """Prefix `fix` with the user's own command plus `--here`, if that command could run without a network."""
-    from quorate.cli.options.job_options import FOR_NETWORKS
+    from quorate.cli.options.modes import WITHOUT_NETWORK
+    from quorate.cli.options.option_checks import SCOPES, spell_option
     from quorate.cli.terminal.confirmation import command_of
 
     typed = _list_options(after)
@@ -198,8 +199,8 @@ def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> st
     names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # those are kept by a node
     if names_data_set or (name == "run" and "--here" in typed):
         return fix
-    refused = {f"--{name.rstrip('_').replace('_', '-')}" for name in FOR_NETWORKS}
-    refused |= {"--key", "--privacy", "--colluders", "--details"}
+    refused = {spell_option(name) for name, scope in SCOPES.items() if not scope.modes & WITHOUT_NETWORK}
+    refused |= {"--privacy", "--colluders", "--details"}
     if in_the_way := [option for option in typed if option in refused]:
         return f"{fix}; quorate run --here needs no network, but does not accept {' or '.join(in_the_way)}"
     command = command_of([*before, "run", *([] if "--here" in typed else ["--here"]), *after])

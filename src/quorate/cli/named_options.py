@@ -16,6 +16,7 @@ from cyclopts import App, CycloptsError
 
 from quorate.cli.command_tree import OPTIONS
 from quorate.cli.options.converters import TIMES, respell
+from quorate.cli.options.option_checks import spell_option
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.errors import QuorateError
 
@@ -25,7 +26,7 @@ def bind_named_options(command: Callable[..., int], words: Sequence[str]) -> par
     positional, *parameters = inspect.signature(command, eval_str=True).parameters.values()
     own_words = words[: words.index("--")] if "--" in words else words
     names = {word.partition("=")[0] for word in own_words if word.startswith("-")}
-    options = {_spell(option.name): option for parameter in parameters for option in _list_options(parameter)}
+    options = {spell_option(option.name): option for parameter in parameters for option in _list_options(parameter)}
     if not names <= options.keys() - TIMES:  # how a time is read depends on the other options of the command
         return None
 
@@ -38,10 +39,6 @@ def bind_named_options(command: Callable[..., int], words: Sequence[str]) -> par
     except (CycloptsError, WrongUsage, QuorateError):
         return None
     return partial(command, *bound.args, **{one.name: _gather_value(one, bound.kwargs) for one in parameters})
-
-
-def _spell(name: str) -> str:
-    return "--" + name.strip("_").replace("_", "-")
 
 
 def _list_options(parameter: inspect.Parameter) -> list[inspect.Parameter]:

@@ -79,6 +79,7 @@ def publish(
     from quorate.cli.jobs.project_run import run_in_project
     from quorate.cli.options.bundle_options import RunResultOptions
     from quorate.cli.options.job_options import JobOptions
+    from quorate.cli.options.modes import Mode
 
     wanted = RunResultOptions(
         bundle=bundle,
@@ -90,4 +91,4 @@ def publish(
         on=on,
         slurm=slurm,
     )
-    return run_in_project((), JobOptions(file=file), wanted, "", output)
+    return run_in_project((), JobOptions(file=file), wanted, Mode.BUNDLE, output)

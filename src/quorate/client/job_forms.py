@@ -122,7 +122,7 @@ def _make_builder(request: RunRequest, *, is_proved: bool) -> Builder:
     path, (function, *words) = Path(request.program), request.arguments or ("",)
     if not (is_proved or is_contract(path)):
         return builder_of(request)
-    refuse_script_options(request.needed, request.seed)
+    refuse_script_options(RunRequest(program=path, needed=request.needed, seed=request.seed))
     if is_proved:
         bytecode.require_kind_with_proofs(path, function)
         if not request.public:

@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.job_drafts import draft_of
 from tests.world.guests import PROGRAM
 
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.errors import UserError

@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 from tests.support.handlers import ECHO
+from tests.support.job_drafts import draft_of
 from tests.support.linked_guests import SUM_OF_SQUARES
 
 from quorate.cli.command_tree import app
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions, per_mille
 from quorate.errors import (
     AboveCap,

@@ -6,10 +6,10 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from tests.support.job_drafts import draft_of
 from tests.support.repository import ROOT
 
 from quorate import Job, errors
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.draft import Draft
 from quorate.client.drafting.input_sources import is_contract
@@ -104,7 +104,12 @@ REFUSED: list[tuple[tuple[str, ...], dict[str, Any], type[errors.QuorateError], 
     ((SCORE,), {"private": True}, errors.ContradictoryOptions, "--private cannot be used with --proof stark"),
     ((SCORE,), {"metadata": "padded"}, errors.ContradictoryOptions, "--metadata cannot be used with --proof stark"),
     ((SCORE,), {"secret": ("income=1",)}, errors.ContradictoryOptions, "secret: .*quorate proof make"),
-    ((SCORE,), {"file": ("script.py",)}, errors.ContradictoryOptions, "file: .* does not apply"),
+    (
+        (SCORE,),
+        {"file": ("script.py",)},
+        errors.ContradictoryOptions,
+        "file: .* when the program is a bytecode function",
+    ),
     (
         (SCORE,),
         {"replication": 3},

@@ -19,7 +19,9 @@ from tests.support.terminal import cli_for
 from quorate.cli.jobs import bundle_making, project_run
 from quorate.cli.jobs.script_arguments import divided
 from quorate.cli.options.bundle_options import RunResultOptions
-from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import SCOPES
 from quorate.cli.terminal import confirmation
 from quorate.cli.warm.front import _may_be_warm, _runs_here
 from quorate.errors import InvalidField
@@ -88,7 +90,10 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
         "arguments",
         "clock",
     }
-    assert not keys.keys() & {*FOR_NETWORKS, "privacy", "bundle"}
+    savable = {name for name, scope in SCOPES.items() if Mode.SAVE in scope.modes}
+    assert savable - keys.keys() == {"arg", "bundle", "save", "force", "new_clock", "on", "slurm"}
+    assert keys.keys() & SCOPES.keys() <= savable
+    assert "bundle" not in keys
 
 
 @pytest.mark.parametrize("option", ["--save", "--force", "--new-clock", "--new_clock", "--disclose x", "--saves"])

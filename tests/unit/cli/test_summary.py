@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 from tests.support import guests
+from tests.support.job_drafts import draft_of
 
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.jobs.run_summary import FewNotes, files_parts, limit_matters, sent_line
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import render

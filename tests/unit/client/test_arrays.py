@@ -12,11 +12,11 @@ from typing import Any
 import msgspec
 import pytest
 from tests.support.handlers import ECHO, BoxedHandler, open_api
+from tests.support.job_drafts import draft_of
 from tests.support.terminal import Done, beside, cli_for
 from tests.support.values import made
 
 from quorate import Job
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.client import Client
 from quorate.client.draft import Draft, ResourceLimits

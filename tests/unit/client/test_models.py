@@ -13,10 +13,10 @@ from typing import Any
 
 import pytest
 from tests.support import onnx_models as made
+from tests.support.job_drafts import draft_of
 from tests.support.onnx_models import CLASSIFIER, ROW, np
 
 from quorate import Job, ResourceLimits
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.models import model_start
 from quorate.client.drafting.voted_models import native_draft

@@ -13,9 +13,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+from tests.support.job_drafts import draft_of
 from tests.support.repository import ROOT
 
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.client.drafting.sold_functions import voted_on
 from quorate.client.local.local_run import arun_here

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
+from tests.support.job_drafts import draft_of
 from tests.support.values import made
 from tests.world.guests import PROGRAM
 
 from quorate import Job
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.model.job import JobCore

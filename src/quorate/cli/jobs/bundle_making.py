@@ -1,4 +1,4 @@
-"""`quorate run --bundle` and `quorate receipt --bundle`: check the options, call `quorate.publishing` and print."""
+"""`quorate run --bundle` and `quorate receipt --bundle`: call `quorate.publishing` and print."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ from quorate.cli.jobs.streamed_output import PassingOn
 from quorate.cli.options.array_options import parse_array
 from quorate.cli.options.bundle_options import HostedResultOptions, RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import list_typed, require_honoured
 from quorate.cli.terminal import confirmation, foreground, render
 from quorate.cli.terminal.bundle_summary import announce_bundle
 from quorate.cli.terminal.publishing_notes import print_progress
@@ -38,7 +40,7 @@ from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.user_notes import ImportantNote
 from quorate.model.program import NATIVE
 from quorate.publishing import making
-from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner, require_script
+from quorate.publishing.making import BundleMaker, FirstRun, LocalRunner
 from quorate.publishing.private_data.decisions import Consent, Decisions, read_decisions
 from quorate.publishing.private_data.derived_outputs import require_none_withheld
 from quorate.publishing.projects.project_results import ProjectRun, review_old_results, save_results
@@ -103,7 +105,7 @@ def run_project(
     destination(result_options.out)  # a mistake should not cost a login
     parse_array(result_options.seeds, "", options.seed)
     remember_links(options.dir)
-    options = forced_here(options, "")
+    options = forced_here(options)
     return start_run(request_of(options, words, "project"), options, result_options, output, clock_ms, on_drafted)
 
 
@@ -117,7 +119,7 @@ def run_steps(
 ) -> int:
     """Run the project's steps from this process, which may be that of a host, and return the exit code."""
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
-    options = options if options.away else forced_here(options, "")
+    options = options if options.away else forced_here(options)
     request = request_of(options, words, "project")
     runner = _ShownRunner(options, where, output)
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
@@ -220,11 +222,7 @@ def _bundle_in_webassembly(
     words: Sequence[str], options: JobOptions, result_options: RunResultOptions, output: OutputOptions
 ) -> int:
     """Make a bundle from the files that the script's text names, because only the native sandbox observes reads."""
-    for name in ("save", "force", "new_clock", "disclose", "seeds", "each", "on", "slurm"):
-        if getattr(result_options, name) != getattr(RunResultOptions, name):
-            option = name.replace("_", "-")
-            said = f"--{option} needs the runtime native, which observes what a script reads"
-            raise errors.ContradictoryOptions(said, field=option, fix="omit --runtime")
+    require_honoured(Mode.WASM_BUNDLE, list_typed(result_options))  # only now, as quorate.toml may name the runtime
     if not result_options.bundle:
         raise errors.ContradictoryOptions(
             "a saved command needs the runtime native", field="runtime", fix="omit --runtime"
@@ -248,35 +246,13 @@ def run_and_publish(
     output: OutputOptions,
 ) -> int:
     """Show the first run of `maker`, and call `publish` if it succeeds. `publish` returns further fields for --json."""
-    options = forced_here(options, "")
+    options = forced_here(options)
     runner = _ShownRunner(options, where, output)
     with holding_notes(), contextlib.ExitStack() as stack:
         first = maker.run_first(request_of(options, words, "bundle"), runner)
         stack.callback(first.ran.close)
         run = LocalRun(first.draft, first.ran, first.elapsed_ms)
         return hand_out(run, where, output, runner.live, partial(publish, first))
-
-
-def require_local_script(options: JobOptions, words: Sequence[str], *, has_each: bool = False) -> None:
-    """Raise a UserError if an option needs a network, or if a bundle cannot hold this kind of program."""
-    for name in (*FOR_NETWORKS, "privacy"):
-        if getattr(options, name) != getattr(JobOptions, name):
-            fix = "run the job without --bundle, and then run quorate receipt --bundle FILE"
-            option = name.rstrip("_").replace("_", "-")
-            cause = "--bundle"
-            if not words:
-                cause = "the saved command"
-                fix = f"omit --{option}, or use quorate run --away, which sends it to providers"
-            if has_each:
-                cause = "--each alone"
-                fix = f"omit --{option}, or use quorate run --each PATTERN --away SCRIPT, which goes to providers"
-            raise errors.ContradictoryOptions(
-                f"--{option} cannot be used with {cause}, which runs the script on this machine without providers",
-                field=option,
-                fix=fix,
-            )
-    if program := options.container or options.wasm or next(iter(words), ""):
-        require_script(program, words[1:], is_other_kind=bool(options.container or options.wasm))
 
 
 def export_job(job: str | None, path: Path, privacy: str | None, output: OutputOptions) -> int:

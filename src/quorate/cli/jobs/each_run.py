@@ -11,13 +11,12 @@ from typing import Any
 
 from quorate import errors
 from quorate.cli.jobs import run_summary
-from quorate.cli.jobs.job_draft import draft_request, is_proved, request_of, tier_asked, with_options
+from quorate.cli.jobs.job_draft import draft_request, request_of, with_options
 from quorate.cli.jobs.named_files import find_overlap, list_module_inputs, refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination, ended, saved_as_data
-from quorate.cli.jobs.run_here import forced_here, is_on_own_server
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import FOR_BUYING, JobOptions
+from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground, render
 from quorate.client.blocking import connect
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO, Fitted
@@ -28,7 +27,6 @@ from quorate.client.each.file_results import Ending, FileResults, open_results
 from quorate.client.each.file_runs import FileRuns
 from quorate.files.file_formatting import some
 from quorate.files.job_paths import name_of
-from quorate.home.paths import has_no_user, home_path
 from quorate.market.amount_formatting import in_credits
 from quorate.model.program import NATIVE
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
@@ -36,23 +34,12 @@ from quorate.model.units import MicroCredits
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import is_step
 
-REFUSED = ("input", "array", "array_seconds", "input_type", "then", "fetch", "fetch_private", "anonymous", *FOR_BUYING)
-REFUSED_FOR_RESULTS = ("bundle", "save", "withhold", "disclose", "new_clock", "on", "slurm", "seeds")
-
 
 @foreground.interrupt_on_termination()
 def run_each(
-    words: Sequence[str],
-    options: JobOptions,
-    result_options: RunResultOptions,
-    here: bool,
-    key: str,
-    output: OutputOptions,
+    words: Sequence[str], options: JobOptions, result_options: RunResultOptions, here: bool, output: OutputOptions
 ) -> int:
     """Run the program for each file whose result is missing, and return the exit code."""
-    _refuse_options(options, result_options, key)
-    here = here or (has_no_user(home_path()) and is_on_own_server(options, key))
-    options = forced_here(options, key) if here else options
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     folder = (where.folder or Path()) / ELEMENTS_FOLDER
     began = time.monotonic()
@@ -70,20 +57,6 @@ def run_each(
             with connect() as compute:
                 runs.run_away(compute, options.budget, partial(_announce, drafts, runs.count, output))
     return _report(drafts, results, runs, int(1000 * (time.monotonic() - began)), where, output)
-
-
-def _refuse_options(options: JobOptions, result_options: RunResultOptions, key: str) -> None:
-    tier = tier_asked(options)
-    given = [name for name in REFUSED if getattr(options, name) != getattr(JobOptions, name)]
-    given += [name for name in REFUSED_FOR_RESULTS if getattr(result_options, name) != getattr(RunResultOptions, name)]
-    for name, is_given in (("key", key), ("proof", is_proved(options)), ("privacy", tier.is_joint or tier.is_split)):
-        if is_given:
-            given.append(name)
-    if given:
-        option = given[0].rstrip("_").replace("_", "-")
-        value = f" {getattr(options, option)}" if option in ("proof", "privacy") else ""
-        said = f"--{option}{value} cannot be used with --each when each file is a job of its own"
-        raise errors.ContradictoryOptions(said, field=option, fix="pass only one of them")
 
 
 def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, folder: Path, here: bool) -> FileDrafts:

@@ -1,7 +1,7 @@
 """Turns the words and options of `run`, `submit` and `quote` into a draft.
 
-Wrong or contradictory options are refused here or by the builder, before anything is sealed or sent. The error names
-the option.
+`mode_choice.py` has refused the options that the mode does not honour. A wrong value is refused here or by the builder,
+before anything is sealed or sent. The error names the option.
 """
 
 from __future__ import annotations
@@ -16,23 +16,14 @@ import msgspec
 
 from quorate.cli.jobs.named_files import list_named_files
 from quorate.cli.jobs.run_summary import FewNotes
-from quorate.cli.options.bundle_options import RunResultOptions
-from quorate.cli.options.job_options import FOR_SHARES, FOR_SPLIT, JobOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.option_checks import list_typed
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.defaults import QUORUM, AskedLimits
-from quorate.client.drafting.input_sources import is_contract
-from quorate.client.drafting.request_to_job import (
-    RunRequest,
-    builder_of,
-    is_function,
-    is_model,
-    refuse_script_options,
-    refuse_step_options,
-)
-from quorate.client.drafting.script_lanes import refuse_native_options
+from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
@@ -47,7 +38,6 @@ from quorate.publishing.recipes import DEFAULTS, Purpose, make_recipe, name_limi
 from quorate.publishing.saved_command import SavedCommand
 from quorate.scripts.job_files import advise_for_container
 from quorate.scripts.named_limits import require_amount, require_amounts, require_milliseconds
-from quorate.scripts.steps.unsupported_programs import variables_for
 from quorate.verify.methods import OWN, choose_proof, method_named
 
 STANDARD_INPUT = Path("-")
@@ -63,14 +53,6 @@ OPTION_OF_TERM = {
 
 def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """Build the unsealed draft of a job, or raise a UserError. `words` are the program and its arguments."""
-    program, rest = _command(options, words)
-    if is_proved(options) or _applies_function(options, Path(program), rest):
-        from quorate.cli.jobs.bytecode_run import applied_builder
-
-        refuse_contradictions(options)
-        _refuse_script_options(options)
-        builder = applied_builder(options, program, rest, public=not tier_asked(options).wraps_keys)
-        return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
     request = request_of(options, words)
     return draft_request(options, dataclasses.replace(request, recorded=find_recorded_inputs(request)), options.budget)
 
@@ -78,20 +60,6 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
 def draft_request(options: JobOptions, request: RunRequest, budget_micro: int | None) -> Draft:
     """Return the draft of a request with the options of the command, but with this budget."""
     return with_options(builder_of(request), dataclasses.replace(options, budget=budget_micro), request)
-
-
-def _applies_function(options: JobOptions, program: Path, words: Sequence[str]) -> bool:
-    """Return whether the command calls a contract, or a function that its only argument names.
-
-    A command written for `--proof stark` thus keeps its meaning with any other proof method.
-    """
-    if options.container:
-        return False
-    if len(words) != 1 or options.profile:
-        return is_contract(program)
-    from quorate.client.drafting.wasm_programs import has_function
-
-    return is_contract(program) or has_function(program, words[0])
 
 
 def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> Draft:
@@ -174,19 +142,6 @@ def tier_asked(options: JobOptions) -> Tier:
                 f"--metadata cannot be used with --privacy {tier.name}", field="metadata", fix=fix
             )
         tier = tier_called(options.metadata)
-    if tier.is_joint or tier.is_split:
-        _refuse_script_options(options)
-    for name in () if tier.is_joint else FOR_SHARES:
-        if getattr(options, name) not in (None, "", ()):
-            option = name.replace("_", "-")
-            raise ContradictoryOptions(
-                f"--{option} needs --privacy shares", field=option, fix=f"add --privacy shares, or omit --{option}"
-            )
-    for name in () if tier.is_split else FOR_SPLIT:
-        if getattr(options, name) is not None:
-            raise ContradictoryOptions(
-                f"--{name} needs --privacy split", field=name, fix=f"add --privacy split, or omit --{name}"
-            )
     return in_hardware(tier) if options.measurement else tier
 
 
@@ -227,10 +182,9 @@ def budget_of(micro: int | None) -> int | None:
 
 def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "job") -> RunRequest:
     """Return the recipe of the command, with what only the command line can give. This may read standard input."""
-    refuse_contradictions(options)
     readers = _readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
-    program, arguments = _command(options, words)
+    program, arguments = find_program(options, words)
     command = _describe_command(options, os.fspath(program), arguments)
     request = make_recipe(command, purpose, is_own=options.proof == OWN.method)
     as_of = request.versions.as_of
@@ -254,23 +208,9 @@ def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "jo
     )
 
 
-def list_typed(options: JobOptions | RunResultOptions) -> dict[str, Any]:
-    """Return the options that differ from their defaults, by field name. Paths become text."""
-    values = ((field, getattr(options, field.name)) for field in dataclasses.fields(options))
-    typed = {field.name: value for field, value in values if value != field.default}
-    return {name: str(value) if isinstance(value, Path) else value for name, value in typed.items()}
-
-
 def _describe_command(options: JobOptions, program: str = "", arguments: Sequence[str] = ()) -> SavedCommand:
     typed = {name: value for name, value in list_typed(options).items() if name in DEFAULTS}
     return SavedCommand(program=program, arguments=(*arguments, *options.arg), **typed)
-
-
-def _refuse_script_options(options: JobOptions) -> None:
-    request = make_recipe(_describe_command(options), "job", is_own=options.proof == OWN.method)
-    refuse_script_options(request.needed, request.seed)
-    refuse_step_options(request.then, request.versions, variables_for(options.render_to, options.octave))
-    refuse_native_options(dataclasses.replace(request, same_processor=options.same_processor))
 
 
 def _readers(options: JobOptions) -> str:
@@ -285,7 +225,8 @@ def _readers(options: JobOptions) -> str:
     return words[0].upper() + words[1:] + (", whose operator can read them" if tier.simulated else "")
 
 
-def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Sequence[str]]:
+def find_program(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Sequence[str]]:
+    """Return the program and its arguments. Raise WrongUsage if the command has none."""
     if options.container:
         return options.container, words
     if options.wasm is not None:
@@ -298,25 +239,6 @@ def _command(options: JobOptions, words: Sequence[str]) -> tuple[Path | str, Seq
 def _named_by_command(options: JobOptions, command: Sequence[str]) -> list[str]:
     """Return the files under the current directory that a sealed container's command names, as in `-- tool in.svg`."""
     return list_named_files(command) if options.container and not (options.dir or options.public) else []
-
-
-def refuse_contradictions(options: JobOptions) -> None:
-    for name, other, both in (
-        ("array", "input", options.array is not None and options.input is not None),
-        ("wasm", "container", options.wasm is not None and bool(options.container)),
-        ("profile", "container", options.profile is not None and bool(options.container)),
-        ("send-needed", "skip-missing", options.send_needed and options.skip_missing),
-        ("fetch", "skip-missing", (options.fetch or options.fetch_private) and options.skip_missing),
-        ("cores", "cpu-cores", options.cores is not None and options.cpu_cores is not None),
-        ("public", "private", options.public and options.private),
-        ("hours", "run-seconds", options.hours is not None and options.run_seconds is not None),
-    ):
-        if both:
-            raise ContradictoryOptions(
-                f"--{name} cannot be used with --{other}", field=name, fix="pass only one of them"
-            )
-    if options.array_seconds is not None and options.array is None:
-        raise ContradictoryOptions("--array-seconds needs --array", field="array-seconds", fix="use --run-seconds")
 
 
 def _inputs(options: JobOptions) -> list[bytes]:

@@ -13,12 +13,12 @@ from typing import TypeVar
 from msgspec.structs import replace
 
 from quorate.cli.jobs import bundle_making
-from quorate.cli.jobs.job_draft import list_typed
-from quorate.cli.jobs.run_here import refuse_network_options
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.converters import local_path, typed_path
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import list_typed, require_honoured
 from quorate.cli.terminal import confirmation, render, standard_input
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.wall_clock import now_ms
@@ -40,46 +40,24 @@ from quorate.publishing.saved_command import SavedCommand, edit_command, format_
 from quorate.texts.strict_parsers import moment_of, ms_of
 
 _PATHS = ("input", "packages_from", "out")
-_FOR_VOTES = (
-    "away",
-    "budget",
-    "replication",
-    "threshold",
-    "operators",
-    "region",
-    "bond",
-    "name",
-    "label",
-    "match_seconds",
-    "transfer_seconds",
-    "verify_seconds",
-)
-"""The options of a network that leave the recipe as it is."""
 _Options = TypeVar("_Options", JobOptions, RunResultOptions)
 
 
 def run_in_project(
-    words: Sequence[str],
-    options: JobOptions,
-    result_options: RunResultOptions,
-    key: str,
-    output: OutputOptions,
-    *,
-    here: bool = False,
+    words: Sequence[str], options: JobOptions, result_options: RunResultOptions, mode: Mode, output: OutputOptions
 ) -> int:
     """Run the program that `words` name, or else the saved command. With --save, write the command to the file."""
-    is_named = bool(words or options.container or options.wasm)
-    is_saved = result_options.save or not is_named
+    is_saved = result_options.save or not words
     if result_options.save:
-        _refuse_unsavable(options, key, reads_input=is_named)
-    _refuse_options(words, options, result_options, key, here=here)
+        _refuse_unsavable(options, reads_input=bool(words))
+    if words:
+        require_script(words[0], words[1:])
+    require_typed_programs(words, options.then)
     if not result_options.save:
         _save_decisions(result_options, output)
     if not is_saved and options.runtime not in ("", NATIVE):  # this is no project run
         return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
-    given = {
-        name: value for name, value in (list_typed(options) | list_typed(result_options)).items() if name in DEFAULTS
-    }
+    given = {name: value for name, value in list_typed(options, result_options).items() if name in DEFAULTS}
     base = (
         choose_saved_command(words)
         if is_saved
@@ -116,6 +94,7 @@ def run_in_project(
             _announce(saved, command, is_clock_only=not result_options.save, output=output)
 
     options = dataclasses.replace(_apply(options, used), arg=())
+    require_honoured(mode, list_typed(options))  # the saved options may conflict with each other, or with typed ones
     if is_saved and options.input is None and options.array is None:
         _warn_of_unread_input()
         options = dataclasses.replace(options, input=Path(os.devnull))
@@ -127,27 +106,6 @@ def run_in_project(
     )
 
 
-def _refuse_options(
-    words: Sequence[str], options: JobOptions, wanted: RunResultOptions, key: str, *, here: bool
-) -> None:
-    """Raise a UserError for an option of a network, unless --away sends the saved command to providers."""
-    is_away = options.away and not words
-    if is_away:
-        typed = [*list_typed(options), *list_typed(wanted), *(["here"] if here else []), *(["key"] if key else [])]
-        refused = (*FOR_NETWORKS, "privacy", "here", "key", "bundle", "on", "slurm", "withhold")
-        if name := next((name for name in typed if name in refused and name not in _FOR_VOTES), ""):
-            option = name.rstrip("_").replace("_", "-")
-            said = f"--{option} cannot be used when --away sends the saved command to providers"
-            fix = "omit one of them"
-            if name == "bundle":
-                fix = "omit --bundle, and then run quorate receipt --bundle FILE"
-            raise ContradictoryOptions(said, field=option, fix=fix)
-        options = dataclasses.replace(options, **{name: getattr(JobOptions, name) for name in _FOR_VOTES})
-    bundle_making.require_local_script(options, words, has_each=bool(wanted.each) and not wanted.bundle)
-    require_typed_programs(words, options.then)
-    refuse_network_options(options, key)
-
-
 def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
     """Save the typed decisions. What the user adds to the file needs no further permission."""
     known = decisions.read_decisions().withheld if typed.withhold else ()
@@ -157,13 +115,8 @@ def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
     saved_permissions.remember_permissions(list(permissions))
 
 
-def _refuse_unsavable(options: JobOptions, key: str, *, reads_input: bool) -> None:
+def _refuse_unsavable(options: JobOptions, *, reads_input: bool) -> None:
     """Raise a UserError for anything that would affect this run, but not the next run from the file."""
-    names = [name for name in list_typed(options) if name not in DEFAULTS and name != "arg"]
-    if names or key:
-        option = names[0].rstrip("_").replace("_", "-") if names else "key"
-        said = f"--{option} cannot be used with --save, which saves a script's run on this machine"
-        raise ContradictoryOptions(said, field=option, fix="pass only one of them")
     saved_permissions.refuse_secret_values(options.env)
     if options.input is None:
         is_stream = reads_input and standard_input.is_redirected() and bool(os.read(0, 1))

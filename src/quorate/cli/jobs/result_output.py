@@ -81,15 +81,6 @@ def destination(out: Path | None, *, older: bool = False) -> Destination:
     return Destination(folder=out)
 
 
-def require_no_files(out: Path | None) -> None:
-    if out is not None:
-        raise errors.ContradictoryOptions(
-            "a job on secret shares creates no files, so --out has nothing to save",
-            field="out",
-            fix="omit --out, and add > FILE to save the result",
-        )
-
-
 def require_no_terminal(media_type: str) -> None:
     """Raise InvalidField if standard output is a terminal and cannot show output of this media type."""
     if (suffix := {WAV: ".wav", NPY: ".npy"}.get(media_type)) and sys.stdout.isatty():
@@ -126,7 +117,9 @@ async def write_result(
     """
     found = await _fetch_result(client, view)
     if print_value := products.result_printer(found):
-        require_no_files(where.folder or where.stdout)
+        if where.folder or where.stdout:
+            message = "a job on secret shares creates no files, so --out has nothing to save"
+            raise errors.ContradictoryOptions(message, field="out", fix="omit --out, and add > FILE to save the result")
         print_value(found, output)
         return 0
     if found.status == RunStatus.STOPPED:

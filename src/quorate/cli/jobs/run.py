@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 from cyclopts import Parameter
 
 from quorate import errors
-from quorate.cli import products
 from quorate.cli.jobs.quote import print_quote_of
 from quorate.cli.jobs.result_output import Destination, destination
 from quorate.cli.jobs.run_summary import holding_notes
@@ -20,14 +19,13 @@ from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
-from quorate.cli.options.usage_errors import WrongUsage
+from quorate.cli.options.modes import PROJECTS, SPLITS, Mode
+from quorate.cli.options.option_checks import list_typed
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.local.places import HERE, Place
 from quorate.files.file_formatting import some
-from quorate.files.project_files import SAVED_COMMAND_FILE
-from quorate.home.paths import has_no_user, home_path
 
 if TYPE_CHECKING:
     from quorate.client.client import Client
@@ -72,21 +70,16 @@ REFUSALS = (
     *WORLD,
 )
 RUN_PAGE = epilogue(
-    "quorate run sales.py --file sales.csv\nquorate run sales.py --file sales.csv --here\nquorate run study.py "
-    "--bundle study.zip\nquorate run --save --withhold people.csv clean.py --then fit.R\nquorate run\n"
-    "quorate run --away\n"
-    "quorate run --on lab-server fit.R --bundle fit.zip\n"
+    "quorate run sales.py --file sales.csv\nquorate run sales.py --file sales.csv --here\n"
+    "quorate run study.py --bundle study.zip\nquorate run --save --withhold people.csv clean.py --then fit.R\n"
+    "quorate run\nquorate run --away\nquorate run --on lab-server fit.R --bundle fit.zip\n"
     'quorate run --on cluster --slurm "--time 2:00:00" --seeds 1-200 sim.py --then sum.py\n'
     "quorate run --each 'part*.mp4' --container ffmpeg.tar -- ffmpeg -i {} small.mp4\n"
-    "quorate run --each '*.json' tool.wasm -- --check\nquorate run --each 'data/*.csv' --away fit.py\n"
-    "quorate run fit.R --dir data --out results\nquorate run train.py --hours 6 -- --epochs 20\n"
-    "quorate run make figures\nquorate run words.wasm < book.txt > counts.txt\nquorate run main.go --dir notes --out "
-    'results\nquorate run old.ipynb --as-of commit\nquorate run 01_clean.py --then "02_fit.R 1000" --then '
-    "report.ipynb\nquorate run train.py --cores 4\nquorate run fit.py --runtime native --same-processor\nquorate run "
-    '--container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\nquorate run search "river '
-    'AND flood" --dir reports\nquorate run whisper-small talk.m4a --arg format=srt\nquorate run translate --arg '
-    "to=de < treaty.txt\nquorate run score.py at_least --arg income=90000 --arg debts=4000 \\\n    --arg years=9 "
-    "--arg bar=700 --proof stark\nquorate run risk.py --privacy shares --file clients.csv --arg weights=0.2,-0.5",
+    "quorate run train.py --hours 6 --cores 4 -- --epochs 20\nquorate run make figures\n"
+    "quorate run words.wasm < book.txt > counts.txt\nquorate run main.go --dir notes --out results\n"
+    'quorate run old.ipynb --as-of commit\nquorate run 01_clean.py --then "02_fit.R 1000" --then report.ipynb\n'
+    "quorate run --container tool.tar -- tool in.svg\nquorate run classifier.onnx --input photo.npy\n"
+    'quorate run search "river AND flood" --dir reports\nquorate run translate --arg to=de < treaty.txt',
     *REFUSALS,
     errors.IdempotencyConflict,
     errors.NoAttestedMachine,
@@ -132,88 +125,38 @@ def run_from(
     output: OutputOptions,
 ) -> int:
     """Carry out `quorate run`. What runs on this machine without a node runs in `place`."""
-    from quorate.cli.jobs.job_draft import tier_asked
+    from quorate.cli.jobs.mode_choice import choose_run_mode
+    from quorate.cli.jobs.run_here import forced_here
 
-    if key:
-        _refuse_fetch(options, "with --key")
-    if result_options.each and _is_job_for_each(words, options):
-        from quorate.cli.jobs.each_run import run_each
-
-        return run_each(words, options, result_options, here, key, output)
-    if _is_project_run(words, options, result_options):
+    mode, runner = choose_run_mode(words, options, result_options, here=here, key=key)
+    if mode & (PROJECTS | Mode.SAVE):
         from quorate.cli.jobs.project_run import run_in_project
 
-        return run_in_project(words, options, result_options, key, output, here=here)
-    if runner := products.job_runner(tier_asked(options)):
-        return runner.run(options, words, result_options, here, key, output)
-    if not here and has_no_user(home_path()):
-        from quorate.cli.jobs.run_here import is_on_own_server
+        return run_in_project(words, options, result_options, mode, output)
+    if Mode.HERE in mode:
+        here = True
+        options = forced_here(options)
+    if Mode.EACH in mode:
+        from quorate.cli.jobs.each_run import run_each
 
-        here = is_on_own_server(options, key)
-    if runner := products.function_runner(options, words, here):
+        return run_each(words, options, result_options, here, output)
+    if runner:
         return runner.run(options, words, result_options, here, key, output)
     where = destination(result_options.out, older=options.wasm is not None)._replace(exit_code=result_options.exit_code)
     with holding_notes():
-        return _run_program(words, options, where, key, output, place if here else None)
-
-
-def _is_job_for_each(words: tuple[str, ...], options: JobOptions) -> bool:
-    """Return whether --each makes a job of each file. Otherwise it belongs to the run of a script's project."""
-    from quorate.scripts.steps.job_step import is_step
-
-    if options.container or options.wasm:
-        return True
-    return bool(words) and (options.away or not is_step(words[0], words[1:]))
-
-
-def _is_project_run(words: tuple[str, ...], options: JobOptions, result_options: RunResultOptions) -> bool:
-    """Return whether the command makes a bundle, is to be saved, or repeats the saved one.
-
-    Raise if it has no program at all, or an option that only such a command can honour.
-    """
-    is_named = bool(words or options.container or options.wasm)
-    if not is_named and not os.path.lexists(SAVED_COMMAND_FILE):
-        fix = f"see quorate run --help; quorate run --save PROGRAM saves a command in {SAVED_COMMAND_FILE} to repeat"
-        raise WrongUsage("the argument PROGRAM is missing", "run", fix=fix)
-    if result_options.bundle or result_options.save:
-        return True
-    is_named &= not (result_options.is_detached or result_options.seeds or result_options.each)
-    for option, is_refused in (
-        ("withhold", result_options.withhold),
-        ("disclose", result_options.disclose),
-        ("force", is_named and result_options.force),
-        ("new-clock", is_named and result_options.new_clock),
-    ):
-        if is_refused:
-            fix = "add --bundle FILE, or put --save before the program" if is_named else "add --bundle FILE or --save"
-            raise errors.ContradictoryOptions(f"--{option} needs --bundle or --save", field=option, fix=fix)
-    return not is_named
-
-
-def _refuse_fetch(options: JobOptions, what: str) -> None:
-    if options.fetch or options.fetch_private:
-        said = f"--fetch cannot be used {what}, because fetching needs a second run"
-        raise errors.ContradictoryOptions(said, field="fetch", fix="use quorate run without --key")
+        first = draft_in_mode(mode, options, words, output)
+        return _run_program(first, options, where, key, output, place if here else None)
 
 
 def _run_program(
-    words: tuple[str, ...],
-    options: JobOptions,
-    where: Destination,
-    key: str,
-    output: OutputOptions,
-    place: Place | None,
+    first: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, place: Place | None
 ) -> int:
     """Run a program that is no project run: in `place`, or else as a job of the network."""
     from quorate.cli.jobs.job_draft import draft_request
+    from quorate.cli.jobs.run_here import is_for_node, passing_on, run_without_node
+    from quorate.client.local.local_run import in_lane_here
     from quorate.client.run_loop import run_until_complete
 
-    if place:
-        from quorate.cli.jobs.run_here import forced_here, is_for_node, passing_on, run_without_node
-        from quorate.client.local.local_run import in_lane_here
-
-        options = forced_here(options, key)
-    first = _draft(options, words, key, output)
     live = passing_on(first, where) if place else None
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
@@ -260,13 +203,18 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
         raise RunAgain(dataclasses.replace(request, files=named), f"{some(named)}, which its arguments name")
 
 
-def _draft(options: JobOptions, words: tuple[str, ...], key: str, output: OutputOptions) -> Draft:
-    from quorate.cli.jobs.job_draft import draft_of, tier_asked
+def draft_in_mode(mode: Mode, options: JobOptions, words: Sequence[str], output: OutputOptions) -> Draft:
+    """Return the draft of a command that no product carries out, and that runs one program once."""
+    from quorate.cli.jobs.job_draft import draft_of
 
-    if tier_asked(options).is_split:
+    if mode & SPLITS:
         from quorate.cli.jobs.split_run import SplitCall
 
-        return SplitCall(options, words).draft(key, output)
+        return SplitCall(options, words).draft(output)
+    if Mode.CONTRACT in mode:
+        from quorate.cli.jobs.bytecode_run import draft_call
+
+        return draft_call(options, words)
     draft = draft_of(options, words)
     if job := options.resume:
         return with_client(lambda client: client.resumed(draft, job))
@@ -281,17 +229,18 @@ def submit(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.jobs.job_draft import tier_asked
+    from quorate.cli.jobs.mode_choice import choose_job_mode
+    from quorate.cli.jobs.run_here import forced_here
 
-    _refuse_fetch(options, "with quorate submit")
+    # Unlike a local run, a job of the user's own node is kept, so --here does not rule out --key.
+    typed = list_typed(options, key="" if here else key)
+    mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
     if here:
-        from quorate.cli.jobs.run_here import forced_here
-
-        options = forced_here(options, "")
-    if runner := products.job_runner(tier_asked(options)) or products.function_runner(options, words, here):
+        options = forced_here(options)
+    if runner:
         return runner.submit(options, words, key, output)
     with holding_notes():
-        return submit_draft(_draft(options, words, key, output), options, key, output)
+        return submit_draft(draft_in_mode(mode, options, words, output), options, key, output)
 
 
 def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOptions) -> int:
@@ -336,16 +285,17 @@ def quote(
     details
         Also show the escrow, the providers, other choices, and what you still trust. --json always includes these.
     """
-    from quorate.cli.jobs.job_draft import tier_asked
+    from quorate.cli.jobs.mode_choice import choose_job_mode
 
-    if runner := products.job_runner(tier_asked(options)) or products.function_runner(options, words):
+    mode, runner = choose_job_mode(words, options, Mode.QUOTE, list_typed(options))
+    if runner:
         return runner.quote(options, words, colluders, details, output)
-    if tier_asked(options).follows_shares:
+    if Mode.SHARES_SPLIT in mode:
         from quorate.cli.jobs.split_run import SplitCall
 
         return SplitCall(options, words).quote_both(per_mille(colluders), details, output)
     share = per_mille(colluders)
-    draft = _draft(options, words, "", output)
+    draft = draft_in_mode(mode, options, words, output)
     return with_chosen_sender(
         lambda client: print_quote_of(client, draft, share, details, output), draft, options, output, None
     )

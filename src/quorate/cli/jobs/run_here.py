@@ -27,7 +27,7 @@ from quorate.cli.jobs.result_output import (
 )
 from quorate.cli.jobs.streamed_output import PassingOn
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import FOR_NETWORKS, JobOptions
+from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.client import Client
@@ -40,13 +40,12 @@ from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
-from quorate.errors import ContradictoryOptions, DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
+from quorate.errors import DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
 from quorate.home.config import home_folder, load_config
 from quorate.model.contracts.contract_call import CALL_OUTCOME
-from quorate.model.offer import tiers_of
-from quorate.model.program import NATIVE, TIER_LIMITS
+from quorate.model.program import NATIVE
 from quorate.model.runs.trap import RunStatus
 from quorate.verify.methods import OWN
 
@@ -61,34 +60,8 @@ class LocalRun(NamedTuple):
     elapsed_ms: int
 
 
-def _network_options(options: JobOptions, *others: str) -> list[str]:
-    return [name for name in (*FOR_NETWORKS, *others) if getattr(options, name) != getattr(JobOptions, name)]
-
-
-def is_on_own_server(options: JobOptions, key: str) -> bool:
-    """Return whether this machine is a joined provider, not a small board, and the job needs nothing of a network.
-
-    Such a node takes no jobs from its owner, so the command runs the program itself.
-    """
-    config = load_config(home_folder() / "node" / "config.json")
-    is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
-    return "provider" in config.roles and not (is_small or config.ray or key or _network_options(options, "privacy"))
-
-
-def refuse_network_options(options: JobOptions, key: str, *others: str) -> None:
-    given = _network_options(options, *others)
-    if given or key:
-        field = given[0].rstrip("_").replace("_", "-") if given else "key"
-        raise ContradictoryOptions(
-            f"--{field} cannot be used with --here, which runs the job without providers",
-            field=field,
-            fix="pass only one of them",
-        )
-
-
-def forced_here(options: JobOptions, key: str) -> JobOptions:
-    """Return the options for a run on this machine. Raise ContradictoryOptions for one that needs a network."""
-    refuse_network_options(options, key, "privacy")
+def forced_here(options: JobOptions) -> JobOptions:
+    """Return the options for a run on this machine."""
     return dataclasses.replace(options, proof=OWN.method)
 
 

@@ -1,8 +1,8 @@
 """Divides the words of `run`, `submit` and `quote` between Quorate and a script.
 
 Before the script's name an option is Quorate's, and behind `--` it is the script's. In between it is Quorate's if
-Quorate knows it, and otherwise the script's. If both know it, the user must say which is meant. The options of
-`_ONLY_BEFORE_PROGRAM` are always the script's there.
+Quorate knows it, and otherwise the script's. If both know it, the user must say which is meant. An option whose scope
+`is_before_program` is always the script's there, because scripts got it under earlier releases.
 """
 
 from __future__ import annotations
@@ -28,21 +28,6 @@ _PYTHON_FLAGS = ("-u", "-B")
 """A job behaves so anyway."""
 _ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
 """Many scripts have options with these names, and got them under earlier releases."""
-_ONLY_BEFORE_PROGRAM = (
-    "--save",
-    "--force",
-    "--new-clock",
-    "--disclose",
-    "--render-to",
-    "--octave",
-    "--package",
-    "--on",
-    "--slurm",
-    "--seeds",
-    "--each",
-    "--use-entrypoint",
-)
-"""After its name, a script got these options under earlier releases."""
 _OF_PROJECT_RUNS = ("--save", "--bundle", "--on", "--slurm", "--seeds")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
 
@@ -96,7 +81,7 @@ def divided(given: list[str]) -> list[str]:
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
-    known_later = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_BEFORE_PROGRAM}
+    known_later = {name: takes_value for name, takes_value in known.items() if not _is_before_program(name)}
     if not (command := _command(given, at + 1, known, known_later)):
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
@@ -213,7 +198,13 @@ def _refuse_shared_options(command: Command, subcommand: str) -> None:
 
 def _is_late(word: str, subcommand: str) -> bool:
     """Return whether the word would be an option of Quorate if it stood before the program."""
-    return subcommand == "run" and word.replace("_", "-").partition("=")[0] in _ONLY_BEFORE_PROGRAM
+    return subcommand == "run" and _is_before_program(word.replace("_", "-").partition("=")[0])
+
+
+def _is_before_program(option: str) -> bool:
+    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # commands without a program should not wait for this
+
+    return option in BEFORE_PROGRAM
 
 
 def _refuse_late_options(command: Command, subcommand: str) -> None:

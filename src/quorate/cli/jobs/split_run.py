@@ -48,7 +48,7 @@ class SplitCall:
         self._request = job_draft.request_of(options, words)
         request = self._request
         places = places_of(options.cut)
-        if request.container or not is_model(request.program):
+        if not is_model(request.program):
             raise ContradictoryOptions(
                 "--privacy split works only for a model, and this program is not one",
                 field="privacy",
@@ -73,27 +73,17 @@ class SplitCall:
     def _with_options(self, builder: Builder) -> Draft:
         return job_draft.with_options(builder.everyday(self._request.limits), self._options, self._request)
 
-    def draft(self, key: str, output: OutputOptions) -> Draft:
+    def draft(self, output: OutputOptions) -> Draft:
         """Return the draft for the middle layers. With shares, first run the job for the first layers to its end."""
-        after = self._first_result(key, output) if self._follows_shares else None
+        after = self._first_result(output) if self._follows_shares else None
         return self._with_options(self._split.builder(self._request.inputs[0], after))
 
     def _both(self) -> tuple[Draft, Draft]:
-        if self._options.anonymous:
-            raise ContradictoryOptions(
-                "a note or a ticket pays for one job, but --privacy shares,split runs two",
-                field="anonymous",
-                fix="omit --anonymous",
-            )
         first = self._split.on_shares(self._request.inputs[0], **job_draft.terms_on_shares(self._options))
         second = self._with_options(self._split.second_job())
         return replace(first, name=second.name), second
 
-    def _first_result(self, key: str, output: OutputOptions) -> Result:
-        if key:
-            raise ContradictoryOptions(
-                "--key identifies one job, but --privacy shares,split runs two", field="key", fix="omit --key"
-            )
+    def _first_result(self, output: OutputOptions) -> Result:
         (first, second) = self._both()
         results = []
 

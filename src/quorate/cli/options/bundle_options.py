@@ -1,15 +1,27 @@
 """The bundle options of `run`, `verify` and `rerun`, in their own module so that other uses load no bundle code."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Literal
 
 from cyclopts import Group, Parameter
 
 from quorate.cli.options.job_options import ResultOptions
+from quorate.cli.options.modes import NATIVE_PROJECTS, Mode, Scope
 
 PUBLISHING = Group("Publishing", sort_key=1.5)
 HOSTS = Group("Servers, clusters and arrays", sort_key=1.6)
+
+FOR_BUNDLES = Scope(
+    Mode.BUNDLE | Mode.WASM_BUNDLE | Mode.SAVE,
+    needs="--bundle or --save",
+    fixes={Mode.JOB | Mode.HERE | Mode.PROJECT: "add --bundle FILE, or put --save before the program"},
+)
+FOR_WRITING = Scope(FOR_BUNDLES.modes, fixes={Mode.AWAY: "omit --bundle, and then run quorate receipt --bundle FILE"})
+FOR_CONSENT = replace(FOR_BUNDLES, modes=Mode.BUNDLE | Mode.SAVE, is_before_program=True)
+FOR_REPEATS = replace(FOR_CONSENT, modes=NATIVE_PROJECTS | Mode.AWAY)
+FOR_MANY = replace(FOR_REPEATS, modes=FOR_REPEATS.modes | Mode.EACH | Mode.HERE)
+FOR_HOSTS = Scope(NATIVE_PROJECTS, is_before_program=True)
 
 
 @Parameter(name="*")
@@ -17,29 +29,29 @@ HOSTS = Group("Servers, clusters and arrays", sort_key=1.6)
 class RunResultOptions(ResultOptions):
     """The options that say what `run` does with the result."""
 
-    bundle: Annotated[Path | None, Parameter(group=PUBLISHING)] = None
+    bundle: Annotated[Path | None, Parameter(group=PUBLISHING), FOR_WRITING] = None
     """Run the steps here, confirm their results, and write a signed zip of the code, the files that it read and its
     results, which anyone can verify and rerun."""
-    withhold: Annotated[tuple[str, ...], Parameter(group=PUBLISHING)] = ()
+    withhold: Annotated[tuple[str, ...], Parameter(group=PUBLISHING), FOR_BUNDLES] = ()
     """With --bundle or --save: a data file, output or directory that is left out of this and later bundles, or
     `stdout` for the printed output. Repeatable."""
-    disclose: Annotated[tuple[str, ...], Parameter(group=PUBLISHING)] = ()
+    disclose: Annotated[tuple[str, ...], Parameter(group=PUBLISHING), FOR_CONSENT] = ()
     """With --bundle or --save: publish this file although git ignores it, it lies outside the project, it looks secret,
     it was withheld, or it repeats withheld data. Put it before PROGRAM. Repeatable."""
-    save: Annotated[bool, Parameter(group=PUBLISHING)] = False
+    save: Annotated[bool, Parameter(group=PUBLISHING), Scope(Mode.SAVE, is_before_program=True)] = False
     """Run here, and save the command in quorate.toml for `quorate run` and `quorate publish`. Put it before PROGRAM.
     Without PROGRAM, add the options to the saved command."""
-    force: Annotated[bool, Parameter(group=PUBLISHING)] = False
+    force: Annotated[bool, Parameter(group=PUBLISHING), FOR_MANY] = False
     """With --bundle, --save, --each or a saved command: also run what is unchanged. Put it before PROGRAM."""
-    new_clock: Annotated[bool, Parameter(group=PUBLISHING)] = False
+    new_clock: Annotated[bool, Parameter(group=PUBLISHING), FOR_REPEATS] = False
     """With --bundle, --save or a saved command: set the fixed clock of the runs to now. Put it before PROGRAM."""
-    on: Annotated[str, Parameter(group=HOSTS)] = ""
+    on: Annotated[str, Parameter(group=HOSTS), FOR_HOSTS] = ""
     """Copy the project to this SSH host, run it there, and bring the results back. Put it before PROGRAM."""
-    slurm: Annotated[str | None, Parameter(group=HOSTS, allow_leading_hyphen=True)] = None
+    slurm: Annotated[str | None, Parameter(group=HOSTS, allow_leading_hyphen=True), FOR_HOSTS] = None
     """Run each step as a Slurm job with these options of sbatch, such as "--time 2:00:00". Put it before PROGRAM."""
-    seeds: Annotated[str, Parameter(group=HOSTS)] = ""
+    seeds: Annotated[str, Parameter(group=HOSTS), FOR_REPEATS] = ""
     """Run the first step once for each seed, such as 1-200, with its results in elements/. Put it before PROGRAM."""
-    each: Annotated[str, Parameter(group=HOSTS)] = ""
+    each: Annotated[str, Parameter(group=HOSTS), FOR_MANY] = ""
     """Run the program once for each file that this quoted pattern matches, with the file for {} or as its last
     argument. Results go to elements/. Modules and containers go to providers, and scripts only with --away. The same
     command later runs only what is missing. Put it before PROGRAM."""

@@ -1,19 +1,34 @@
 """The options of `run`, `submit` and `quote`. `cli/jobs/job_draft.py` turns them into a job.
 
+Each annotation ends with the option's scope: the modes of `modes.py` that honour it. Refusals and help follow from it.
 The annotations are not postponed, because cyclopts would evaluate them five times for each command.
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Literal
 
 from cyclopts import Group, Parameter
 
+from quorate.cli.options.modes import (
+    ANY_COMMAND,
+    ONE_JOB,
+    PROGRAMS,
+    PROJECTS,
+    PROVIDERS,
+    SCRIPTS,
+    SHARES,
+    SPLITS,
+    Mode,
+    Scope,
+)
 from quorate.client.user_text.typed_numbers import real_number
 from quorate.errors import InvalidField
 from quorate.model.buying import Way
 from quorate.model.demands import ProofMethod
+from quorate.model.job import PARTS
+from quorate.privacy.tiers import tier_called
 from quorate.verify.methods import DEFAULT_FOR_ONE, DEFAULT_FOR_SEVERAL, DEFAULT_IF_RESULTS_DIFFER, METHODS
 
 WHAT = Group("Program, inputs and outputs", sort_key=1)
@@ -38,20 +53,51 @@ OUT_HELP = (
     "nothing). For a catalogue model: the output file."
 )
 EXIT_CODE_HELP = "If the program fails with its own exit code, exit with that code instead of 51."
-FOR_READING = (
-    *("decimal", "separator", "quotes", "header_row", "encoding", "sheet", "missing", "totals"),
-    *("rows", "skip_rows", "where", "footnotes", "hidden", "uneven"),
+
+
+def _is_ordinary_tier(name: str) -> bool:
+    tier = tier_called(name)
+    return not (tier.is_joint or tier.is_split)
+
+
+ON_SHARES = Scope(SHARES | ANY_COMMAND, needs="--privacy shares")
+ON_SPLIT = Scope(SPLITS | ANY_COMMAND, needs="--privacy split")
+FOR_PROGRAMS = Scope(SCRIPTS, fixes={Mode.MODEL | SHARES: "omit {option}, and pass each input with --file"})
+FOR_SCRIPTS = Scope(SCRIPTS, invalid=Mode.CONTRACT | SPLITS | SHARES)
+FOR_FETCHING = Scope(
+    SCRIPTS & ~(Mode.EACH | ANY_COMMAND),
+    ignored=Mode.CONTRACT | SPLITS | Mode.QUOTE,
+    fixes={Mode.SUBMIT: "use quorate run, because fetching needs a second run"},
+    excludes=("skip_missing", "key"),
 )
-FOR_SHARES = ("secret", "places", "range", "categories", *FOR_READING)
-FOR_BUYING = ("buy", "price", "bid_seconds", "batch", "from_", "until", "machines", "resume")
-FOR_SPLIT = ("cut", "epsilon", "samples")
-FOR_NETWORKS = (
-    *("public", "replication", "proof", "threshold", "one_in", "allow", "budget", "region", "operators", "bond"),
-    *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units", "match_seconds", "transfer_seconds", "verify_seconds"),
-    *("no_ray", "label", "away", "name", "anonymous", "metadata", "prove_seconds", "same_processor", "measurement"),
-    *FOR_BUYING,
+FOR_CONTAINERS = Scope(PROGRAMS, ignored=SPLITS, invalid=PROJECTS, fixes={PROJECTS: "omit {option}"})
+FOR_MODULES = Scope(PROGRAMS | PROJECTS | SPLITS)
+FOR_PROFILE = replace(FOR_MODULES, excludes=("container",))
+FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
+FOR_STDIN = replace(FOR_PROGRAMS, modes=(SCRIPTS | SPLITS | Mode.MODEL) & ~Mode.EACH)
+FOR_ARRAY = replace(FOR_PROGRAMS, modes=FOR_MODULES.modes & ~Mode.EACH, excludes=("input",))
+FOR_ARRAY_TIME = Scope(FOR_ARRAY.modes, requires="array", fixes={FOR_ARRAY.modes: "use --run-seconds"})
+FOR_TIME = Scope(SCRIPTS | PROVIDERS | Mode.SHARES)
+FOR_LIMITS = Scope(SCRIPTS | PROVIDERS, fixes={SHARES: "omit {option}; the limits are derived from the function"})
+NOT_A_SCRIPT = {PROJECTS: "run it without --bundle, --seeds, --on and --slurm; --each runs it for many files"}
+FOR_WASM = Scope(PROGRAMS | Mode.CONTRACT | SPLITS, invalid=PROJECTS, fixes=NOT_A_SCRIPT, excludes=("container",))
+FOR_TIER = replace(FOR_LIMITS, modes=FOR_MODULES.modes)
+FOR_OUT = Scope(~SHARES, fixes={SHARES: "omit --out, and add > FILE to save the result"})
+
+FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
+FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
+FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)
+FOR_WAY = replace(FOR_BUYING, only={Mode.MODEL: lambda way: way not in ("stoppable", "reserved")})
+FOR_RESERVING = Scope(FOR_BUYING.modes & ~Mode.MODEL)
+FOR_CHECKS = Scope(PROVIDERS, fixes={Mode.SHARES: "omit {option}; three operators always compute, and two must agree"})
+FOR_REPLICATION = replace(FOR_CHECKS, modes=PROVIDERS | Mode.AWAY, only={Mode.SHARES: lambda count: count == PARTS})
+FOR_THRESHOLD = replace(FOR_REPLICATION, only={Mode.SHARES: lambda count: count == 2})
+FOR_PROOF = replace(
+    FOR_CHECKS,
+    only={Mode.SHARES: lambda name: name == DEFAULT_FOR_SEVERAL, Mode.EACH: lambda name: not METHODS[name].is_proved},
 )
-"""These ask something of a network, so `--here` refuses them."""
+FOR_PRIVACY = Scope(PROVIDERS | SHARES, only={Mode.EACH | Mode.MODEL: _is_ordinary_tier})
+KEY_SCOPE = Scope(FOR_OFFERS.modes & ~(Mode.EACH | Mode.SHARES_SPLIT))
 
 
 @Parameter(name="*")
@@ -59,38 +105,38 @@ FOR_NETWORKS = (
 class TableFileOptions:
     """The options that say how the file of a table is read, by one owner or by several."""
 
-    decimal: Annotated[str, Parameter(group=TABLES)] = ""
+    decimal: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The decimal mark, a point or a comma (default: detected for each column)."""
-    separator: Annotated[str, Parameter(group=TABLES)] = ""
+    separator: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The separator between cells: one character, tab or space (default: detected)."""
-    quotes: Annotated[str, Parameter(group=TABLES)] = ""
+    quotes: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """How to parse double quotes. enclose: they surround a cell. text: they are ordinary characters."""
-    header_row: Annotated[int | None, Parameter(group=TABLES)] = None
+    header_row: Annotated[int | None, Parameter(group=TABLES), ON_SHARES] = None
     """The number of the row with the column names, from 1. With 0 there is no such row, and the columns are named 1, 2
     and so on."""
-    encoding: Annotated[str, Parameter(group=TABLES)] = ""
+    encoding: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The text encoding of the table, such as cp1250 or shift-jis (default: detected)."""
-    sheet: Annotated[str, Parameter(group=TABLES)] = ""
+    sheet: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """The sheet of a workbook to read, by name or by number from 1."""
-    missing: Annotated[str, Parameter(group=TABLES)] = ""
+    missing: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """How to treat empty cells in a used column. drop: skip those rows. drop-text: also skip rows with text in place of
     a number. zero: count them as 0 (default: report an error)."""
-    totals: Annotated[str, Parameter(group=TABLES)] = ""
+    totals: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep or drop the rows that are sums of other rows (default: an obvious one is dropped, and a doubtful one is an
     error)."""
-    rows: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The rows that are data, numbered as in a spreadsheet, such as 2-40,45 or 5- (Parquet counts from 0). They are not
     searched for totals. Repeatable."""
-    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    skip_rows: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The rows to leave out, written like --rows. Repeatable."""
-    where: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    where: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """Use only the rows with COLUMN=VALUE, or with COLUMN!=VALUE. Several = for one column are alternatives.
     Repeatable."""
-    footnotes: Annotated[str, Parameter(group=TABLES)] = ""
+    footnotes: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """ignore: read a number without the footnote mark after it, as in 7386(4) or 12 p."""
-    hidden: Annotated[str, Parameter(group=TABLES)] = ""
+    hidden: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep (default) or drop the rows that a workbook hides."""
-    uneven: Annotated[str, Parameter(group=TABLES)] = ""
+    uneven: Annotated[str, Parameter(group=TABLES), ON_SHARES] = ""
     """keep: read rows with more or fewer cells than the header, starting from the left."""
 
 
@@ -102,12 +148,12 @@ class TableOptions(TableFileOptions):
     With several owners, the proposal describes the columns instead.
     """
 
-    places: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    places: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The decimal places to keep: 2 for all columns, or cost=2 for one (default: as written). Repeatable."""
-    range: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    range: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The lowest and highest value of a column, such as age=0,120. The operators see it (default: the next power of
     two). Repeatable."""
-    categories: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    categories: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """The strings that a column may contain, such as smoker=no,yes. They count as 0, 1 and so on. Repeatable."""
 
 
@@ -116,209 +162,209 @@ class TableOptions(TableFileOptions):
 class JobOptions(TableOptions):
     """The options that describe a job."""
 
-    file: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    file: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(~Mode.CONTRACT)] = ()
     """A file to put in the program's working directory. NAME=PATH renames it there. Repeatable."""
-    dir: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    dir: Annotated[tuple[str, ...], Parameter(group=WHAT), FOR_PROGRAMS] = ()
     """A directory to send with all its files, like --file. Repeatable."""
-    data: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    data: Annotated[tuple[str, ...], Parameter(group=WHAT), FOR_PROGRAMS] = ()
     """A data set to put in the working directory: a name from `quorate data add`, or the path of a large file or
     directory. Repeatable."""
-    env: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    env: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(SCRIPTS)] = ()
     """An environment variable for the program: NAME=value, or NAME to pass its current value. Repeatable."""
-    name: Annotated[str, Parameter(group=WHAT)] = ""
+    name: Annotated[str, Parameter(group=WHAT), FOR_NETWORKS] = ""
     """A name to find the job by. It is not encrypted: your node and your tenant can read it."""
-    runtime: Annotated[str, Parameter(group=WHAT)] = ""
+    runtime: Annotated[str, Parameter(group=WHAT), Scope(SCRIPTS, ignored=SPLITS)] = ""
     """The runtime for a script: native, or python or python-small in WebAssembly (default: native if the script imports
     packages and enough providers offer it)."""
-    cores: Annotated[int | None, Parameter(group=WHAT)] = None
+    cores: Annotated[int | None, Parameter(group=WHAT), FOR_CORES] = None
     """The number of cores that a native script or a container uses (default: 1). With more, the providers' results may
     differ."""
-    then: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    then: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_SCRIPTS, modes=SCRIPTS & ~Mode.EACH)] = ()
     """A further step of the same job, which runs if the previous step succeeds: a script, a notebook or make. Put its
     arguments inside the same quotes. Repeatable."""
-    as_of: Annotated[str, Parameter(group=WHAT)] = ""
+    as_of: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
     """Use the newest versions on this date for packages that the project has not pinned: a date such as 2019-03-01, or
     `commit` for the date of the last git commit."""
-    nearest_versions: Annotated[bool, Parameter(group=WHAT)] = False
+    nearest_versions: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
     """If a job cannot use a pinned package version, accept the nearest one that it can. Results may change."""
-    python_version: Annotated[str, Parameter(group=WHAT)] = ""
+    python_version: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
     """The Python version, such as 3.8, for a project that specifies none. `python3.8 SCRIPT` means the same."""
-    packages_from: Annotated[Path | None, Parameter(group=WHAT)] = None
+    packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_SCRIPTS] = None
     """Read the packages from this file only, such as environment.yml (default: the project's files)."""
-    package: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    package: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ()
     """A Python package that the project does not list, such as dipy or dipy==1.9.0. Repeatable."""
-    render_to: Annotated[str, Parameter(group=WHAT)] = ""
+    render_to: Annotated[str, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ""
     """Render R Markdown and Quarto documents to typst (a PDF without LaTeX), html or docx, whatever they ask for."""
-    octave: Annotated[bool, Parameter(group=WHAT)] = False
+    octave: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = False
     """Run .m files with Octave, because a job cannot have MATLAB. Results may differ."""
-    container: Annotated[str, Parameter(group=WHAT)] = ""
+    container: Annotated[str, Parameter(group=WHAT), Scope(PROGRAMS, invalid=PROJECTS, fixes=NOT_A_SCRIPT)] = ""
     """Run in this saved image (from docker save, or an OCI archive). PROGRAM is then a command in it, or the first
     argument of its entry point (default: the image's own command). Without --file and --dir, the files in the current
     directory that the command names are encrypted and sent."""
-    use_entrypoint: Annotated[bool, Parameter(group=WHAT)] = False
+    use_entrypoint: Annotated[bool, Parameter(group=WHAT), replace(FOR_CONTAINERS, is_before_program=True)] = False
     """Give the arguments to the image's entry point even if they begin with a program, as Docker does. Put it before
     PROGRAM."""
-    without: Annotated[tuple[str, ...], Parameter(group=WHAT)] = ()
+    without: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(SCRIPTS)] = ()
     """Deny the program access to clock, environment, files or random. Repeatable."""
-    send_needed: Annotated[bool, Parameter(group=WHAT)] = False
+    send_needed: Annotated[bool, Parameter(group=WHAT), replace(FOR_SCRIPTS, excludes=("skip_missing",))] = False
     """Send the files in the current directory that the script needs, without asking."""
-    skip_missing: Annotated[bool, Parameter(group=WHAT)] = False
+    skip_missing: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
     """Run the script even if it looks for the network, or for files that you did not send."""
-    fetch: Annotated[bool, Parameter(group=WHAT)] = False
+    fetch: Annotated[bool, Parameter(group=WHAT), FOR_FETCHING] = False
     """Download on this machine, without credentials, what the script tries to download, and run it again with the
     responses."""
-    fetch_private: Annotated[bool, Parameter(group=WHAT)] = False
+    fetch_private: Annotated[bool, Parameter(group=WHAT), FOR_FETCHING] = False
     """Like --fetch, but also allow loopback, private and link-local addresses."""
-    seed: Annotated[int | None, Parameter(group=WHAT)] = None
+    seed: Annotated[int | None, Parameter(group=WHAT), replace(FOR_SCRIPTS, modes=SCRIPTS | Mode.MODEL)] = None
     """Any integer. The same command then draws the same random numbers, even from the module secrets. They differ
     between runtimes, in WebAssembly also with the files and the directory, and after the first step with --bundle."""
-    input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
+    input: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True), FOR_STDIN] = None
     """A file for the program's standard input, or - to wait for this command's own (default: what < or | supplies). For
     a model: a .npy, .npz or text file."""
-    array: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True)] = None
+    array: Annotated[Path | None, Parameter(group=WHAT, allow_leading_hyphen=True), FOR_ARRAY] = None
     """Instead of --input: run the program once for each line of this file, 1 to 4096 lines. All runs share one vote."""
-    input_type: Annotated[str, Parameter(group=WHAT)] = ""
+    input_type: Annotated[str, Parameter(group=WHAT), Scope((SCRIPTS | SPLITS) & ~Mode.EACH)] = ""
     """The media type of the input, such as application/json. An input of another type is rejected."""
-    output_type: Annotated[str, Parameter(group=WHAT)] = ""
+    output_type: Annotated[str, Parameter(group=WHAT), Scope(SCRIPTS | SPLITS)] = ""
     """The expected media type of the result. Fetching a result of another type is an error."""
 
-    secret: Annotated[tuple[str, ...], Parameter(group=TABLES)] = ()
+    secret: Annotated[tuple[str, ...], Parameter(group=TABLES), ON_SHARES] = ()
     """A secret argument of the function, such as weights=0.2,-0.5. Each --file is a secret table. Repeatable."""
 
-    privacy: Annotated[str | None, Parameter(group=CHECKED)] = None
+    privacy: Annotated[str | None, Parameter(group=CHECKED), FOR_PRIVACY] = None
     """Who can read your data. sealed (the default): the providers that run the job. shares: none of three operators
     alone, but any two of them together; PROGRAM is then a script with a @qs.program. enclave: only an enclave; here it
     is SIMULATED, so it needs --allow sim-enclave. split: the first and last layers of a model run on this machine, but
     what is sent may reveal the input; also shares,split and split,enclave. none: everyone."""
-    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP)] = None
-    anonymous: Annotated[bool, Parameter(group=CHECKED)] = False
+    operators: Annotated[str | None, Parameter(group=CHECKED, help=OPERATORS_HELP), FOR_NETWORKS] = None
+    anonymous: Annotated[bool, Parameter(group=CHECKED), Scope(ONE_JOB | Mode.CONTRACT | Mode.SPLIT)] = False
     """Pay with a note or a ticket, under a new identity. You are anonymous only among the others who hold such notes or
     tickets."""
-    metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED)] = None
+    metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED), Scope(PROVIDERS)] = None
     """padded hides sizes and timing: input, result and log have fixed sizes, the job pays for all of its fuel, and it
     is sent in a batch (default: plain)."""
-    public: Annotated[bool, Parameter(group=CHECKED)] = False
+    public: Annotated[bool, Parameter(group=CHECKED), Scope(PROVIDERS, excludes=("private",))] = False
     """Encrypt nothing: everyone on the network can read the script, files, input and result. --proof stark implies
     this."""
-    repeatable: Annotated[bool, Parameter(group=CHECKED)] = False
+    repeatable: Annotated[bool, Parameter(group=CHECKED), FOR_CONTAINERS] = False
     """Let providers vote on a container's result. The clock and random numbers are fixed for programs that use
     glibc."""
-    same_processor: Annotated[bool, Parameter(group=CHECKED)] = False
+    same_processor: Annotated[bool, Parameter(group=CHECKED), Scope(ONE_JOB | Mode.EACH)] = False
     """Use only providers whose processors are from one vendor, for a native script whose last digits depend on the
     processor."""
-    replication: Annotated[int | None, Parameter(group=CHECKED)] = None
+    replication: Annotated[int | None, Parameter(group=CHECKED), FOR_REPLICATION] = None
     """How many providers run the job (default: 4, of which 3 must agree; 3 of 3 if only three fit)."""
-    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP)] = None
-    threshold: Annotated[int | None, Parameter(group=CHECKED)] = None
+    proof: Annotated[ProofMethod | None, Parameter(group=CHECKED, help=PROOF_HELP), FOR_PROOF] = None
+    threshold: Annotated[int | None, Parameter(group=CHECKED), FOR_THRESHOLD] = None
     """With --proof quorum: how many of the providers must agree (default: the network's fraction, usually 7 in 10,
     rounded up)."""
-    bond: Annotated[int | None, Parameter(group=CHECKED)] = None
+    bond: Annotated[int | None, Parameter(group=CHECKED), Scope((PROVIDERS | Mode.AWAY) & ~Mode.MODEL)] = None
     """The amount that each provider loses if a jury refutes its result, in micro-credits (default: the network's,
     usually 1,000). You pay each chosen provider a thousandth of it per day."""
-    away: Annotated[bool, Parameter(group=CHECKED)] = False
+    away: Annotated[bool, Parameter(group=CHECKED), FOR_NETWORKS] = False
     """Run the job on other providers for pay, even if your own node could run it. With --each, this sends a script
     to providers. Without PROGRAM, providers run the saved command and vote."""
-    one_in: Annotated[int | None, Parameter(group=CHECKED)] = None
+    one_in: Annotated[int | None, Parameter(group=CHECKED), FOR_CHECKS] = None
     """Repeat one job in N as a check: with --proof rerun on another provider (default: 10), with --proof spot on your
     side (default: 20)."""
-    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
+    allow: Annotated[tuple[str, ...], Parameter(group=CHECKED), FOR_OFFERS] = ()
     """Accept a weakness by name (default: none). sim-...: that simulated part. own-sequencer: a ledger that your own
     side runs. other-build: other weights or code in place of a catalogue model. untested-enclave: see --measurement.
     readable-activations: a split that reveals the input. Repeatable."""
-    measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED)] = ()
+    measurement: Annotated[tuple[str, ...], Parameter(group=CHECKED), Scope(PROVIDERS & ~Mode.MODEL)] = ()
     """With --privacy enclave: use only SEV-SNP or TDX machines with this launch measurement, in hex. Repeatable. This
     has never run on real hardware, so it needs --allow untested-enclave."""
 
-    cut: Annotated[str | None, Parameter(group=SPLIT)] = None
+    cut: Annotated[str | None, Parameter(group=SPLIT), ON_SPLIT] = None
     """Where to split the model: two layer depths or tensor names, such as 1,5 (default: one layer at each end)."""
-    epsilon: Annotated[float | None, Parameter(group=SPLIT)] = None
+    epsilon: Annotated[float | None, Parameter(group=SPLIT), ON_SPLIT] = None
     """Send a bottleneck of at most 16 values, with the noise for this differential privacy epsilon; smaller is more
     private. Each model has a total epsilon budget of 1000."""
-    samples: Annotated[Path | None, Parameter(group=SPLIT)] = None
+    samples: Annotated[Path | None, Parameter(group=SPLIT), ON_SPLIT] = None
     """Inputs like yours for the reconstruction test, as for quorate model test (default: built-in samples)."""
 
-    hours: Annotated[float | None, Parameter(group=LIMITS)] = None
+    hours: Annotated[float | None, Parameter(group=LIMITS), replace(FOR_TIME, excludes=("run_seconds",))] = None
     """The time limit in hours (default: 1; none with --here; 30 s for a model). Fuel and budget grow with it."""
-    run_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
+    run_seconds: Annotated[float | None, Parameter(group=LIMITS), FOR_TIME] = None
     """The time limit in seconds, instead of --hours. A WebAssembly module without imports has smaller defaults: 30 s,
     64 MiB, 1e10 fuel, 1 MiB of output."""
-    memory_mib: Annotated[int | None, Parameter(group=LIMITS)] = None
+    memory_mib: Annotated[int | None, Parameter(group=LIMITS), FOR_LIMITS] = None
     """The memory limit for the program and its files, in MiB (default: what the providers offer, or with --here what
     this machine has; at most 1024 for WebAssembly on a network)."""
-    fuel: Annotated[int | None, Parameter(group=LIMITS)] = None
+    fuel: Annotated[int | None, Parameter(group=LIMITS), FOR_LIMITS] = None
     """The limit on work, roughly in instructions, such as 1e11 (default: what the budget buys, at most 1e13)."""
-    array_seconds: Annotated[float | None, Parameter(group=LIMITS)] = None
+    array_seconds: Annotated[float | None, Parameter(group=LIMITS), FOR_ARRAY_TIME] = None
     """The time limit for all runs of an array together, in seconds (default: the limit of one run, or the sum of their
     limits up to 600 if that is more)."""
-    output_kib: Annotated[int | None, Parameter(group=LIMITS)] = None
+    output_kib: Annotated[int | None, Parameter(group=LIMITS), FOR_LIMITS] = None
     """The size limit for the program's output and new files, in KiB (default: what the network allows, or with --here
     the free disk space)."""
 
-    cpu_cores: Annotated[int | None, Parameter(group=NEEDS)] = None
+    cpu_cores: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
     """The cores that the machine must have, and the maximum that a container or native script uses (default: 1)."""
-    storage_mib: Annotated[int | None, Parameter(group=NEEDS)] = None
+    storage_mib: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
     """The free storage that the machine must have, and the maximum size of the program's files, in MiB."""
-    bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS)] = None
+    bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
     """The bandwidth that the machine must have, and the maximum transfer rate of the job's files, in KiB per second."""
-    gpu_units: Annotated[int | None, Parameter(group=NEEDS)] = None
+    gpu_units: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
     """With 1, use only providers that sell the function on a GPU. Other kinds of program cannot use it. This has never
     run on a GPU."""
-    region: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
+    region: Annotated[tuple[str, ...], Parameter(group=NEEDS), FOR_NETWORKS] = ()
     """A region where the job may run (default: anywhere). Repeatable."""
-    label: Annotated[tuple[str, ...], Parameter(group=NEEDS)] = ()
+    label: Annotated[tuple[str, ...], Parameter(group=NEEDS), FOR_NETWORKS] = ()
     """A label for policies, as NAME=WORD, where NAME is region, domain, risk, data_class or purpose. It is not
     encrypted. Repeatable."""
-    no_ray: Annotated[bool, Parameter(group=NEEDS)] = False
+    no_ray: Annotated[bool, Parameter(group=NEEDS), FOR_OFFERS] = False
     """Exclude providers that run jobs on a Ray cluster, whose users could read the job."""
 
-    match_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
+    match_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for finding providers and reserving the money, in seconds (default: 30)."""
-    transfer_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
+    transfer_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for providers to fetch the job, get a free slot and start, in seconds (default: up to a day). Below
     900, a provider that is late gets a substitute, which favours colluders on a busy network."""
-    verify_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
+    verify_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for the remaining votes after the first one, in seconds (default: 60)."""
-    prove_seconds: Annotated[float | None, Parameter(group=CLOCKS)] = None
+    prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), Scope(PROVIDERS & ~Mode.MODEL)] = None
     """With --proof stark: the timeout for proving, in seconds (default: 300)."""
-    budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
+    budget: Annotated[int | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The maximum to reserve for the job, in micro-credits (default: 100,000,000, which is 100 credits).
     With --each, a budget that you name is for all files together."""
 
-    buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING)] = None
+    buy: Annotated[Literal["now", Way] | None, Parameter(group=BUYING), FOR_WAY] = None
     """How to buy the job. now (the default): at the listed prices. negotiate: offer a --price. auction: the lowest
     sealed bids win. stoppable: cheaper, but the provider may stop the job. reserved: on machines reserved for you.
     friend: from a friend's node."""
-    price: Annotated[int | None, Parameter(group=BUYING)] = None
+    price: Annotated[int | None, Parameter(group=BUYING), FOR_BUYING] = None
     """The maximum that one provider may charge if the run uses all of its limits, in micro-credits."""
-    bid_seconds: Annotated[float | None, Parameter(group=BUYING)] = None
+    bid_seconds: Annotated[float | None, Parameter(group=BUYING), FOR_BUYING] = None
     """The time that providers have to respond or bid, in seconds (default: 30)."""
-    batch: Annotated[int | None, Parameter(group=BUYING)] = None
+    batch: Annotated[int | None, Parameter(group=BUYING), FOR_RESERVING] = None
     """Hold one auction for N equal jobs. Submit each of them with the same options."""
-    from_: Annotated[str | None, Parameter(name="--from", group=BUYING)] = None
+    from_: Annotated[str | None, Parameter(name="--from", group=BUYING), FOR_RESERVING] = None
     """When a reservation begins, such as 18:00 or +2h (default: now)."""
-    until: Annotated[str | None, Parameter(group=BUYING)] = None
+    until: Annotated[str | None, Parameter(group=BUYING), FOR_RESERVING] = None
     """When a reservation ends, such as 20:00, or +2h after it begins (default: use your existing reservation)."""
-    machines: Annotated[int | None, Parameter(group=BUYING)] = None
+    machines: Annotated[int | None, Parameter(group=BUYING), FOR_RESERVING] = None
     """The number of machines to reserve (default: 1)."""
-    resume: Annotated[str | None, Parameter(group=BUYING)] = None
+    resume: Annotated[str | None, Parameter(group=BUYING), Scope(ONE_JOB, ignored=SPLITS)] = None
     """Continue from what the stopped job with this id has saved. Pass the same program, files and input as before."""
 
-    dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES)] = ()
+    dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES), FOR_MODULES] = ()
     """A module from which the program imports functions, as blake3:DIGEST. Repeatable, up to 16 times."""
-    entry: Annotated[str, Parameter(group=MODULES)] = ""
+    entry: Annotated[str, Parameter(group=MODULES), Scope(FOR_MODULES.modes | SHARES)] = ""
     """The exported function to call (default: run for a pure module, _start for a command). With --privacy shares: the
     function to run, if the script has several."""
-    profile: Annotated[Literal["pure", "command"] | None, Parameter(group=MODULES)] = None
+    profile: Annotated[Literal["pure", "command"] | None, Parameter(group=MODULES), FOR_PROFILE] = None
     """What the module may import: nothing (pure), or WASI (command) (default: detected from the module)."""
-    tier: Annotated[Literal["light", "full"] | None, Parameter(group=MODULES)] = None
+    tier: Annotated[Literal["light", "full"] | None, Parameter(group=MODULES), FOR_TIER] = None
     """A named set of limits: light (16 MiB, 10^8 fuel, 5 s) or full (256 MiB, 10^10 fuel, 30 s)."""
 
-    wasm: Annotated[Path | None, Parameter(group=OLDER)] = None
+    wasm: Annotated[Path | None, Parameter(group=OLDER), FOR_WASM] = None
     """The program, in place of PROGRAM. With this option, --out is a file for its standard output."""
-    arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True)] = ()
+    arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True), Scope(~SPLITS)] = ()
     """One argument for the program. Repeatable. For a contract, and with --privacy shares, write NAME=value; with
     shares the operators see it."""
-    private: Annotated[bool, Parameter(group=OLDER)] = False
+    private: Annotated[bool, Parameter(group=OLDER), Scope(~(SHARES | Mode.SAVE))] = False
     """Encrypt the job. This is already the default without --public."""
 
 
@@ -327,8 +373,8 @@ class JobOptions(TableOptions):
 class ResultOptions:
     """The options that say where a result is saved and which exit code it gives."""
 
-    out: Annotated[Path | None, Parameter(help=OUT_HELP)] = None
-    exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP)] = False
+    out: Annotated[Path | None, Parameter(help=OUT_HELP), FOR_OUT] = None
+    exit_code: Annotated[bool, Parameter(help=EXIT_CODE_HELP), Scope(FOR_OUT.modes & ~Mode.MODEL)] = False
 
 
 def per_mille(share: str) -> int:

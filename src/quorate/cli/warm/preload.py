@@ -19,7 +19,7 @@ LATE_IMPORTS = (
     "concurrent.futures.thread",
     "cryptography.hazmat.backends.openssl.backend",
     "cryptography.hazmat.primitives.kdf.hkdf",
-    "quorate.cli.jobs.job_draft",
+    "quorate.cli.jobs.mode_choice",
     "quorate.cli.jobs.project_run",
     "quorate.cli.named_options",
     "quorate.cli.publish",

@@ -32,7 +32,6 @@ from quorate.client.drafting.seeds import with_hidden_seed
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
 from quorate.client.lanes import ScriptLanes
 from quorate.client.records.draft_origin import SeedKind
-from quorate.environments.version_options import VersionOptions
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
 from quorate.execute.kinds import is_revised
@@ -98,14 +97,8 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     """Return a builder with program, input and limits; the caller may add a proof, a budget and demands. Without
     `runnable`, the kind of program is detected from its name. Raises a UserError."""
     is_script = is_step(request.program, request.arguments) or _starts_command(request)
-    if request.runtime and not is_script:
-        raise InvalidField(
-            "only a script can have a runtime, and this program is not one", field="runtime", fix="omit this option"
-        )
-    if request.fetch and (request.container or not is_script):
-        raise InvalidField("Quorate fetches downloads only for scripts", field="fetch", fix="omit this option")
     if request.container or not is_script:
-        refuse_step_options(request.then, request.versions, request.environment)
+        refuse_script_options(request)
     if not (is_script and not request.container and has_lanes(request)):
         refuse_native_options(request)
     if request.container:
@@ -119,7 +112,6 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             fix="omit --repeatable: other programs are voted on without it",
         )
     if runnable is None and is_model(request.program):
-        refuse_script_options(request.needed, request.seed)
         return model_builder(request, started(request))
     if runnable is None and is_script and has_lanes(request):
         request = with_build_step(request)
@@ -132,8 +124,6 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     if runnable.steps:
         own = {file.path: file.content for file in runnable.files}
         request, sieve, writes = settle_files(request, runnable.steps, own, data.paths)
-    else:
-        refuse_script_options(request.needed, request.seed)
     named = () if runnable.steps else _arguments_in_folders(request)
     with advise_for_container(request.container):
         found = listed([*request.files, *named], request.folders, sieve)
@@ -164,41 +154,28 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     return builder.arguments(*request.arguments).without(*request.without).everyday(request.limits)
 
 
-def refuse_script_options(needed: str, seed: int | None) -> None:
-    """Reject the file and seed options that apply only to scripts. Call this for any other program."""
-    for name, is_given in (("send-needed", needed == "send"), ("skip-missing", needed == "skip")):
-        if is_given:
-            fix = "omit this option, and pass the program's files with --file or --dir"
-            raise InvalidField(
-                "this option does not apply to this program, because Quorate finds the files only of scripts, "
-                "notebooks and make",
-                field=name,
-                fix=fix,
-            )
-    if seed is not None:
-        raise InvalidField(
-            "only scripts, notebooks and make have a seed for random numbers, and this program is none of these",
-            field="seed",
-            fix="omit --seed",
-        )
-
-
-def refuse_step_options(then: Sequence[str], versions: VersionOptions, variables: Mapping[str, str]) -> None:
-    """Reject the step and package options that apply only to scripts. Call this for any other program."""
+def refuse_script_options(request: RunRequest) -> None:
+    """Raise InvalidField if the request, whose program is no script, has an option that only scripts can use."""
     for name, value in (
-        ("then", then),
-        ("render-to", variables.get(RENDER_VARIABLE)),
-        ("octave", variables.get(OCTAVE_VARIABLE)),
-        ("as-of", versions.as_of),
-        ("nearest-versions", versions.nearest),
-        ("packages-from", versions.packages_from),
-        ("package", versions.packages),
-        ("python-version", versions.python),
+        ("runtime", request.runtime),
+        ("fetch", request.fetch),
+        ("then", request.then),
+        ("render-to", request.environment.get(RENDER_VARIABLE)),
+        ("octave", request.environment.get(OCTAVE_VARIABLE)),
+        ("as-of", request.versions.as_of),
+        ("nearest-versions", request.versions.nearest),
+        ("packages-from", request.versions.packages_from),
+        ("package", request.versions.packages),
+        ("python-version", request.versions.python),
+        ("send-needed", request.needed == "send"),
+        ("skip-missing", request.needed == "skip"),
+        ("seed", request.seed is not None),
     ):
         if value:
-            raise InvalidField(
-                "this option applies only to scripts, notebooks and make", field=name, fix="omit this option"
-            )
+            fix = "omit this option"
+            if name in ("send-needed", "skip-missing"):
+                fix += ", and pass the program's files with --file or --dir"
+            raise InvalidField("this option applies only to scripts, notebooks and make", field=name, fix=fix)
 
 
 def is_model(program: str | os.PathLike[str]) -> bool:

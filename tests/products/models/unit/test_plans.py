@@ -6,9 +6,9 @@ from collections import Counter
 
 import numpy as np
 import pytest
+from tests.support.job_drafts import draft_of
 from tests.support.terminal import cli_for
 
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.options.job_options import JobOptions
 from quorate.errors import MalformedBytes
 from quorate.execute.functions.catalogue import catalogue

@@ -9,17 +9,19 @@ import sys
 from pathlib import Path
 
 import pytest
+from tests.support.job_drafts import draft_of
 from tests.support.repository import ROOT
 
-from quorate.cli.jobs.job_draft import draft_of
 from quorate.cli.main import main
-from quorate.cli.options.job_options import FOR_READING, JobOptions
+from quorate.cli.options.job_options import JobOptions, TableFileOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import SCOPES, list_typed, require_honoured, spell_option
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.products.shares.cli.commands import FUNCTIONS
 
 pytest.importorskip("numpy", reason="needs the extra shares")
 
-from quorate.products.shares.cli.run import HONOURED, call_of
+from quorate.products.shares.cli.run import call_of
 
 RISK = "run risk.py --privacy shares --file clients.csv"
 OPTIONS = JobOptions(privacy="shares", file=("clients.csv",), arg=("weights=0.2,-0.5",))
@@ -52,7 +54,7 @@ def test_each_example_runs_and_each_help_warns(function: dict[str, str], capsys:
         (f"{RISK} --arg weights=1", "risk.py, line 8: TypeError"),
         (f"{RISK} 1 2", "takes only named arguments"),
         (f"{RISK} --private", "--private cannot be used with --privacy shares"),
-        (f"{RISK} --out results", "out: a job on secret shares creates no files"),
+        (f"{RISK} --out results", "omit --out, and add > FILE to save the result"),
         (f"{RISK} --here --operators a,b,c", "--operators cannot be used with --here"),
         (f"{RISK} --entry other", "ambiguous; risk.py defines risk"),
         ("run ../guests/answer.wasm --privacy shares", "only a Python function can run on secret shares"),
@@ -81,15 +83,16 @@ def test_each_option_of_a_job_changes_the_draft_or_is_refused_by_name() -> None:
     usual = call_of(OPTIONS, ["risk.py"]).draft
     texts = {"operators": "a,b,c", "allow": ("own-sequencer",), "region": ("eu",), "no_ray": True, "places": ("1",)}
     texts |= {"range": ("debt=0,9000",), "name": "March", "label": ("purpose=audit",)}
-    elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", *FOR_READING, "gpu_units")
+    elsewhere = ("privacy", "file", "arg", "secret", "entry", "categories", "gpu_units")
+    elsewhere += tuple(field.name for field in dataclasses.fields(TableFileOptions))
     elsewhere += ("away",)  # a job on shares is always bought
     for name in (field.name for field in dataclasses.fields(OPTIONS) if field.name not in elsewhere):
         options = dataclasses.replace(OPTIONS, **{name: texts.get(name, 7)})
-        if name in HONOURED:
+        if Mode.SHARES in SCOPES[name].modes:
             assert call_of(options, ["risk.py"]).draft != usual, name
         else:
-            with pytest.raises(ContradictoryOptions, match=f"^{name.replace('_', '-')}: "):
-                call_of(options, ["risk.py"])
+            with pytest.raises((ContradictoryOptions, InvalidField), match=f"^{spell_option(name)[2:]}: "):
+                require_honoured(Mode.SHARES, list_typed(options))
 
 
 @pytest.mark.slow

@@ -11,7 +11,7 @@ import pytest
 
 import quorate.shares as qs
 from quorate.cli.main import main
-from quorate.cli.options.job_options import FOR_READING, TableFileOptions
+from quorate.cli.options.job_options import TableFileOptions
 from quorate.errors import BadTable, InvalidField, OwnerShape
 from quorate.products.shares.cli.arguments import argument_of, keys_of, levels_of, titles_of
 from quorate.products.shares.client.owners.inputs import numbers_of, opened
@@ -32,7 +32,7 @@ def asked_for(*, is_average: bool) -> SimpleNamespace:
 
 def test_each_keyword_of_a_table_is_an_option() -> None:
     names = {field.name for field in dataclasses.fields(TableFileOptions)}
-    assert names == set(FOR_READING) == ReadingKeywords.__optional_keys__
+    assert names == ReadingKeywords.__optional_keys__
 
 
 def test_dropped_rows_are_counted(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

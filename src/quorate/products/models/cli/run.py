@@ -22,6 +22,8 @@ from quorate.cli.jobs.run import submit_draft
 from quorate.cli.jobs.run_summary import is_favour
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.options.job_options import JobOptions, ResultOptions, per_mille
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import list_typed, require_honoured
 from quorate.cli.terminal import foreground, render, standard_input
 from quorate.client.client import Client
 from quorate.client.drafting.defaults import SMALL_QUORUM
@@ -58,17 +60,6 @@ from quorate.verify.methods import method_of
 MEDIA = {"transcribe": "recording", "classify-image": "photo"}
 _FILE_NAME = re.compile(r"\S+\.(txt|md|csv|json|html?|pdf|docx?|rst|srt)|[.~]*/\S+", re.IGNORECASE)
 _ARGUMENT = re.compile(r"[a-z_]{2,}=\S+")
-
-HONOURED = frozenset(
-    (
-        *("file", "input", "arg", "seed", "name", "label", "privacy", "public", "private", "metadata", "allow"),
-        *("operators", "region", "no_ray", "away", "replication", "proof", "threshold", "one_in"),
-        *("hours", "run_seconds", "memory_mib", "fuel", "output_kib"),
-        *("cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units"),
-        *("match_seconds", "transfer_seconds", "verify_seconds", "budget", "buy", "price", "bid_seconds"),
-    )
-)
-"""Any other is refused, also one that is added later."""
 
 
 def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None:
@@ -112,6 +103,7 @@ def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None
         )
     if name in catalogue():
         return ModelRunner(models[0])
+    require_honoured(Mode.MODEL, list_typed(options))  # the choice needs a draft, which such an option would spoil
     asked = draft_of(Plan(models[0], "", (), ()), Piece(bytes, 0), terms_of(models[0], options, ""))
     needed = SMALL_QUORUM.replicas if "proof" in asked.left_open else method_of(asked.proof).places
     counts = narrow_sellers(name, options.arg, sold.models + sold.others if takes_any_build else sold.buyable)
@@ -131,12 +123,6 @@ class ModelRunner:
         key: str,
         output: OutputOptions,
     ) -> int:
-        if result.exit_code:
-            raise ContradictoryOptions("a model has no exit code of its own", field="exit-code", fix="omit --exit-code")
-        if here:
-            from quorate.cli.jobs.run_here import forced_here
-
-            options = forced_here(options, key)
         out = OutFile(result.out, self.model.task, options.arg) if result.out else None
         if out:
             options = dataclasses.replace(options, arg=out.arguments)
@@ -317,9 +303,7 @@ def _prompt(question: str, sources: Sequence[Saved]) -> str:
 
 
 def terms_of(model: CatalogueModel, options: JobOptions, key: str) -> Terms:
-    """Turn the options of a job into the terms of a model's pieces, and refuse those that cannot be honoured."""
-    _refuse_unused(model, options)
-    job_draft.refuse_contradictions(options)
+    """Turn the options of a job into the terms of a model's pieces."""
     each = dataclasses.replace(options, budget=None)
     return Terms(
         budget_micro=job_draft.budget_of(options.budget),
@@ -341,23 +325,3 @@ def _read_schema_file(word: str) -> str:
     if value in (word, "") or value.lstrip().startswith("{"):
         return word
     return SCHEMA + read_text(value, "schema", MIB, "use a smaller schema")
-
-
-def _refuse_unused(model: CatalogueModel, options: JobOptions) -> None:
-    given = (one.name for one in dataclasses.fields(options) if getattr(options, one.name) != one.default)
-    for name in given:
-        if name not in HONOURED:
-            fix = "pass the input with --file" if name in ("dir", "data", "array") else "omit the option"
-            raise ContradictoryOptions(
-                f"{model.name} does not support --{name.strip('_').replace('_', '-')}",
-                field=name.strip("_").replace("_", "-"),
-                fix=fix,
-            )
-    tier = job_draft.tier_asked(options)
-    for name, is_refused in (
-        ("buy", options.buy in ("stoppable", "reserved")),
-        ("privacy", tier.is_joint or tier.is_split),
-    ):
-        if is_refused:
-            said = f"{model.name} cannot run with --{name} {getattr(options, name)}"
-            raise ContradictoryOptions(said, field=name, fix="omit the option")

@@ -17,11 +17,13 @@ from quorate import errors
 from quorate.bundle.reader import open_bundle
 from quorate.bundle.signatures import did_of_key
 from quorate.bundle.writer import write_bundle
-from quorate.cli.jobs.bundle_making import require_local_script, run_and_publish
+from quorate.cli.jobs.bundle_making import run_and_publish
 from quorate.cli.jobs.result_output import destination
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import list_typed, require_honoured
 from quorate.cli.terminal import render
 from quorate.client.local.local_run import RanHere
 from quorate.client.results.array_elements import Element
@@ -42,7 +44,7 @@ from quorate.products.requests.client.request_files import (
 from quorate.products.requests.rules import documents
 from quorate.products.requests.rules.description import ReleaseRules
 from quorate.products.requests.rules.documents import STDOUT_NAME, Request, name_output
-from quorate.publishing.making import BundleMaker, FirstRun
+from quorate.publishing.making import BundleMaker, FirstRun, require_script
 from quorate.publishing.recipe_runs import RecipeRun
 from quorate.publishing.signing_key import load_signing_key
 from quorate.publishing.writing import require_free_place
@@ -225,7 +227,9 @@ def new(
     require_equal_tables([owner.description for owner in owners])
     mocks = tuple(f"{table.path}={folders[0] / table.path}" for table in owners[0].description.tables)
     options = JobOptions(**dataclasses.asdict(dataclasses.replace(script, file=(*mocks, *script.file))))
-    require_local_script(options, program)
+    require_honoured(Mode.BUNDLE, list_typed(options))
+    if program:
+        require_script(program[0], program[1:])
     with tempfile.TemporaryDirectory() as folder:
         maker = _RequestMaker(Path(folder, "mock.zip"), owners, wanted)
         where = destination(wanted.results)._replace(saves_files=wanted.results is not None)

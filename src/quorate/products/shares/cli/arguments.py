@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import csv
+import dataclasses
 import json
 import math
 import re
@@ -13,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from quorate import shares as qs
-from quorate.cli.options.job_options import FOR_READING, TableFileOptions, TableOptions
+from quorate.cli.options.job_options import TableFileOptions, TableOptions
 from quorate.errors import InvalidField
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
@@ -99,7 +100,8 @@ def levels_of(text: str) -> list[float]:
 
 def reading_of(options: TableFileOptions) -> dict[str, Any]:
     """The keywords of `qs.table` that are given."""
-    return {name: getattr(options, name) for name in FOR_READING if getattr(options, name) not in (None, "", ())}
+    names = (field.name for field in dataclasses.fields(TableFileOptions))
+    return {name: getattr(options, name) for name in names if getattr(options, name) not in (None, "", ())}
 
 
 def secrets_of(

@@ -1,8 +1,7 @@
-"""The `JobRunner` of `--privacy shares`. Each option of a job is honoured, or refused by its name."""
+"""The `JobRunner` of `--privacy shares`."""
 
 from __future__ import annotations
 
-import dataclasses
 import inspect
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,13 +9,9 @@ from typing import Any
 
 from quorate import shares  # noqa: F401 - names the missing extra before another module imports numpy
 from quorate.cli.jobs import job_draft
-from quorate.cli.jobs.result_output import require_no_files
-from quorate.cli.jobs.run_here import refuse_network_options
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import FOR_SHARES, JobOptions, ResultOptions, per_mille
-from quorate.cli.options.usage_errors import WrongUsage
-from quorate.errors import ContradictoryOptions, WrongArguments
-from quorate.model.job import PARTS
+from quorate.cli.options.job_options import JobOptions, ResultOptions, per_mille
+from quorate.errors import WrongArguments
 from quorate.products.shares.cli import function_call
 from quorate.products.shares.cli.arguments import argument_of, named, secrets_of
 from quorate.products.shares.cli.function_call import ReadyCall, previewed, ready
@@ -24,29 +19,11 @@ from quorate.products.shares.cli.scripts import as_script, function_in
 from quorate.products.shares.client.program import SharesProgram
 from quorate.products.shares.client.tracing.tracer import tables_in
 
-HONOURED = (
-    *FOR_SHARES,
-    *("name", "label", "away"),
-    *("privacy", "operators", "file", "arg", "entry", "allow", "budget", "region", "hours", "run_seconds", "no_ray"),
-    *("match_seconds", "transfer_seconds", "verify_seconds", "cpu_cores", "storage_mib", "bandwidth_kib", "gpu_units"),
-)
-ALWAYS = {"replication": PARTS, "threshold": 2, "proof": "quorum"}
-REASONS = {
-    ("replication", "threshold", "proof", "one_in"): "three operators always compute, and two must agree",
-    ("memory_mib", "fuel", "output_kib", "tier"): "the limits are derived from the function",
-    ("dir", "data", "input", "array"): "pass each table with --file",
-}
-
 
 def run(
     options: JobOptions, words: Sequence[str], result: ResultOptions, here: bool, key: str, output: OutputOptions
 ) -> int:
-    require_no_files(result.out)
-    if result.exit_code:
-        raise ContradictoryOptions(
-            "--exit-code cannot be combined with --privacy shares", field="exit-code", fix="omit --exit-code"
-        )
-    return _preview(options, words, key, output) if here else function_call.run(call_of(options, words), output, key)
+    return _preview(options, words, output) if here else function_call.run(call_of(options, words), output, key)
 
 
 def submit(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
@@ -66,8 +43,7 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
         return ready(program, arguments, terms, ", ".join(entry.partition("=")[0] for entry in options.arg))
 
 
-def _preview(options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
-    refuse_network_options(options, key, "hours", "run_seconds")
+def _preview(options: JobOptions, words: Sequence[str], output: OutputOptions) -> int:
     with as_script(path := _script(options, words)):
         program, arguments = _bound(path, options)
         value = program.preview(**arguments)
@@ -75,26 +51,11 @@ def _preview(options: JobOptions, words: Sequence[str], key: str, output: Output
 
 
 def _script(options: JobOptions, words: Sequence[str]) -> Path:
-    for field in dataclasses.fields(options):
-        name, value = field.name, getattr(options, field.name)
-        if name not in HONOURED and value not in (field.default, ALWAYS.get(name)):
-            why = next(
-                (why for names, why in REASONS.items() if name in names),
-                "the operators run only the arithmetic of your function, not your script",
-            )
-            fix = f"omit the option; {why}"
-            raise ContradictoryOptions(
-                f"--{name.replace('_', '-')} cannot be combined with --privacy shares",
-                field=name.replace("_", "-"),
-                fix=fix,
-            )
-    job_draft.refuse_contradictions(options)
-    if not words:
-        raise WrongUsage("PROGRAM: missing", "run")
-    if words[1:]:
+    program, arguments = job_draft.find_program(options, words)
+    if arguments:
         fix = "pass --file TABLE, --secret NAME=value, or --arg NAME=value for values that the operators may see"
         raise WrongArguments("a function on secret shares takes only named arguments", field="arguments", fix=fix)
-    return Path(words[0])
+    return Path(program)
 
 
 def _bound(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, Any]]:

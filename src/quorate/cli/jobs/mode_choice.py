@@ -1,0 +1,125 @@
+"""Chooses the mode of `run`, `submit` or `quote`, and refuses the options that the mode does not honour."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from quorate.cli import products
+from quorate.cli.hooks import JobRunner
+from quorate.cli.jobs.job_draft import find_program, is_proved, tier_asked
+from quorate.cli.options.bundle_options import RunResultOptions
+from quorate.cli.options.job_options import JobOptions
+from quorate.cli.options.modes import Mode
+from quorate.cli.options.option_checks import SCOPES, list_typed, note_ignored, require_honoured
+from quorate.cli.options.usage_errors import WrongUsage
+from quorate.cli.terminal import render
+from quorate.client.drafting.input_sources import is_contract
+from quorate.files.project_files import SAVED_COMMAND_FILE
+from quorate.home.config import home_folder, load_config
+from quorate.home.paths import has_no_user, home_path
+from quorate.model.offer import tiers_of
+from quorate.model.program import TIER_LIMITS
+from quorate.scripts.steps.job_step import is_step
+
+Choice = tuple[Mode, JobRunner | None]
+"""The mode of a command, and the runner of the product that carries it out, if there is one."""
+
+
+def choose_run_mode(
+    words: Sequence[str], options: JobOptions, results: RunResultOptions, *, here: bool, key: str
+) -> Choice:
+    """Return the mode of `quorate run`. Raise a UserError for an option that it does not honour."""
+    typed = list_typed(options, results, key=key)
+    is_each = bool(results.each) and _is_job_for_each(words, options)
+    if not is_each and (mode := _find_project_mode(words, options, results)):
+        if here and results.on and mode is not Mode.AWAY:
+            render.note_field("ignored", "--here: no effect with --on, which names the machine")
+        # The other project runs need no providers anyway, so --here changes nothing for them.
+        return _check(mode | Mode.HERE if here and mode is Mode.AWAY else mode, typed)
+    place = Mode.HERE if here or _is_on_own_server(typed) else Mode.NONE
+    tier = tier_asked(options)
+    if is_each:
+        return _check(Mode.EACH | place, typed)
+    if here and tier.is_joint:
+        return _check(Mode.PREVIEW, typed, products.job_runner(tier))
+    return choose_job_mode(words, options, place, typed)
+
+
+def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, typed: Mapping[str, Any]) -> Choice:
+    """Return the mode for one job, with the `further` modes. Raise a UserError for an option that they refuse."""
+    if further:  # a mistake should not wait for the network, which the choice of a model asks
+        require_honoured(further, typed)
+    tier = tier_asked(options)
+    if runner := products.job_runner(tier):
+        mode = Mode.SHARES
+    elif runner := products.function_runner(options, words, Mode.HERE in further):
+        mode = Mode.MODEL
+    elif tier.is_split:
+        mode = Mode.SHARES_SPLIT if tier.follows_shares else Mode.SPLIT
+    else:
+        mode = Mode.CONTRACT if _calls_bytecode(words, options) else Mode.JOB
+    return _check(mode | further, typed, runner)
+
+
+def _check(mode: Mode, typed: Mapping[str, Any], runner: JobRunner | None = None) -> Choice:
+    require_honoured(mode, typed)
+    note_ignored(mode, typed)
+    return mode, runner
+
+
+def _is_job_for_each(words: Sequence[str], options: JobOptions) -> bool:
+    """Return whether --each makes a job of each file. Otherwise it belongs to the run of a script's project."""
+    if options.container or options.wasm:
+        return True
+    return bool(words) and (options.away or not is_step(words[0], words[1:]))
+
+
+def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunResultOptions) -> Mode | None:
+    """Return the mode of a command that runs the project, or None. Raise WrongUsage if it has no program at all."""
+    is_named = bool(words or options.container or options.wasm)
+    if not is_named and not os.path.lexists(SAVED_COMMAND_FILE):
+        fix = f"see quorate run --help; quorate run --save PROGRAM saves a command in {SAVED_COMMAND_FILE} to repeat"
+        raise WrongUsage("the argument PROGRAM is missing", "run", fix=fix)
+    if results.save:
+        return Mode.SAVE
+    if is_named and not (results.bundle or results.is_detached or results.seeds or results.each):
+        return None
+    if options.away and not words:
+        return Mode.AWAY
+    return Mode.BUNDLE if results.bundle else Mode.PROJECT
+
+
+def _is_on_own_server(typed: Mapping[str, Any]) -> bool:
+    """Return whether this machine is a joined provider, not a small board, and the job needs nothing of a network.
+
+    Such a node takes no jobs from its owner, so the command runs the program itself.
+    """
+    if not has_no_user(home_path()) or any(Mode.HERE not in SCOPES[name].modes for name in typed):
+        return False
+    config = load_config(home_folder() / "node" / "config.json")
+    is_small = config.device_profile or len(tiers_of(config.device_class)) < len(TIER_LIMITS)
+    return "provider" in config.roles and not (is_small or config.ray)
+
+
+def _calls_bytecode(words: Sequence[str], options: JobOptions) -> bool:
+    """Return whether the command calls a contract, or a function that its only argument names.
+
+    A command written for `--proof stark` thus keeps its meaning with any other proof method. That method can run
+    nothing else, so raise NotProvable for any other program.
+    """
+    program, arguments = find_program(options, words)
+    if is_proved(options):
+        from quorate.cli.jobs.bytecode_run import require_provable
+
+        require_provable(options, program, arguments)
+        return True
+    if options.container:
+        return False
+    if len(arguments) != 1 or options.profile:
+        return is_contract(Path(program))
+    from quorate.client.drafting.wasm_programs import has_function
+
+    return is_contract(Path(program)) or has_function(Path(program), arguments[0])

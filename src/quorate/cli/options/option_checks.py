@@ -1,0 +1,91 @@
+"""Checks the options of `run`, `submit` and `quote` against the scopes that they declare."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from quorate.cli.options.bundle_options import RunResultOptions
+from quorate.cli.options.job_options import KEY_SCOPE, JobOptions
+from quorate.cli.options.modes import MODES, Mode, Scope
+from quorate.cli.terminal import render
+from quorate.errors import ContradictoryOptions, InvalidField, UserError
+
+SCOPES: dict[str, Scope] = {
+    field.name: vars(field.type)["__metadata__"][-1]
+    for field in (*dataclasses.fields(JobOptions), *dataclasses.fields(RunResultOptions))
+} | {"key": KEY_SCOPE}
+"""The table of options and modes. The scope of an option is the last item of its annotation."""
+
+
+def spell_option(name: str) -> str:
+    """Return the option as it is typed: `from_` becomes `--from`, and `run_seconds` becomes `--run-seconds`."""
+    return "--" + name.strip("_").replace("_", "-")
+
+
+BEFORE_PROGRAM = {spell_option(name) for name, scope in SCOPES.items() if scope.is_before_program}
+
+
+def list_typed(*groups: JobOptions | RunResultOptions, key: str = "") -> dict[str, Any]:
+    """Return the options that differ from their defaults, by field name. Paths become text."""
+    values = ((field, getattr(group, field.name)) for group in groups for field in dataclasses.fields(group))
+    typed = {field.name: value for field, value in values if value != field.default}
+    if key:
+        typed["key"] = key
+    return {name: str(value) if isinstance(value, Path) else value for name, value in typed.items()}
+
+
+def list_honoured(mode: Mode) -> list[str]:
+    """Return the options that the mode honours, as they are typed. HERE alone stands for an ordinary job there."""
+    modes = mode | Mode.JOB if mode is Mode.HERE else mode
+    return [spell_option(name) for name, scope in SCOPES.items() if modes in scope.modes]
+
+
+def require_honoured(mode: Mode, typed: Mapping[str, Any]) -> None:
+    """Raise a UserError for the first option that the mode does not honour, or that conflicts with another one."""
+    for name, value in typed.items():
+        if refusing := [part for part in mode if not _accepts(part, SCOPES[name], value)]:
+            raise _build_refusal(refusing[0], name, value)
+    for name in typed:
+        scope = SCOPES[name]
+        option = spell_option(name)
+        if rivals := [spell_option(other) for other in scope.excludes if other in typed]:
+            message = f"{option} cannot be used with {rivals[0]}"
+            raise ContradictoryOptions(message, field=option[2:], fix="pass only one of them")
+        if scope.requires and scope.requires not in typed:
+            message = f"{option} needs {spell_option(scope.requires)}"
+            raise ContradictoryOptions(message, field=option[2:], fix=_find_fix(scope, mode) or f"omit {option}")
+
+
+def note_ignored(mode: Mode, typed: Mapping[str, Any]) -> None:
+    """Print one note that names all typed options which the mode accepts without effect."""
+    for part in mode:
+        if ignored := [spell_option(name) for name in typed if part in SCOPES[name].ignored]:
+            render.note_field("ignored", f"{', '.join(ignored)}: no effect {MODES[part].condition}")
+            return
+
+
+def _accepts(mode: Mode, scope: Scope, value: Any) -> bool:
+    for modes, is_accepted in scope.only.items():
+        if mode in modes:
+            return is_accepted(value)
+    return mode in scope.modes | scope.ignored
+
+
+def _build_refusal(mode: Mode, name: str, value: Any) -> UserError:
+    scope = SCOPES[name]
+    option = spell_option(name)
+    subject = f"{option} {value}" if any(mode in modes for modes in scope.only) else option
+    message = f"{subject} cannot be used {MODES[mode].condition}"
+    fix = MODES[mode].fix
+    if scope.needs and mode in Mode.JOB | Mode.HERE | Mode.PROJECT:
+        message = f"{option} needs {scope.needs}"
+        fix = f"add {scope.needs}, or omit {option}"
+    kind = InvalidField if mode in scope.invalid else ContradictoryOptions
+    return kind(message, field=option[2:], fix=(_find_fix(scope, mode) or fix).format(option=option))
+
+
+def _find_fix(scope: Scope, mode: Mode) -> str:
+    return next((fix for modes, fix in scope.fixes.items() if modes & mode), "")
