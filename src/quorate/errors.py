@@ -164,6 +164,25 @@ class QuorateError(Exception):
         return "; ".join(map(join_lines, parts))
 
 
+class ReplaceFix:
+    """A context that gives errors of these kinds another fix, for a caller that knows better what the user can do.
+
+    With `fields`, only an error about one of these fields gets it.
+    """
+
+    def __init__(self, *kinds: type[QuorateError], fix: str, fields: tuple[str, ...] = ()) -> None:
+        self._kinds = kinds
+        self._fix = fix
+        self._fields = fields
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        if isinstance(error, self._kinds) and (not self._fields or error.field in self._fields):
+            error.fix = self._fix
+
+
 def join_lines(text: str) -> str:
     """Return the text as one line. Spaces within a line stay, because they may belong to the name of a file."""
     return " ".join(filter(None, map(str.strip, text.expandtabs(1).splitlines())))

@@ -35,15 +35,12 @@ EXCEPTIONS = {
 
 DECODERS = {
     "a job's detail, or a quote's": {
+        "api/error_codes.py",
         "cli/jobs/explain_output.py",
-        "cli/jobs/progress.py",
-        "client/transport/response_checks.py",
-        "client/runs_api.py",
         "client/submission/preemption.py",
         "errors.py",
         "market/shortage_report.py",
         "node/roles/requester/views.py",
-        "products/models/client/purchase.py",
     },
     "a refusal by a provider or the ledger": {
         "jobs/ledger_refusals.py",

@@ -270,6 +270,12 @@ def error_named(name: str, detail: str, *, field: str = "", limit: str = "", fix
     return error
 
 
+def decode_error(name: str, line: str, *, field: str = "", fix: str = "") -> QuorateError:
+    """Return the error that a node reports as a name and a line of text. `fix` applies if the line has none."""
+    cause, own_fix = errors.cause_and_fix(line)
+    return error_named(name, cause, field=field, fix=own_fix or fix)
+
+
 def error_of(body: bytes, status: int) -> QuorateError:
     """Return the error in a node's response. A body that cannot be parsed gives a generic QuorateError."""
     try:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from quorate.errors import ContradictoryOptions, UnreadableFile
+from quorate.errors import ContradictoryOptions, ReplaceFix, UnreadableFile
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, proof_beside, read_some
 from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import as_utf8
@@ -25,11 +25,8 @@ def lock_beside(receipt: Path) -> Path:
 
 def read_receipt(path: Path) -> bytes:
     """Return the content of a receipt file, with text converted to UTF-8. Raises UnreadableFile or TooLarge."""
-    try:
+    with ReplaceFix(UnreadableFile, fix="create one with quorate receipt JOB"):
         return as_utf8(read_bytes(path, "receipt", JSON_BYTES_MAX, "name a receipt"))
-    except UnreadableFile as error:
-        error.fix = "create one with quorate receipt JOB"
-        raise
 
 
 def check_plain_receipt(file: Path, data: bytes, network: Digest | None, verifier: Path | None = None) -> ReceiptCheck:

@@ -10,6 +10,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.api.runs_description import PORT, RUNS
 from quorate.cli import products
+from quorate.cli.dashboard import check_port
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
@@ -19,7 +20,6 @@ from quorate.home.config import home_folder
 if TYPE_CHECKING:
     from quorate.client.client import Client
 
-PORT_MAX = 65_535
 KEY_FILE = "api.key"
 
 app = App(
@@ -42,13 +42,7 @@ def api(*, port: int = PORT, output: OutputOptions = PLAIN) -> int:
     port
         The port to listen on at 127.0.0.1; 0 picks a free one.
     """
-    if not 0 <= port <= PORT_MAX:
-        raise errors.InvalidField(
-            f"the port number {port} is out of range",
-            field="port",
-            limit=f"0 to {PORT_MAX}",
-            fix="pass a port in this range, or --port 0 to pick a free one",
-        )
+    check_port(port)
     return foreground.with_client(lambda client: _serve(client, port, output))
 
 

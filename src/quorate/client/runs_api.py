@@ -21,7 +21,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from quorate import errors
 from quorate.api import idempotency
 from quorate.api.bodies import SharedBytes, declared_size, refuse_above, whole_body, with_body
-from quorate.api.error_codes import error_named
+from quorate.api.error_codes import decode_error
 from quorate.api.error_responses import refusal
 from quorate.api.http_forms import BYTES, JSON, PRIVATE
 from quorate.api.local_key import require_key
@@ -169,11 +169,10 @@ async def _read_draft(request: Request, warnings: list[str]) -> Draft:
         fields = await _StrictParser(request.headers, request.stream(), max_files=FILES_MAX).parse()
     except (MultiPartException, ValueError) as cause:
         raise errors.InvalidField(f"the request body cannot be parsed: {cause}", field="body", fix=AS_A_FORM) from None
+    fix = "add -F 'file=@PATH;filename=PATH' for each, or -F skip-missing=yes"
     try:
-        draft = await asyncio.to_thread(draft_of, _validate_form(Form(fields)), warnings)
-    except errors.UnsentFiles as error:
-        error.fix = "add -F 'file=@PATH;filename=PATH' for each, or -F skip-missing=yes"
-        raise
+        with errors.ReplaceFix(errors.UnsentFiles, fix=fix):
+            draft = await asyncio.to_thread(draft_of, _validate_form(Form(fields)), warnings)
     finally:
         await fields.close()
     if not (draft.origin and draft.origin.script):
@@ -235,12 +234,10 @@ async def _fit_draft(client: Client, draft: Draft, warnings: list[str]) -> Draft
         fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # keeps its idempotency key valid
         warnings.append(f"the job gets no vote, because {error.message}; proof=quorum demands one")
     if found.error:
-        message, fix = errors.cause_and_fix(found.detail)
+        fix = "run quorate quote to see who was left out, and why"
         if found.needed_micro:
-            fix = fix or f"pass -F budget={found.needed_micro} (micro-credits), or more"
-        raise error_named(
-            found.error, message, field="job", fix=fix or "run quorate quote to see who was left out, and why"
-        )
+            fix = f"pass -F budget={found.needed_micro} (micro-credits), or more"
+        raise decode_error(found.error, found.detail, field="job", fix=fix)
     return fitted
 
 

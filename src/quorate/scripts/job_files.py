@@ -11,11 +11,11 @@ import shlex
 import stat
 import unicodedata
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
-from quorate.errors import InvalidField, TooLarge, UnreadableFile, quote_word
+from quorate.errors import InvalidField, ReplaceFix, TooLarge, UnreadableFile, quote_word
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import FILES_MAX, RunFile, path_fault
@@ -32,15 +32,10 @@ LARGE_CONTAINER_INPUT = (
 )
 
 
-@contextmanager
-def advise_for_container(is_container: bool) -> Iterator[None]:
-    """Rewrite the advice of a TooLarge error for a container, which cannot read the usually suggested data set."""
-    try:
-        yield
-    except TooLarge as error:
-        if is_container and error.field in ("file", "dir", "input"):
-            error.fix = f"a container takes at most {CONTAINER_INPUT_LIMIT}, and no data set: {LARGE_CONTAINER_INPUT}"
-        raise
+def advise_for_container(is_container: bool) -> AbstractContextManager[None]:
+    """Replace the usual advice for too much input, which is a data set, because a container cannot read one."""
+    fix = f"a container takes at most {CONTAINER_INPUT_LIMIT}, and no data set: {LARGE_CONTAINER_INPUT}"
+    return ReplaceFix(TooLarge, fix=fix, fields=("file", "dir", "input")) if is_container else nullcontext()
 
 
 class FoundFile(NamedTuple):

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from quorate.errors import BadText, StaleText, TooFewSignatures
+from quorate.errors import BadText, ReplaceFix, StaleText, TooFewSignatures
 from quorate.texts.signed import SIGNERS_MAX, Resolver, SignedText, no_resolver, require_signed
 
 AUTHORITIES_MAX = SIGNERS_MAX // 2
@@ -63,8 +63,6 @@ def require_successor(
     if version <= number:
         message = f"version {version} is not above {name}@{number}, the current version"
         raise StaleText(message, field="version", fix=f"write version = {number + 1}, and sign again")
-    try:
+    fix = f"the authorities of {name}@{number} must also sign the version that replaces it"
+    with ReplaceFix(TooFewSignatures, fix=fix):
         authorities.signers(text, resolve, f"{name}@{number}")
-    except TooFewSignatures as error:
-        error.fix = f"the authorities of {name}@{number} must also sign the version that replaces it"
-        raise

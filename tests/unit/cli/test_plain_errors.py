@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cli.main import main
+from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix
 
 pytestmark = pytest.mark.slow
 
@@ -60,3 +61,17 @@ def test_no_command_is_offered_that_would_be_refused(capsys: pytest.CaptureFixtu
 def test_the_exit_code_is_passed_on_only_if_asked(form: tuple[str, ...]) -> None:
     run = ["run", "--here", "my job.wat", *form]
     assert (main(run), main([*run, "--exit-code"]), main([*run, "--exit-code", "--fuel", "1"])) == (51, 3, 51)
+
+
+@pytest.mark.parametrize(
+    ("error", "fix"),
+    [
+        (InvalidField("wrong", field="out", fix="usual"), "better"),
+        (InvalidField("wrong", field="file", fix="usual"), "usual"),
+        (DiskFull("full", field="out", fix="usual"), "usual"),
+    ],
+)
+def test_a_fix_is_replaced_only_for_the_named_kind_and_field(error: QuorateError, fix: str) -> None:
+    with pytest.raises(type(error)), ReplaceFix(InvalidField, fix="better", fields=("out",)):
+        raise error
+    assert error.fix == fix

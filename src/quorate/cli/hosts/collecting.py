@@ -84,11 +84,8 @@ def _save_report(fetched: Path, ticket: Ticket, out: Path | None, *, is_json: bo
     if out:
         out.mkdir(parents=True, exist_ok=True)
         place = out / place.name
-    try:
+    with errors.ReplaceFix(errors.InvalidField, fix=_USE_OUT.format(ticket.id)):
         save_report(place, ticket.bundle_id, fetched.read_bytes())
-    except errors.InvalidField as fault:
-        fault.fix = _USE_OUT.format(ticket.id)
-        raise
     if not is_json:
         render.note_field("report", os.path.relpath(place))
 
@@ -118,12 +115,8 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
         with contextlib.chdir(ticket.directory):  # a permission belongs to the project's directory
             require_link_permission(Path(os.path.relpath(link)), confirmation.asker(default=False))
 
-    try:
+    with errors.ReplaceFix(errors.InvalidField, fix=_USE_OUT.format(ticket.id), fields=("out",)):
         require_folders(root, Path(inner), allow_link if top == PROJECT and not out else None)
-    except errors.InvalidField as fault:
-        if fault.field == "out":
-            fault.fix = _USE_OUT.format(ticket.id)
-        raise
     return root / inner
 
 

@@ -98,11 +98,9 @@ def _follow(
     foreground.on_interruption(describe_detachment(ticket))
     stdout, stderr = bytearray(), bytearray()
     while True:
-        try:
+        fix = f"the run goes on; continue with {ticket.write_command('status --watch')}"
+        with errors.ReplaceFix(errors.WorldError, fix=fix):
             status = connection.ask_status((len(stdout), len(stderr)), waits=waits)
-        except errors.WorldError as fault:
-            fault.fix = f"the run goes on; continue with {ticket.write_command('status --watch')}"
-            raise
         if status.key not in ("", ticket.key):
             raise errors.JobFailed("a later command has replaced this run", field="job", fix="follow that one")
         stdout += status.stdout

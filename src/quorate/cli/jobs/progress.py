@@ -11,12 +11,12 @@ from typing import IO, TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from quorate.api.error_codes import error_named
+from quorate.api.error_codes import decode_error
 from quorate.cli.jobs.live_log import LiveLog, work_line
 from quorate.cli.terminal import render
 from quorate.cli.terminal.transfer_display import TransferMeter
 from quorate.client.formatting.run_endings import more_time, out_of_stack, with_price
-from quorate.errors import NoNetwork, QuorateError, cause_and_fix
+from quorate.errors import NoNetwork, QuorateError
 from quorate.model.runs.trap import RunStatus
 
 if TYPE_CHECKING:
@@ -114,8 +114,7 @@ def ending(view: JobView) -> QuorateError | None:
         return with_price(out_of_stack(), view)
     name = view.error or "JobFailed"
     fix = more_time(view) if name == "RunTimeout" and view.elements == 1 else ADVICE.get(name, "")
-    said, own_fix = cause_and_fix(view.detail)
-    return with_price(error_named(name, said or f"the job is {view.state}", field="job", fix=own_fix or fix), view)
+    return with_price(decode_error(name, view.detail or f"the job is {view.state}", field="job", fix=fix), view)
 
 
 class LineDisplay(nullcontext[None]):

@@ -40,7 +40,7 @@ from quorate.client.local.run_errors import error_of
 from quorate.client.records.run_record_check import RunRecord
 from quorate.client.results.array_elements import Element
 from quorate.client.results.result_files import SavedFile
-from quorate.errors import DiskFull, InvalidField, JobFailed, UnsentFiles, UserError, WorldError
+from quorate.errors import DiskFull, InvalidField, JobFailed, ReplaceFix, UnsentFiles, UserError, WorldError
 from quorate.execute.engine import Glimpse
 from quorate.execute.kinds import is_revised, kind_of
 from quorate.home.config import home_folder, load_config
@@ -158,14 +158,11 @@ def _ends_with_memory_error(log: bytes) -> bool:
 
 
 def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> list[SavedFile]:
-    try:
+    # No job is kept, so quorate result cannot save the files later.
+    on_full_disk = "free some disk space or pass --out a directory on another disk, and run it again"
+    elsewhere = "run it again with --out DIR"
+    with ReplaceFix(DiskFull, fix=on_full_disk), ReplaceFix(InvalidField, fix=elsewhere, fields=("out",)):
         return where.save_files(record, parts)
-    except DiskFull as fault:
-        fault.fix = "free some disk space or pass --out a directory on another disk, and run it again"  # no job is kept
-        raise
-    except InvalidField as fault:
-        fault.fix = "run it again with --out DIR" if fault.field == "out" else fault.fix
-        raise
 
 
 def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[str, Any]]:

@@ -269,11 +269,8 @@ def _join_network(session: SshSession, settings: AddSettings, *, is_member: bool
         return session.request("join", arguments | {"invitation": ""}, JoinedNode)
     with _invite_machine(name, settings.operator) as invitation:
         render.note(f"{session.host}: joining, and adding the runtimes")
-        try:
+        with errors.ReplaceFix(errors.NameTaken, fix=_advise_on_name(name)):
             return session.request("join", arguments | {"invitation": invitation}, JoinedNode)
-        except errors.NameTaken as error:
-            error.fix = _advise_on_name(name)
-            raise
 
 
 @contextlib.contextmanager

@@ -17,7 +17,7 @@ from quorate.client.results.array_elements import Element
 from quorate.client.results.large_files import list_contents, measure_content
 from quorate.client.results.result_files import SavedFile, save_files
 from quorate.crypto.digests import blob_digest
-from quorate.errors import DiskFull, InvalidField, QuorateError, WorldError
+from quorate.errors import DiskFull, InvalidField, QuorateError, ReplaceFix, WorldError
 from quorate.execute.native.array_elements import PRINTED_FILE, move_path
 from quorate.files.private import ProcessLock, make_private_folder
 from quorate.files.user_cache import cache_folder
@@ -94,11 +94,9 @@ class FileResults:
             path.unlink()
             if error and earlier.name:
                 self.removed_count += 1
-        try:
+        fix = "make room there or pass --out another directory, and run the command again"
+        with ReplaceFix(DiskFull, InvalidField, fix=fix):
             saved = save_files(files, self._out)
-        except (DiskFull, InvalidField) as failure:
-            failure.fix = "make room there or pass --out another directory, and run the command again"
-            raise
         written = [file.place for file in saved if file.how != "withheld"]
         stamps = {os.path.relpath(path, self._locate(folder)): _stamp(path) for path in written}
         # If a result could not be saved at its own path, the next command must repeat the run.

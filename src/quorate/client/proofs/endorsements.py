@@ -13,7 +13,7 @@ from msgspec import Meta
 
 from quorate.client.proofs.openings import HexOf32Bytes, ProofOpening
 from quorate.crypto.signing import Identity
-from quorate.errors import BadSignature, BadText, InvalidField, MissingKey
+from quorate.errors import BadSignature, BadText, InvalidField, MissingKey, ReplaceFix
 from quorate.files.keys import read_secret
 from quorate.model.signing.identity import Suite
 from quorate.model.users.grant import did_of
@@ -84,12 +84,9 @@ def new_issuer() -> Identity:
 
 def issuer_at(key: str | Path | None) -> Identity:
     """Load the issuer's identity from the file `key`, or the user's own if that is None. Raises MissingKey."""
-    try:
+    fix = f"create one with quorate proof key {key or 'issuer.key'}, and pass it with --key"
+    with ReplaceFix(MissingKey, fix=fix, fields=("key",)):
         return _own_identity() if key is None else Identity.from_bytes(read_secret(Path(key)))
-    except MissingKey as error:
-        if error.field == "key":
-            error.fix = f"create one with quorate proof key {key or 'issuer.key'}, and pass it with --key"
-        raise
 
 
 def _own_identity() -> Identity:

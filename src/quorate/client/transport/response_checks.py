@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from quorate.api import endpoints
-from quorate.api.error_codes import error_named
+from quorate.api.error_codes import decode_error
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import value_digest
-from quorate.errors import BadCommitment, PolicyRefused, QuorateError, cause_and_fix
+from quorate.errors import BadCommitment, PolicyRefused, QuorateError
 from quorate.model.network import Genesis
 from quorate.model.responses.views import JobView, NetworkView, NodeView
 from quorate.model.units import NodeId, digest_named
@@ -44,5 +44,4 @@ async def node_behind(api: ApiClient, genesis: Genesis) -> tuple[NodeId, bool]:
 
 
 def error_without_result(view: JobView) -> QuorateError:
-    message, fix = cause_and_fix(view.detail)
-    return error_named(view.error or "JobFailed", message or f"the job is {view.state}", fix=fix)
+    return decode_error(view.error or "JobFailed", view.detail or f"the job is {view.state}")

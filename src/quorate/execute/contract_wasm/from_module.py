@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from quorate.errors import BadContract, InvalidField, MalformedModule, MissingEntry, TooLarge
+from quorate.errors import BadContract, InvalidField, MalformedModule, MissingEntry, ReplaceFix, TooLarge
 from quorate.execute.contract_wasm import abi
 from quorate.execute.contract_wasm.declaration import check_import, declare
 from quorate.execute.engine import LIGHT
@@ -75,12 +75,9 @@ def build_contract(
             with signed integers and the parameter names p0, p1 and so on.
         limits: Values for `cycles`, and for `memory`, `state` and `arguments` in bytes.
     """
-    try:
+    with ReplaceFix(MalformedModule, fix="compile it again, or copy it again if it was cut short"):
         # This drops the custom sections, whose debug information is most of what rustc writes.
         parts = {number: module[start:end] for number, (start, end) in sections.sections_of(module).items()}
-    except MalformedModule as error:
-        error.fix = "compile it again, or copy it again if it was cut short"
-        raise
     outline = _validate(_join(parts))
     for item in outline.imports:
         check_import(item)
@@ -106,14 +103,10 @@ def build_contract(
 
 
 def _validate(module: bytes) -> Outline:
-    try:
+    smaller = "compile it for size (rustc -C opt-level=s -C lto, or clang -Os), or with less code and data"
+    plainer = "compile it again for wasm32, without options that enable threads, exceptions or other features"
+    with ReplaceFix(TooLarge, fix=smaller), ReplaceFix(MalformedModule, fix=plainer):
         return WasmtimeEngine(CONTRACTS).validate(module)
-    except TooLarge as error:
-        error.fix = "compile it for size (rustc -C opt-level=s -C lto, or clang -Os), or with less code and data"
-        raise
-    except MalformedModule as error:
-        error.fix = "compile it again for wasm32, without options that enable threads, exceptions or other features"
-        raise
 
 
 def _list_exports(outline: Outline) -> list[Signature]:

@@ -14,7 +14,7 @@ from typing import Any
 import wasmtime
 from wasmtime import _bindings as bindings
 
-from quorate.errors import MalformedModule
+from quorate.errors import MalformedModule, ReplaceFix
 from quorate.execute.wasm.compile_limits import GuardLimits, inspect, refuse_legacy_exceptions
 from quorate.execute.wasm.components.structure import ComponentReader
 from quorate.execute.wasm.sections import Outline, is_component, sections_of
@@ -37,11 +37,8 @@ def admit_module(module: bytes, guard: GuardLimits) -> Outline:
         found = inspect(module, guard._replace(engine=FIRST_ENGINE))
         validate(module, SETTINGS)
         return found
-    try:
+    with ReplaceFix(MalformedModule, fix=DAMAGED_FIX):
         sections_of(module)
-    except MalformedModule as cause:
-        cause.fix = DAMAGED_FIX
-        raise
     return _admit_or_name_feature(module, guard)
 
 

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from quorate.crypto.copy_sealing import CopyKey
 from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
-from quorate.errors import AlreadyJoined, BadBackup, PolicyRefused, UnreadableFile, WrongNetwork
+from quorate.errors import AlreadyJoined, BadBackup, PolicyRefused, ReplaceFix, UnreadableFile, WrongNetwork
 from quorate.files.keys import read_secret
 from quorate.files.private import replace_file
 from quorate.home.config import CONSENT_S, CONTINUE_CONSENT, RECOVERY_WRITTEN, TcpListener, load_config, load_genesis
@@ -97,11 +97,9 @@ def recover_server(home: Path, source: Path, member: Path, listen: str, public_h
 
 
 def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
-    try:
+    # The default fix asks for a backup, which this command would refuse.
+    with ReplaceFix(BadBackup, fix="pass a complete file that quorate network recovery-file wrote"):
         unpack_backup(file, folder, _NAMES)
-    except BadBackup as error:  # The default fix asks for a backup, which this command would refuse.
-        error.fix = "pass a complete file that quorate network recovery-file wrote"
-        raise
     if not all((folder / one).exists() for one in _SERVER_FILES):
         fix = (
             "pass a file that quorate network recovery-file wrote on the server; without one, quorate node restore "

@@ -7,7 +7,7 @@ from pathlib import Path
 from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import content_of
 from quorate.client.user_text.signed_text_files import FILE_BYTES_MAX
-from quorate.errors import BadText, MissingPackage
+from quorate.errors import BadText, MissingPackage, ReplaceFix
 from quorate.execute.native.rootfs import PYTHON_VERSION
 from quorate.files.script_source import python_source
 from quorate.model.locks.wheel_lock import WheelLock
@@ -24,11 +24,9 @@ from quorate.scripts.steps.locking import lock_packages
 def files_of_script(file: Path, step: Step) -> set[str]:
     """The script and what it imports, beside runtime and wheels. Raises a UserError."""
     read = _read(file, step)
-    try:
+    fix = f'if a wheel provides the module, write runtime = "native" in step {step.name}'
+    with ReplaceFix(MissingPackage, fix=fix):
         return set(read.sources.files if step.wheels else packed_for(read, step.runtime, lambda line: None).files)
-    except MissingPackage as fault:
-        fault.fix = f'if a wheel provides the module, write runtime = "native" in step {step.name}'
-        raise
 
 
 def _read(file: Path, step: Step) -> ReadScript:

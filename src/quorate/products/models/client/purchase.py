@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from quorate import errors
-from quorate.api.error_codes import error_named
+from quorate.api.error_codes import decode_error
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import AskedLimits, Fitted
 from quorate.client.formatting.run_endings import more_time, program_error
@@ -90,8 +90,7 @@ class Purchase:
     async def _fit_or_refuse(self, draft: Draft) -> Fitted:
         fitted = await self._client.fit(draft)
         if fitted.quote.error:
-            cause, fix = errors.cause_and_fix(fitted.quote.detail)
-            raise error_named(fitted.quote.error, cause, fix=fix)
+            raise decode_error(fitted.quote.error, fitted.quote.detail)
         return fitted
 
     async def whole(self) -> Answer:
