@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from quorate import errors
 from quorate.cli.jobs.job_draft import draft_request, request_of
 from quorate.cli.jobs.job_ids import job_named, with_sender
+from quorate.cli.jobs.mode_choice import forced_here
 from quorate.cli.jobs.named_files import refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination
-from quorate.cli.jobs.run_here import LocalRun, announce, follow_shown, forced_here, hand_out
+from quorate.cli.jobs.run_here import LocalRun, announce, follow_shown, hand_out
 from quorate.cli.jobs.run_summary import holding_notes
 from quorate.cli.jobs.streamed_output import PassingOn
 from quorate.cli.options.array_options import parse_array

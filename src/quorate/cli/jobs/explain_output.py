@@ -195,31 +195,28 @@ def refusal(found: Quote) -> QuorateError | None:
     """Return the error that the job would fail with if it were submitted now, or None if it could be matched."""
     if not found.error:
         return None
-    field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
+    cause, fix = cause_and_fix(found.detail)
+    offered = [] if found.needed_micro else re.findall(r"offers (\d+) bytes of memory", " ".join(found.removed))
     if found.detail.startswith("no provider is in region"):
-        return error_named(
-            found.error, found.detail, field="region", fix="pass --region one of these regions, or omit --region"
-        )
-    reason, advice = cause_and_fix(found.detail)
-    if advice:
-        field = (
-            "proof"
-            if "proof stark" in reason
-            else "operators"
-            if "operator" in reason or "neighbourhood" in reason
-            else "program"
-        )
-        return error_named(
-            found.error, reason, field="providers" if found.detail == NO_PROVIDERS else field, fix=advice
-        )
-    if offered := re.findall(r"offers (\d+) bytes of memory", " ".join(() if found.needed_micro else found.removed)):
-        most = min(map(int, offered)) >> 20
-        said = f"{found.detail}; {render.plural(len(offered), 'provider')} without enough memory"
-        return error_named(
-            found.error, said, field="memory-mib", fix=f"pass --memory-mib {most}, which each of them offers"
-        )
-    fix = f"pass --budget {found.needed_micro} (micro-credits)" if found.needed_micro else ""
-    return error_named(found.error, found.detail, field=field, fix=fix)
+        fix = "pass --region one of these regions, or omit --region"
+        return error_named(found.error, found.detail, field="region", fix=fix)
+    if fix:
+        field = "providers" if found.detail == NO_PROVIDERS else _find_lacking_option(cause)
+    elif offered:
+        field = "memory-mib"
+        cause += f"; {render.plural(len(offered), 'provider')} without enough memory"
+        fix = f"pass --memory-mib {min(map(int, offered)) >> 20}, which each of them offers"
+    else:
+        field = {"CohortTooLarge": "replication", "UnaffordableJob": "budget"}.get(found.error, "roster")
+        fix = f"pass --budget {found.needed_micro} (micro-credits)" if found.needed_micro else ""
+    return error_named(found.error, cause, field=field, fix=fix)
+
+
+def _find_lacking_option(cause: str) -> str:
+    """Return the option that no provider can meet. The quote of a released node names it only in words."""
+    if "proof stark" in cause:
+        return "proof"
+    return "operators" if "operator" in cause or "neighbourhood" in cause else "program"
 
 
 def _print_left_out(found: Quote) -> None:

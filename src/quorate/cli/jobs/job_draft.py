@@ -26,7 +26,7 @@ from quorate.client.drafting.defaults import QUORUM, AskedLimits
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function, is_model
 from quorate.client.results.array_elements import lines_of
 from quorate.environments.version_options import suggest_earlier_date
-from quorate.errors import ContradictoryOptions, InvalidField, UserError
+from quorate.errors import ContradictoryOptions, InvalidField, UserError, WrongArguments
 from quorate.model.demands import allowed_parts, operators_named
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.job_parts.job_labels import labels_of
@@ -55,6 +55,20 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
     """Build the unsealed draft of a job, or raise a UserError. `words` are the program and its arguments."""
     request = request_of(options, words)
     return draft_request(options, dataclasses.replace(request, recorded=find_recorded_inputs(request)), options.budget)
+
+
+def draft_call(options: JobOptions, words: Sequence[str]) -> Draft:
+    """Return the draft of a job that calls a bytecode function. Raise a UserError for wrong arguments."""
+    from quorate.cli.proofs.arguments import named_values  # other jobs should not wait for this
+
+    program, arguments = find_program(options, words)
+    if len(arguments) > 1:
+        message = f"the unexpected argument {arguments[1][:80]!r} follows the name of the function"
+        raise WrongArguments(message, field="arguments", fix="pass each argument as --arg NAME=VALUE")
+    function = arguments[0] if arguments else ""
+    is_public = not tier_asked(options).wraps_keys
+    builder = Builder().bytecode(Path(program), function, named_values(options.arg, "arg"), public=is_public)
+    return with_options(builder.everyday(limits_of(options)), options, RunRequest(program=program))
 
 
 def draft_request(options: JobOptions, request: RunRequest, budget_micro: int | None) -> Draft:

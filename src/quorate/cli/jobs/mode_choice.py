@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -17,12 +18,15 @@ from quorate.cli.options.option_checks import SCOPES, list_typed, note_ignored, 
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import is_contract
+from quorate.client.drafting.proof_choice import unprovable
+from quorate.client.drafting.request_to_job import is_function
 from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.home.config import home_folder, load_config
 from quorate.home.paths import has_no_user, home_path
 from quorate.model.offer import tiers_of
 from quorate.model.program import TIER_LIMITS
 from quorate.scripts.steps.job_step import is_step
+from quorate.verify.methods import OWN
 
 Choice = tuple[Mode, JobRunner | None]
 """The mode of a command, and the runner of the product that carries it out, if there is one."""
@@ -62,6 +66,11 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
     else:
         mode = Mode.CONTRACT if _calls_bytecode(words, options) else Mode.JOB
     return _check(mode | further, typed, runner)
+
+
+def forced_here(options: JobOptions) -> JobOptions:
+    """Return the options for a run on this machine."""
+    return dataclasses.replace(options, proof=OWN.method)
 
 
 def _check(mode: Mode, typed: Mapping[str, Any], runner: JobRunner | None = None) -> Choice:
@@ -112,9 +121,11 @@ def _calls_bytecode(words: Sequence[str], options: JobOptions) -> bool:
     """
     program, arguments = find_program(options, words)
     if is_proved(options):
-        from quorate.cli.jobs.bytecode_run import require_provable
+        from quorate.client.drafting.bytecode import require_kind_with_proofs
 
-        require_provable(options, program, arguments)
+        if options.container or is_function(program):
+            raise unprovable("a container" if options.container else "a function that providers sell")
+        require_kind_with_proofs(Path(program), arguments[0] if arguments else "")
         return True
     if options.container:
         return False

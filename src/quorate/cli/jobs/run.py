@@ -125,8 +125,7 @@ def run_from(
     output: OutputOptions,
 ) -> int:
     """Carry out `quorate run`. What runs on this machine without a node runs in `place`."""
-    from quorate.cli.jobs.mode_choice import choose_run_mode
-    from quorate.cli.jobs.run_here import forced_here
+    from quorate.cli.jobs.mode_choice import choose_run_mode, forced_here
 
     mode, runner = choose_run_mode(words, options, result_options, here=here, key=key)
     if mode & (PROJECTS | Mode.SAVE):
@@ -153,10 +152,11 @@ def _run_program(
 ) -> int:
     """Run a program that is no project run: in `place`, or else as a job of the network."""
     from quorate.cli.jobs.job_draft import draft_request
-    from quorate.cli.jobs.run_here import is_for_node, passing_on, run_without_node
-    from quorate.client.local.local_run import in_lane_here
     from quorate.client.run_loop import run_until_complete
 
+    if place:
+        from quorate.cli.jobs.run_here import is_for_node, passing_on, run_without_node
+        from quorate.client.local.local_run import in_lane_here
     live = passing_on(first, where) if place else None
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
@@ -205,15 +205,13 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
 
 def draft_in_mode(mode: Mode, options: JobOptions, words: Sequence[str], output: OutputOptions) -> Draft:
     """Return the draft of a command that no product carries out, and that runs one program once."""
-    from quorate.cli.jobs.job_draft import draft_of
+    from quorate.cli.jobs.job_draft import draft_call, draft_of
 
     if mode & SPLITS:
         from quorate.cli.jobs.split_run import SplitCall
 
         return SplitCall(options, words).draft(output)
     if Mode.CONTRACT in mode:
-        from quorate.cli.jobs.bytecode_run import draft_call
-
         return draft_call(options, words)
     draft = draft_of(options, words)
     if job := options.resume:
@@ -229,8 +227,7 @@ def submit(
     output: OutputOptions = PLAIN,
 ) -> int:
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
-    from quorate.cli.jobs.mode_choice import choose_job_mode
-    from quorate.cli.jobs.run_here import forced_here
+    from quorate.cli.jobs.mode_choice import choose_job_mode, forced_here
 
     # Unlike a local run, a job of the user's own node is kept, so --here does not rule out --key.
     typed = list_typed(options, key="" if here else key)

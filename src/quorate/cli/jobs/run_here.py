@@ -27,7 +27,6 @@ from quorate.cli.jobs.result_output import (
 )
 from quorate.cli.jobs.streamed_output import PassingOn
 from quorate.cli.options.global_options import OutputOptions
-from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.client import Client
@@ -47,7 +46,6 @@ from quorate.home.config import home_folder, load_config
 from quorate.model.contracts.contract_call import CALL_OUTCOME
 from quorate.model.program import NATIVE
 from quorate.model.runs.trap import RunStatus
-from quorate.verify.methods import OWN
 
 _Done = TypeVar("_Done")
 
@@ -58,11 +56,6 @@ class LocalRun(NamedTuple):
     draft: Draft
     ran: RanHere
     elapsed_ms: int
-
-
-def forced_here(options: JobOptions) -> JobOptions:
-    """Return the options for a run on this machine."""
-    return dataclasses.replace(options, proof=OWN.method)
 
 
 def is_for_node(draft: Draft) -> bool:

@@ -77,11 +77,13 @@ def divided(given: list[str]) -> list[str]:
     at = find_job_command(given)
     if at is None:
         return given
+    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # other commands should not wait for this
+
     subcommand = given[at]
     known = _options_of(subcommand)
     if not re.search("--privacy[= ]shares", " ".join(given)):
         known = {name: takes_value for name, takes_value in known.items() if name not in _ONLY_ON_SHARES}
-    known_later = {name: takes_value for name, takes_value in known.items() if not _is_before_program(name)}
+    known_later = {name: takes_value for name, takes_value in known.items() if name not in BEFORE_PROGRAM}
     if not (command := _command(given, at + 1, known, known_later)):
         return given
     program = " ".join(command.program[-2:]) if command.program[-2:-1] == ["-m"] else command.program[-1]
@@ -198,13 +200,9 @@ def _refuse_shared_options(command: Command, subcommand: str) -> None:
 
 def _is_late(word: str, subcommand: str) -> bool:
     """Return whether the word would be an option of Quorate if it stood before the program."""
-    return subcommand == "run" and _is_before_program(word.replace("_", "-").partition("=")[0])
+    from quorate.cli.options.option_checks import BEFORE_PROGRAM
 
-
-def _is_before_program(option: str) -> bool:
-    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # commands without a program should not wait for this
-
-    return option in BEFORE_PROGRAM
+    return subcommand == "run" and word.replace("_", "-").partition("=")[0] in BEFORE_PROGRAM
 
 
 def _refuse_late_options(command: Command, subcommand: str) -> None:

@@ -60,6 +60,7 @@ def _is_ordinary_tier(name: str) -> bool:
     return not (tier.is_joint or tier.is_split)
 
 
+# The scopes that several options share, or that are too long for an annotation.
 ON_SHARES = Scope(SHARES | ANY_COMMAND, needs="--privacy shares")
 ON_SPLIT = Scope(SPLITS | ANY_COMMAND, needs="--privacy split")
 FOR_PROGRAMS = Scope(SCRIPTS, fixes={Mode.MODEL | SHARES: "omit {option}, and pass each input with --file"})
@@ -84,6 +85,7 @@ FOR_WASM = Scope(PROGRAMS | Mode.CONTRACT | SPLITS, invalid=PROJECTS, fixes=NOT_
 FOR_TIER = replace(FOR_LIMITS, modes=FOR_MODULES.modes)
 FOR_OUT = Scope(~SHARES, fixes={SHARES: "omit --out, and add > FILE to save the result"})
 
+# These ask something of a network, so they lack Mode.HERE.
 FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
 FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
 FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)

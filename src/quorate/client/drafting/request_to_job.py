@@ -201,7 +201,6 @@ def companions_of(request: RunRequest) -> dict[str, bytes]:
         ("arguments", request.arguments),
         ("array", len(request.inputs) != 1),
         ("without", request.without),
-        ("seed", request.seed is not None),
     ):
         if given:
             fix = "pass the model's input with --input; several arrays go into one .npz"
