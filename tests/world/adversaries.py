@@ -146,8 +146,9 @@ ADVERSARIES = (
         "a wrong result is accepted",
         wrong_result_accepted,
         cells("not caught", "sometimes", "caught"),
-        "One signed claim proves nothing by itself. A re-run catches it when the claim is chosen, one in N. A quorum "
-        "needs as many liars with the same lie as its threshold. A false proof is no vote, and costs the bond.",
+        "One provider's signed result proves nothing by itself. A re-run catches the lie if that job is the one in N "
+        "that is repeated. To win a quorum, as many liars as its threshold must tell the same lie. A false proof does "
+        "not count, and costs the bond.",
         members={"wrong_byte": 2},
     ),
     Adversary(
@@ -155,8 +156,8 @@ ADVERSARIES = (
         "the result of another job is accepted",
         wrong_result_accepted,
         cells("not caught", "sometimes", "caught"),
-        "As above: tags bind a claim to its job and agreement, but only a second execution shows what it should be. "
-        "A proof names its job and its member.",
+        "A vote names its job and agreement, so an old vote cannot be reused. But a new vote for an old output is a "
+        "lie as in the row above, which only a second run reveals. A proof names its job and its member.",
         members={"stale_result": 2},
     ),
     Adversary(
@@ -164,8 +165,8 @@ ADVERSARIES = (
         "a wrong result is accepted",
         wrong_result_accepted,
         cells("not caught", "not caught", "not caught"),
-        "With the threshold in one hand the answer is theirs. The quote prints the odds of such a draw. "
-        "Nobody can prove a wrong result, so the job then ends without one.",
+        "Colluders who reach the threshold decide the result. `quorate quote` prints the odds of such a draw. With a "
+        "STARK, nobody can prove a wrong result, so the job ends without one.",
         members={"colluder": 9},
     ),
     Adversary(
@@ -173,16 +174,17 @@ ADVERSARIES = (
         "be paid without running anything",
         paid_without_work,
         CAUGHT,
-        "A commitment binds the member's own name and assignment (R4): a copy cannot be opened. It costs the job a "
-        "round.",
+        "A commitment includes the member's own id and its assignment to the job (R4), so a member that copies "
+        "another's commitment cannot open it. The job loses a round.",
         members={"copied_vote": 2},
     ),
     Adversary(
         "Equivocation",
-        "sign two commitments and keep the bond",
+        "sign two different commitments and keep the bond",
         bond_kept,
         CAUGHT,
-        "Both signed leaves go to the ledger, which takes the bond and sets the score to zero (R8).",
+        "Both signed commitments are sent to the ledger, which takes the bond and sets the provider's published score "
+        "to zero (R8).",
         members={"equivocation": 2},
     ),
     Adversary(
@@ -190,7 +192,7 @@ ADVERSARIES = (
         "the job gets no result",
         no_result,
         CAUGHT,
-        "The place goes to the next of the draw within the same round (R7).",
+        "The next provider in the draw replaces the member within the same round (R7).",
         members={"refusal": 2},
     ),
     Adversary(
@@ -198,15 +200,16 @@ ADVERSARIES = (
         "the job gets no result",
         no_result,
         CAUGHT,
-        "A peer without a sign of life for five seconds loses its place to the next of the draw (R7).",
+        "A member that sends no sign of life for five seconds is replaced by the next provider in the draw (R7).",
         members={"silence": 2},
     ),
     Adversary(
-        "Slow-loris",
+        "Run that never ends",
         "the job gets no result",
         no_result,
         CAUGHT,
-        "The run clock of the one place ends; other places and jobs have clocks of their own.",
+        "The member keeps sending signs of life, but its time limit runs out. Other members and jobs have time limits "
+        "of their own.",
         members={"slow_loris": 2},
     ),
     Adversary(
@@ -214,8 +217,9 @@ ADVERSARIES = (
         "the job gets no result",
         no_result,
         cells("not caught", "sometimes", "caught"),
-        "A failure votes for nothing, so a second member outvotes it with the next round. Where all members asked are "
-        "one member, the job fails: submit it again, or ask for a quorum. A job with a proof asks the next provider.",
+        "A reported failure is not a vote, so other members can supply the result in the next round. If only this "
+        "member is asked, the job fails: submit it again, or ask for a quorum. A job with a proof asks the next "
+        "provider.",
         members={"false_failure": 2},
     ),
     Adversary(
@@ -223,15 +227,16 @@ ADVERSARIES = (
         "the job gets no result",
         no_result,
         CAUGHT,
-        "The round ends short and a fresh cohort takes over.",
+        "The round ends with too few votes, and a new cohort runs the next round.",
         members={"withheld_opening": 2},
     ),
     Adversary(
-        "Withheld opening, off the ledger",
+        "Withheld opening, outside a ledger window",
         "waste a round and keep the bond",
         bond_kept,
         cells("not caught", "not caught", "not caught", "not caught"),
-        "Silence is not proof: a message may have been lost. It earns nothing and costs the job a round.",
+        "Silence does not prove cheating, because a message may have been lost. The member earns nothing, and the job "
+        "loses a round.",
         members={"withheld_opening": 2},
     ),
     Adversary(
@@ -239,8 +244,8 @@ ADVERSARIES = (
         "waste a round and keep the bond",
         bond_kept,
         CAUGHT,
-        "Who commits on the ledger opens on the ledger, or loses the bond and half of the score (R7). A requester that "
-        "settles itself makes it void.",
+        "A member that posts its commitment to the ledger must post its opening there too, or it loses the bond and "
+        "half of its score (R7). The penalty does not apply if the requester settles the job itself.",
         members={"hasty_withholder": 2},
         requesters={"never_acknowledges": 1},
     ),
@@ -249,15 +254,15 @@ ADVERSARIES = (
         "a vote counts, or is paid, without a place in the draw",
         counted_without_a_place,
         CAUGHT,
-        "The draw is replayed by everyone; a claim needs an assignment signed for its own member.",
+        "Every party repeats the draw, and a vote counts only with a signed assignment that names the voter.",
         members={"unassigned_voter": 2},
     ),
     Adversary(
         "Forged signature",
-        "an honest member loses its bond for words it never said",
+        "an honest member loses its bond for a statement that it never made",
         victim_harmed,
         CAUGHT,
-        "Every statement and every piece of evidence is verified before anything is made of it.",
+        "The signature of every statement and every piece of evidence is verified before it is used.",
         members={"forged_signature": 2},
     ),
     Adversary(
@@ -265,8 +270,8 @@ ADVERSARIES = (
         "one member that committed is not paid its price",
         left_out_unpaid,
         cells("no chance", "no chance", "not caught", "no chance"),
-        "A closing lists at least the threshold, so only what is above it can be left out. The member that was left "
-        "out opens in the ledger windows for the attempt fee, if it gets there before the settlement.",
+        "A closing must list at least as many members as the threshold, so only further members can be left out. Such "
+        "a member earns the attempt fee if it posts its opening in a ledger window before the settlement.",
         requesters={"omits_a_commit": 1},
         quorum_word="quorum 2 of 3",
     ),
@@ -275,26 +280,28 @@ ADVERSARIES = (
         "show two closings and keep the bond",
         two_closings_and_bond_kept,
         CAUGHT,
-        "A member that sees both posts them; the bond is shared among the members (R8).",
+        "A member that sees both closings posts them to the ledger, which divides the requester's bond among the "
+        "members (R8).",
         requesters={"closes_twice": 1},
     ),
     Adversary(
-        "Requester closes a round twice, each for others",
+        "Requester sends different closings to different members",
         "show two closings and keep the bond",
         two_closings_and_bond_kept,
         cells("no chance", "not caught", "not caught", "no chance"),
-        "Found out only when both closings come before one party. It gains nothing: the ledger takes one closing, and "
-        "only openings that fit its commitments count.",
+        "This is detected only if one party sees both closings. The requester gains nothing: the ledger accepts one "
+        "closing, and counts only the openings that match its commitments.",
         requesters={"closes_apart": 1},
     ),
     Adversary(
-        "Requester closes its eyes",
-        "read the result and let the round look empty",
+        "Requester ignores the openings",
+        "read the result and pretend that no member revealed one",
         read_and_unpaid,
         CAUGHT,
-        "Members that computed the acceptance force the round; a result posted on the ledger stands for the "
-        "acknowledgement. One above 256 KiB is posted in parts, since protocol 10. Only the first round "
-        "that agreed is paid: members of later rounds have worked for nothing. The ledger checks a proof itself.",
+        "Members that have counted enough equal votes force the round. A result that they post to the ledger replaces "
+        "the requester's acknowledgement of delivery. Since protocol 10, a result above 256 KiB is posted in parts. "
+        "Only the first round that agreed is paid, so members of later rounds have worked for nothing. The ledger "
+        "checks a proof itself.",
         requesters={"closes_its_eyes": 1},
     ),
     Adversary(
@@ -302,7 +309,7 @@ ADVERSARIES = (
         "read the result and never settle",
         read_and_unpaid,
         CAUGHT,
-        "As above: the members settle without it.",
+        "As in the row above, the members force the round and are paid without the requester.",
         requesters={"never_acknowledges": 1},
     ),
 )

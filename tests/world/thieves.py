@@ -208,50 +208,56 @@ THIEVES = (
         friendly_region,
         "caught",
         "caught",
-        "A call that demands a region, reputation or resources of its members is refused by name.",
+        "The thief demands a region in which only its friends are. The ledger rejects a call that demands a region, "
+        "reputation or resources of its members.",
     ),
     Thief(
         "Roster of friends",
         own_roster,
         "caught",
         "caught",
-        "The agreement of a call names no roster: the ledger fills in the members.",
+        "The thief lists only its friends as eligible providers. But the agreement of a call may have no such list: "
+        "the ledger fills in the members.",
     ),
     Thief(
-        "Not reached",
+        "Honest members left out",
         not_reached,
         "caught",
         "caught",
-        "The node settles with friends alone. The threshold counts all places, and nobody else has one.",
+        "The thief's node settles with the votes of its friends alone. But the threshold refers to the whole panel, "
+        "and providers outside the panel have no vote.",
     ),
     Thief(
-        "Nobody answers",
+        "Honest members reported absent",
         away_from_roll_calls,
         "caught",
         "caught",
-        "Only silence towards the ledger costs a place, and for an answer a member needs nothing from the caller.",
+        "A member loses its place only if it does not answer the ledger itself, and it needs nothing from the caller "
+        "to answer.",
     ),
     Thief(
         "Redraw",
         redraws,
         "caught",
         "caught",
-        "All calls of a day have one panel: the dropped, the cancelled, the paid. There is nothing to try again.",
+        "The thief drops, cancels or completes calls, and hopes for a new panel. But all calls of a day have the same "
+        "panel.",
     ),
     Thief(
         "Contradiction",
         contradicts,
         "no chance",
         "sometimes",
-        "Two friends of four who vote against the others have the panel replaced, for better or worse. The odds that "
-        "are printed reckon with it.",
+        "If two of the four members are friends and vote against the others, a new panel is drawn, which may have "
+        "more friends or fewer. The odds that are printed at deployment include this.",
     ),
     Thief(
         "Owner of the panel",
         owns_the_panel,
         "not caught",
         "not caught",
-        "With the threshold in one hand the contract is theirs for the day. Deploying prints how likely that is.",
+        "If the friends in the panel reach the threshold, they control the contract for that day. Deploying prints "
+        "how likely that is.",
     ),
 )
 
