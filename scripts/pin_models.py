@@ -24,7 +24,7 @@ from quorate.cli.market.model_download import install_model
 from quorate.environments.wheels.uv import Uv, UvQuestion
 from quorate.errors import BrokenFunction
 from quorate.execute.functions.catalogue import MODELS, WHEELS, PublishedFile, catalogue, conversion_name
-from quorate.execute.functions.worker import probed
+from quorate.execute.functions.worker import probe_function
 from quorate.execute.native.store import NativeStore
 from quorate.execute.pool.placement import PoolSettings
 
@@ -55,7 +55,7 @@ def pin_answer(entry: Path) -> None:
     install_model(catalogue()[entry.stem], None, providers=1)
     answer = catalogue()[entry.stem].answer
     try:
-        probed(entry.stem, PoolSettings(niceness=0))
+        probe_function(entry.stem, PoolSettings(niceness=0))
     except BrokenFunction as fault:
         if not (found := re.search(r"gives ([0-9a-f]{64})", fault.message)):
             raise

@@ -22,13 +22,13 @@ from quorate.crypto.digests import blob_digest
 from quorate.errors import InvalidField, QuotaReached, TooLarge
 from quorate.execute import landlock
 from quorate.execute.containers import engine
-from quorate.execute.containers.engine import Containers, ImageRoots, lack_of_containers
+from quorate.execute.containers.engine import Containers, ImageRoots, diagnose_containers
 from quorate.execute.containers.packing import oci_archive
 from quorate.execute.containers.task import ContainerTask, LargeImage, container_entry
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.packages.cache import LIMIT_VARIABLE
 from quorate.execute.sandbox.command import LAYERS, PROCESSES_MAX
-from quorate.execute.sandbox.selftest import probe_walls
+from quorate.execute.sandbox.selftest import probe_isolation
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import machine_name
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataFile, DataSet, chunk_count
@@ -237,7 +237,7 @@ def test_the_self_test_notices_walls_that_do_not_stand(machine: Machine, monkeyp
         for path in (careless, careless.parent):
             path.chmod(0o755)
         monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
-        assert machine.runner.run(lack_of_containers()).endswith("these layers of protection: no_network")
+        assert machine.runner.run(diagnose_containers()).endswith("these layers of protection: no_network")
 
 
 def test_landlock_is_listed_only_where_the_probe_has_seen_it(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -248,10 +248,10 @@ def test_landlock_is_listed_only_where_the_probe_has_seen_it(machine: Machine, m
         for path in (direct, direct.parent):
             path.chmod(0o755)
         monkeypatch.setenv("PATH", folder, prepend=os.pathsep)
-        assert machine.runner.run(probe_walls(supervisors, Path(folder))) == ""
+        assert machine.runner.run(probe_isolation(supervisors, Path(folder))) == ""
         assert supervisors.layers == LAYERS
 
 
 def test_the_self_test_says_what_is_missing(machine: Machine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert "apt install bubblewrap" in machine.runner.run(lack_of_containers())
+    assert "apt install bubblewrap" in machine.runner.run(diagnose_containers())

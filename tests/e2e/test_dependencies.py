@@ -157,7 +157,7 @@ def test_members_refuse_what_does_not_fit_together(client: Quorate, libraries: t
 def test_a_job_whose_dependencies_are_not_at_the_node_is_refused(network: Network) -> None:
     client, program = network.client(), tower(10, "absent").program
     draft = public(program, b"x")
-    client._client._submitter._there.update(program.dependencies)  # a client that takes them for sent
+    client._client._submitter._uploaded.update(program.dependencies)  # a client that takes them for sent
     before = len(client.list())
     with pytest.raises(InvalidField, match="not uploaded to this node") as caught:
         client.submit(draft)

@@ -244,7 +244,7 @@ class Story:
 
     def ask_validator(self, host: Host) -> list[dict[str, Any]]:
         """Return the validators as the one of `host` sees them."""
-        return list(control._asked(host.home / "validator/door.sock", "/v1/ledger", PATIENCE_S)["validators"])
+        return list(control._get_json(host.home / "validator/door.sock", "/v1/ledger", PATIENCE_S)["validators"])
 
 
 @pytest.fixture

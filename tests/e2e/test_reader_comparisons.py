@@ -126,7 +126,7 @@ def test_a_report_has_a_verdict_for_each_output(author, monkeypatch):
     assert re.search("The run failed.*t.csv missing", report(author, "--file v.csv=broken.csv", DIFFERS))
     end_runs_with(monkeypatch, Element(0, "nonzero_exit", 3, b""), b"<b>Error")
     assert re.search("exit code 3.*log <b>Error", report(author, code=DIFFERS))
-    monkeypatch.setattr(rerunning, "_find_doubt", lambda *_: f"it cannot read {Path.cwd()}")
+    monkeypatch.setattr(rerunning, "_explain_inconclusive", lambda *_: f"it cannot read {Path.cwd()}")
     assert "Inconclusive" in report(author, code=DIFFERS)
     end_runs_with(monkeypatch, Element(0, "out_of_memory", 0, b""))
     code = author.attempt(f"rerun {BUNDLE}").code

@@ -23,7 +23,7 @@ from quorate.model.runs.output import Output
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.receipt.proofs import proof_digest
-from quorate.receipt.verify import ProofAtHand, check, check_json, check_result, from_json, to_json
+from quorate.receipt.verify import SuppliedProof, check, check_json, check_result, from_json, to_json
 
 pytestmark = pytest.mark.slow
 
@@ -207,7 +207,7 @@ def test_a_real_provider_proves_a_job_and_its_receipt_needs_the_proof(
     job = client.submit(proved_draft(21, prove_ms=120_000))
     assert decode(client.wait(job, 150).decrypt(), CallOutcome).results == (42,)
     receipt = until(lambda: (found := client.receipt(job)).settlement and found, 30)
-    proof = ProofAtHand(network.blob(proof_digest(receipt)))
+    proof = SuppliedProof(network.blob(proof_digest(receipt)))
     assert check_json(to_json(receipt), network=network_id, proof=proof).seal == "stark"
     assert check_json(to_json(receipt), network=network_id).outcome == "unauthenticated"
     (tmp_path / "job.json").write_bytes(to_json(receipt))

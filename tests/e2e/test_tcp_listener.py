@@ -135,7 +135,7 @@ async def test_a_sign_in_for_another_address_opens_no_session(site: Site) -> Non
 
     async def signed_for(url: str) -> object:
         challenge = await courier.ask(access.challenge, None)
-        return await courier._ask_unknown(access.sign_in, courier._key._replace(url=url).answer(challenge))
+        return await courier._ask_anonymous(access.sign_in, courier._key._replace(url=url).answer(challenge))
 
     for url in (f"http://127.0.0.1:{port + 1}", f"https://127.0.0.1:{port}", "https://relay.example", "http://[", ""):
         with pytest.raises(NotSignedIn, match="signed for"):

@@ -43,7 +43,7 @@ from quorate.model.submission import Order
 from quorate.model.transaction import Expire
 from quorate.model.units import MIB, Digest, JobId, Millis
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.roles.provider.role import BRIEF_BYTES_MAX, WAITS_MS
+from quorate.node.roles.provider.role import BRIEF_BYTES_MAX, BRIEF_WAIT_MS
 from quorate.node.roles.requester.job_handler import CHECKED_AT_ONCE, JobHandler
 
 pytestmark = pytest.mark.slow
@@ -379,7 +379,7 @@ def test_briefs_that_no_assignment_follows_fill_no_memory() -> None:
             await asyncio.sleep(0.2)
         assert BRIEF_BYTES_MAX // 2 < provider.briefs.size <= BRIEF_BYTES_MAX
         await serves(world)
-        await asyncio.sleep(WAITS_MS / 1000 + 5)
+        await asyncio.sleep(BRIEF_WAIT_MS / 1000 + 5)
         assert provider.briefs.size == 0
         left = sys.getrefcount(first)
         assert left == references, "the decoder does not keep them either"

@@ -154,7 +154,7 @@ def test_a_peer_cannot_pile_up_frames() -> None:
 
         def flood(frame: bytes) -> list[bytes]:
             if head_of(frame).kind != GREETING and not piled:
-                (talk,) = world.computers["p01"].role.engine._talks.values()
+                (talk,) = world.computers["p01"].role.engine._sessions.values()
                 for number in range(20):
                     head = HEAD.pack(*head_of(frame)._replace(number=number))
                     talk.arrived(world.computers["p00"].node_id, head + frame[HEAD.size :])

@@ -30,7 +30,7 @@ ROWS = {
     "cosigned": "model.responses.witness_views:CosignedNote",
     "count_hour": "node.roles.requester.job_counters:Sums",
     "data_kept": "node.transfers.data_set_store:KeptSet",
-    "data_set": "node.transfers.data_set_store:ShelvedSet",
+    "data_set": "node.transfers.data_set_store:StoredSet",
     "event": "products.clauses.agent.event_intake:SeenEvent",
     "experience": "node.roles.requester.buying.local_reputation:_Saved",
     "friends": "market.friends:Circle",

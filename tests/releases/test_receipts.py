@@ -15,7 +15,7 @@ from tests.support.local_evm import local_evm
 from tests.support.repository import ROOT
 
 from quorate.execute.kinds import KINDS
-from quorate.model.sentences.frozen_sentences import OF_DIALS, SENTENCES
+from quorate.model.sentences.frozen_sentences import OPTION_SENTENCES, SENTENCES
 from quorate.privacy.tiers import TIERS
 from quorate.verify.methods import METHODS
 
@@ -27,13 +27,13 @@ SENT = ("constructor", "calldata")
 
 def test_the_sentences_of_protocol_9_never_change() -> None:
     """After adding an entry, and only then, write the new digest here."""
-    table = json.dumps(SENTENCES | OF_DIALS, sort_keys=True)
+    table = json.dumps(SENTENCES | OPTION_SENTENCES, sort_keys=True)
     assert sha256(table.encode()).hexdigest() == "f77b141cb13c9936aef8fabbf7be420c239232593c6a0750986478e40350ea16"
 
 
 def test_no_tier_kind_or_method_puts_its_own_words_into_a_receipt() -> None:
     due = {f"tier.{tier.name}.who_sees" for tier in TIERS} | {f"kind.{kind.word}.caveats" for kind in KINDS}
-    assert due | {f"proof.{name}.penalty" for name in METHODS} <= OF_DIALS.keys()
+    assert due | {f"proof.{name}.penalty" for name in METHODS} <= OPTION_SENTENCES.keys()
 
 
 @pytest.mark.parametrize("release", WITH_VERDICTS)

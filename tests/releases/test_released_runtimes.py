@@ -23,7 +23,7 @@ from quorate.execute.wasm.code_cache import ArtefactStore
 from quorate.execute.wasm.machine_code import trailer_of
 from quorate.execute.wasm.sections import Outline
 from quorate.model.units import MIB
-from quorate.node.roles.provider.runtime_recompiler import prepare_again
+from quorate.node.roles.provider.runtime_recompiler import recompile_runtimes
 from quorate.products.services.runtime.machine import HARNESS
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
@@ -117,7 +117,7 @@ def test_files_of_another_build_are_noticed_and_stay(
     theirs = {path.rename(path.with_name(f"other{path.name}")) for path in list(folder.iterdir())}
     assert (shelf.is_for_another_build(known), shelf.has(known)) == (True, False)
     monkeypatch.setenv("PIP_NO_INDEX", "1")
-    asyncio.run(prepare_again(shelf, 64 * MIB))
+    asyncio.run(recompile_runtimes(shelf, 64 * MIB))
     expected = "not offered until you run `quorate runtime add python-small`: runtime: pip could not download"
     assert expected in caplog.messages[-1]
     assert set(folder.iterdir()) == theirs

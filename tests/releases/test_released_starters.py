@@ -18,7 +18,7 @@ from quorate.guest import starter
 from quorate.model.offer import FUNCTIONS_MAX, FunctionOffer, Offer, prices_of
 from quorate.model.serialization.codec import decode, encode
 from quorate.node.roles.provider import selftest
-from quorate.node.roles.provider.offer_publisher import _able_to
+from quorate.node.roles.provider.offer_publisher import _with_capabilities
 
 RECORDS = {path.parent.name: json.loads(path.read_text()) for path in Path(__file__).parent.glob("*/starters.json")}
 
@@ -59,12 +59,12 @@ def test_a_full_offer_has_room_for_all_editions_and_functions(editions, monkeypa
     preloaded = tuple(variant.capability for variant in variants if variant.preloading)
     functions = [FunctionOffer(f"f{n}", bytes(32), bytes(32), True, prices_of()) for n in range(FUNCTIONS_MAX)]
 
-    offer = _able_to(listing(1, functions=tuple(functions)).offer, needed + preloaded)
+    offer = _with_capabilities(listing(1, functions=tuple(functions)).offer, needed + preloaded)
 
     assert decode(encode(offer), Offer) == offer
     assert {*needed, *(function.capability for function in functions)} <= set(offer.capabilities)
     assert len(offer.capabilities) == min(48, len(needed) + len(preloaded) + FUNCTIONS_MAX)
-    assert _able_to(replace(offer, functions=()), needed + preloaded).capabilities == needed + preloaded
+    assert _with_capabilities(replace(offer, functions=()), needed + preloaded).capabilities == needed + preloaded
 
 
 def test_the_newest_edition_runs_the_live_starter():

@@ -72,7 +72,7 @@ def _become_worker(line: socket.socket) -> NoReturn:
         gc.disable()
         worker.main()
     finally:
-        os._exit(worker.EXIT_HOST_FAULT)
+        os._exit(worker.EXIT_HOST_ERROR)
 
 
 def _keep_only(descriptors: Mapping[int, int]) -> None:

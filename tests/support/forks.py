@@ -25,7 +25,7 @@ import msgspec
 
 from quorate.execute.engine import RELEASED_ENGINE, Engine
 from quorate.execute.wasm.engine_fingerprint import Behaviour
-from quorate.home.processes import ENTRY, Process, move_in, start_time
+from quorate.home.processes import ENTRY, Process, set_up_forked_process, start_time
 
 LAST_PAGE_OF_256_MIB, LAST_PAGE_OF_1_MIB = bytes.fromhex("41ffff03"), bytes.fromhex("41ff8100")
 """The `i32.const` up to which the self-test writes to every page. That takes half a second for 256 MiB."""
@@ -57,7 +57,7 @@ def can_fork(entry: Sequence[str]) -> bool:
 
 def _move_in(folder: str, environment: dict[str, str]) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-    move_in(Path(folder))
+    set_up_forked_process(Path(folder))
     os.environ.clear()
     os.environ.update(environment)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.execute.containers.engine import lack_of_containers
+from quorate.execute.containers.engine import diagnose_containers
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 
 TOOLS = ("sh", "cat", "chmod", "env", "head", "ln", "ls", "mkdir", "mkfifo", "sleep", "sort", "tr", "truncate", "yes")
@@ -40,7 +40,7 @@ def layer(*entries: Entry) -> bytes:
 
 @cache
 def require_containers() -> None:
-    if lack := asyncio.run(lack_of_containers()):
+    if lack := asyncio.run(diagnose_containers()):
         pytest.skip(lack)
     if shutil.which("busybox") is None:
         pytest.skip("not installed: busybox")

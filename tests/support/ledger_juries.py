@@ -9,7 +9,7 @@ from tests.support.ledger_world import Claim, Deal, World
 
 from quorate.ledger.blocks import Reply
 from quorate.ledger.penalties.jury import preview_dispute
-from quorate.market.juries import without_wishes
+from quorate.market.juries import without_demands
 from quorate.model.agreement import EscrowOpened
 from quorate.model.dispute import Case
 from quorate.model.job import Job
@@ -49,7 +49,7 @@ def accusation(world: World, case: Case, terms: dict[str, Any] | None = None, **
     first, fresh = decode(case.job, Job), world.job().core
     own = {"requester": world.node.node_id, "node": world.node.node_id, "nonce": fresh.nonce, "proof": case.proof}
     own |= {"disputes": case.dispute, "expires_ms": fresh.expires_ms}
-    job = msgspec.structs.replace(first, core=msgspec.structs.replace(without_wishes(first.core), **own | changes))
+    job = msgspec.structs.replace(first, core=msgspec.structs.replace(without_demands(first.core), **own | changes))
     usual = {"rounds": 1, "roster": case.dispute.agreement, "engine": case.engine}
     usual |= {"price_max_micro": case.price_max_micro, "attempt_max_micro": case.attempt_max_micro}
     return world.order(job, world.agreement(job, world.roster(), **usual | (terms or {})), None)

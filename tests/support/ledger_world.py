@@ -224,7 +224,7 @@ class World:
             for kind, key, row in encode_rows(made.final, made.block.height, self.journal.full_tiles()):
                 self.disk[kind, key] = row
             self.state = evict_rows(self.state, made.final)
-            self.journal.put_away(made.block.size)
+            self.journal.evict_tiles(made.block.size)
         return made
 
     def status(self, who: Identity, value: Value) -> str:

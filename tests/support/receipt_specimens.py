@@ -44,7 +44,7 @@ from quorate.model.demands import ProofMethod
 from quorate.model.job_parts.dataset import DataUse
 from quorate.model.job_parts.job_labels import Cause, JobLabels
 from quorate.model.job_parts.model_split import READABLE, SplitTerms, split_lines
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.offer import ON_RAY, FunctionOffer, TierPrice, prices_of
 from quorate.model.outcome import Receipt
 from quorate.model.payments.channel import Voucher
@@ -186,7 +186,7 @@ def of_other_jobs() -> Iterator[Specimen]:
     graph = replace(usual, kind="model", profile="pure", entry="run")
     offered = (*script.capabilities, *image.capabilities, *graph.capabilities, ON_RAY)
     town = Town(providers=1, offer={"capabilities": offered})
-    more = {"data": (DataUse(bytes(32), 1_000_000),), "resources": asked({"cpu_cores": 2})}
+    more = {"data": (DataUse(bytes(32), 1_000_000),), "resources": build_resources({"cpu_cores": 2})}
     for name, job in {
         "array": town.job(TRUST, private=True, program=script, elements=5, **more),
         "container": town.job(TRUST, program=image, budget_micro=2**63 - 1),

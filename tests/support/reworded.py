@@ -41,7 +41,7 @@ def main(home: Path) -> None:
     from quorate.texts import cel
 
     SHOWN.update({name: f"Well, {text}" for name, text in SHOWN.items()})
-    cel._said = lambda fault: "a later library says it otherwise"
+    cel._reason = lambda fault: "a later library says it otherwise"
     data = (RELEASE / "receipts" / "several_owners.json").read_bytes()
     lists = {"carried": json.loads(data)["receipt"]["trust"], "shown": check_json(data, network=None).trust}
     print(json.dumps({"changed": changed_verdicts(home), **lists}))

@@ -25,7 +25,7 @@ def _declare(session: Session, side: int, word: str, replies: Any, followed: Any
     for channel in Channel:
         inbox = session._keys.inbox(session._node, side, channel)
         session._declared.append(subscribe(inbox, direct(partial(_receive, session, channel))))
-    on_link = direct(lambda event: session._bridge.post(session._doubt_links))
+    on_link = direct(lambda event: session._bridge.post(session._expire_links))
     session._declared.append(session._session.info.declare_link_events_listener(on_link))
     for node in followed:
         session.follow(node)

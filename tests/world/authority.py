@@ -24,10 +24,12 @@ from quorate.node.admission.newcomer import join_through
 from quorate.node.admission.requests import Newcomer
 from quorate.node.role import Role
 from quorate.node.roles.authority.admission_handler import answer
-from quorate.node.roles.authority.role import AuthorityRole, Office
+from quorate.node.roles.authority.role import AuthorityRole, AuthoritySettings
 
 CERTIFIER = Authority.create("world", Lifetime(Millis(START_MS), AUTHORITY_MS), Random("authority").randbytes)
-OFFICE = Office(CERTIFIER, "founder.example:7700", ("founder.example:7701",), partial(check_room, hubs=False))
+OFFICE = AuthoritySettings(
+    CERTIFIER, "founder.example:7700", ("founder.example:7701",), partial(check_room, hubs=False)
+)
 WITH_AUTHORITY: dict[str, Callable[..., Role]] = {FOUNDER: partial(AuthorityRole, office=OFFICE)}
 """The `roles` of a cast."""
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from tests.world.guests import LAYERS
 
 from quorate.execute.parties.process import attempt
-from quorate.execute.parties.task import AskParty, PartyRound, PartyTask, RunParty
+from quorate.execute.parties.task import CallParty, PartyRound, PartyTask, RunParty
 
 
 class ThreadParties:
@@ -25,7 +25,7 @@ class ThreadParties:
         self.attempt = attempt
 
     @contextlib.asynccontextmanager
-    async def worker(self, task: PartyTask) -> AsyncIterator[AskParty]:
+    async def worker(self, task: PartyTask) -> AsyncIterator[CallParty]:
         down: SimpleQueue[Any] = SimpleQueue()
         up: SimpleQueue[Any] = SimpleQueue()
 

@@ -291,7 +291,7 @@ def test_a_call_that_never_ran_publishes_nothing(monkeypatch: pytest.MonkeyPatch
         await asyncio.sleep(3)
         assert await list_readers(world, program) == {"node0"}
 
-    monkeypatch.setattr(Provider, "_ordered_to_stop", lambda *arguments: None)
+    monkeypatch.setattr(Provider, "_on_cancel", lambda *arguments: None)
     play(story, providers=4, nodes=2)
 
 

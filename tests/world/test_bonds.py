@@ -24,7 +24,7 @@ from quorate.ledger.stakes import confiscate_stake
 from quorate.ledger.state import with_account
 from quorate.ledger.status_codes import Refusal
 from quorate.market import matching
-from quorate.market.juries import copy_fault
+from quorate.market.juries import find_copy_mismatch
 from quorate.market.pricing import spend_at_most
 from quorate.model.dispute import AskExhibits
 from quorate.model.job import Job as SignedJob
@@ -223,8 +223,10 @@ def test_only_its_owner_shows_a_sealed_job() -> None:
         job, juries = await bought(world, draft(0)), world.nodes[0].role.juries
         first = decode((await world.customers[0].jury_terms(job)).job, SignedJob)
         for core in (first.core, replace(first.core, dispute_disclosure="jury", requester=bytes(32))):
-            assert copy_fault(replace(first, core=core), first) == "dispute_disclosure"
-        juries._asked_exhibits(SimpleNamespace(body=encode(AskExhibits(world.town.network, bytes.fromhex(job)))), None)
+            assert find_copy_mismatch(replace(first, core=core), first) == "dispute_disclosure"
+        juries._on_download_request(
+            SimpleNamespace(body=encode(AskExhibits(world.town.network, bytes.fromhex(job)))), None
+        )
         assert not juries.may_download(world.computers["p01"].node_id, first.input_digest)
 
     play(story, providers=4)

@@ -32,7 +32,7 @@ from quorate.node.governance_handler import Governance
 from quorate.node.handlers.peer_versions import Releases
 from quorate.node.roles.authority import admission_handler
 from quorate.node.roles.authority.admission_handler import answer
-from quorate.node.roles.authority.desk_naming import keep_named
+from quorate.node.roles.authority.desk_naming import keep_endpoint_published
 from quorate.node.roles.authority.role import AuthorityRole
 
 pytestmark = pytest.mark.slow
@@ -77,7 +77,7 @@ def test_after_the_upgrade_links_are_sealed_and_a_former_governor_certifies_nobo
         member, founder = Member(world), world.computers[FOUNDER].node
         await member.renewal.before_start()
         member.node.spawn(member.renewal.keep_up())
-        desk(world, "p00").node.spawn(keep_named(desk(world, "p00")))
+        desk(world, "p00").node.spawn(keep_endpoint_published(desk(world, "p00")))
         await asyncio.sleep(3)
         assert (member.node.ports.transport.requires_seals, member.saved, member.roots) == (False, [], [OLD])
         await founder.part(Releases).upgrade(UpgradeOrder())
@@ -164,7 +164,7 @@ def test_a_cut_off_node_takes_only_readable_roots_that_half_of_the_fresh_lists_n
         member = Member(world, desks=Desks(7, known))
         member.trusted._ask = AsyncMock(side_effect=answers.get)
         member.node.spawn(member.trusted.keep_following())
-        member.node.spawn(member.trusted.keep_asking())
+        member.node.spawn(member.trusted.poll_while_cut_off())
         await asyncio.sleep(7)
         assert member.trusted.issuers == (good,)
 
@@ -184,7 +184,7 @@ def test_forged_or_unreadable_messages_about_desks_are_refused(monkeypatch: pyte
         request = DesksRequest(network=node.network, bundle=node.identity.bundle, now_ms=node.now())
         with pytest.raises(QuorateError, match="signature"):
             read_answer(await ask(signed_request(request, [desk(world, "p00").node.identity])), DesksAnswer)
-        monkeypatch.setattr(admission_handler, "_desks", lambda _: request)
+        monkeypatch.setattr(admission_handler, "_list_governors", lambda _: request)
         with pytest.raises(PeerError):
             await join(world, (await world.customers[0].invite()).line, newcomer("echo"))
 
@@ -209,7 +209,7 @@ def test_the_owner_of_a_backup_overrules_only_a_minority_of_the_desks() -> None:
 def test_a_proposal_says_that_it_leaves_no_desk() -> None:
     async def story(world: World) -> None:
         founder = world.computers[FOUNDER].node.part(Governance)
-        desk(world, "p00").node.spawn(keep_named(desk(world, "p00")))
+        desk(world, "p00").node.spawn(keep_endpoint_published(desk(world, "p00")))
         await founder.appoint(AppointmentOrder((FOUNDER, "p00", "p01")))
         await asyncio.sleep(3)
         for name, warns in (("p00", False), ("p01", True)):

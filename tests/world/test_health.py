@@ -16,7 +16,7 @@ from quorate.api.error_codes import exit_code
 from quorate.cli.machines.admission import summarize_offer
 from quorate.dashboard.pages import network
 from quorate.errors import NotServing
-from quorate.node.deployment.control import trouble_of
+from quorate.node.deployment.control import diagnose_deployment
 from quorate.node.handlers.health import condition_of, ledger_of, metrics_of
 from quorate.node.handlers.peer_versions import Releases
 from quorate.node.handlers.problem_reports import CHECK_EVERY_S, publish_problems
@@ -30,8 +30,8 @@ async def require_problem(computer: Computer, code: str, status: int, public: st
         await operations.readiness.call(computer.handlers, OWNER, None)
     assert refusal.value.message == public
     assert "quorate_ready 0\n" in metrics_of(computer.node)
-    assert network._trouble(view, ledger_of(computer.node)).sentence.lower() == public
-    error = trouble_of(Path("/no-home"), view)
+    assert network._find_problem(view, ledger_of(computer.node)).sentence.lower() == public
+    error = diagnose_deployment(Path("/no-home"), view)
     assert exit_code(error) == status
     return str(error)
 

@@ -112,7 +112,7 @@ def test_every_reader_of_a_refuted_result_names_the_jury(capsys: pytest.CaptureF
         assert download.name.startswith(f"refuted-by-{jury[:8]}")
 
         request = Mock(path_params={"job": job})
-        described = await runs_api._described(client, request, await client.status(job))
+        described = await runs_api._describe_run(client, request, await client.status(job))
         assert (json.loads(bytes(described.body))["refuted_by"], warning.encode() in described.body) == (jury, True)
         client.origin_of = Mock(return_value=Mock(folder="", script="main.py"))  # as if it had come through a form
         with pytest.raises(errors.AlreadyRefuted, match=jury[:12]):

@@ -22,7 +22,7 @@ from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.settlement import Settlement
 from quorate.model.transaction import PostResultPart
 from quorate.model.units import HOUR_MS
-from quorate.node.roles.ledger.replica import is_lent
+from quorate.node.roles.ledger.replica import may_fetch_result
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.requester.role import Requester
 
@@ -157,6 +157,6 @@ def test_an_upload_is_bounded_and_lent_only_to_its_buyer(monkeypatch: pytest.Mon
                 add_result_part(known, replace(part, result_bytes=size), claimed)
             assert refusal.value.status == status
         ledger, digest = world.computers["sequencer"].node, opening.body.result_digest
-        assert [is_lent(ledger, peer, digest) for peer in (escrow.agreement.node, member)] == [True, False]
+        assert [may_fetch_result(ledger, peer, digest) for peer in (escrow.agreement.node, member)] == [True, False]
 
     play(story, providers=1, requesters={"never_acknowledges": 1}, longest_s=5_000)

@@ -20,7 +20,7 @@ from quorate.model.contracts.contract_call import CallOutcome
 from quorate.model.serialization.codec import decode
 from quorate.model.units import JobId, NodeId
 from quorate.receipt.proofs import proof_digest
-from quorate.receipt.verify import ProofAtHand, check
+from quorate.receipt.verify import SuppliedProof, check
 from quorate.verify.proved_claims import ProvedClaim
 from quorate.verify.stark.system import ProofSystem, shipped
 
@@ -83,7 +83,7 @@ def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> No
         receipt, network = await client.receipt(job), world.town.network
         digest = proof_digest(receipt)
         assert digest is not None
-        proof = ProofAtHand(await world.computers["node0"].node.ports.blobs.get(digest))
+        proof = SuppliedProof(await world.computers["node0"].node.ports.blobs.get(digest))
         with_file, without = check(receipt, network=network, proof=proof), check(receipt, network=network)
         assert (with_file.outcome, with_file.seal) == ("valid", "stark")
         assert with_file.line == "valid: proved: double(n=21) = 42; seal stark, beta"
@@ -98,7 +98,7 @@ def test_one_provider_proves_and_is_paid_and_the_receipt_needs_the_proof() -> No
             (replace(receipt, proved=replace(receipt.proved, verifier=digest)), None, "another verifier"),
             (replace(receipt, program=b"other"), None, "not the job's program"),
         ):
-            report = check(forged, network=network, proof=ProofAtHand(file))
+            report = check(forged, network=network, proof=SuppliedProof(file))
             assert (report.outcome, report.step, fault in report.line) == ("invalid", 15, True), report.line
 
     world = play(story, providers=3, proofs=True)
@@ -115,7 +115,7 @@ def test_a_later_quorate_checks_a_receipt_only_with_the_file_of_its_genesis(monk
         with monkeypatch.context() as patch:
             patch.setattr("quorate.verify.stark.system.shipped", lambda: later)
             without, wrong, right = (
-                check(receipt, network=world.town.network, proof=ProofAtHand(file, verifier))
+                check(receipt, network=world.town.network, proof=SuppliedProof(file, verifier))
                 for verifier in (None, later.file, old.file)
             )
         for report in (without, wrong):
@@ -314,7 +314,7 @@ def test_a_false_proof_that_the_node_has_acknowledged_makes_the_receipt_invalid(
             await results(world, job)
         await asyncio.sleep(1)
         receipt = await world.customers[0].receipt(job)
-        proof = ProofAtHand(await node.node.ports.blobs.get(proof_digest(receipt)))
+        proof = SuppliedProof(await node.node.ports.blobs.get(proof_digest(receipt)))
         report = check(receipt, network=world.town.network, proof=proof)
         assert (report.outcome, report.step, "the proof is invalid" in report.line) == ("invalid", 15, True)
 

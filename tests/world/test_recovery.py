@@ -197,7 +197,9 @@ def test_a_node_that_makes_up_a_whole_plan_gets_no_vault_that_seals_anything(is_
         had, true = {vault.to_bytes() for vault in keyring.vaults()}, await keys_at(ann.door, account)
         ids = [one.key.identity.node_id for one in holders]
         cards = {one: await steps(ann)._seal_key_of(one) for one in ids}
-        forged = secret_shares.new_plan(steps(ann)._whose(account), cards, 2, [Vault.generate(os.urandom)], os.urandom)
+        forged = secret_shares.new_plan(
+            steps(ann)._shared_account(account), cards, 2, [Vault.generate(os.urandom)], os.urandom
+        )
 
         async def lying(door: InnerDoor, asked: Any) -> Any:
             return (
@@ -281,7 +283,9 @@ def test_a_node_with_a_stolen_vault_gets_no_later_one() -> None:
         ann = await device(world, "ann")
         holders, account, keyring = await shared(world, ann, 2), ann.key.identity.node_id, ann.client._keyring
         cards = {one.key.identity.node_id: await steps(ann)._seal_key_of(one.key.identity.node_id) for one in holders}
-        forged = secret_shares.new_plan(steps(ann)._whose(account), cards, 2, list(keyring.vaults()), os.urandom)
+        forged = secret_shares.new_plan(
+            steps(ann)._shared_account(account), cards, 2, list(keyring.vaults()), os.urandom
+        )
 
         async def lying(door: InnerDoor, asked: Any) -> Any:
             found = await keys_at(door, asked)

@@ -127,7 +127,7 @@ def test_load_changes_no_weight_in_a_vote_or_a_second_opinion():
         drafts = {
             "vote": vote().build(),
             "rerun": job_of().proof("rerun").build(),
-            "second opinion": spot_checks._without(unchecked, "operator-0"),
+            "second opinion": spot_checks._exclude(unchecked, "operator-0"),
             "unchecked": unchecked,
         }
 

@@ -30,7 +30,7 @@ def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
         opened = state.escrows[agreement].opened
         (drawing,) = (block for block in blocks if block.time_ms == opened.time_ms)
         before = blocks[blocks.index(drawing) - 1]
-        coin = world.computers["v0"].role.application._point.coin
+        coin = world.computers["v0"].role.application._state.coin
         voted = VotedBlock(state.network, state.council, 0, coin, (before.height, before.hash))
         assert opened.beacon == digest("beacon", voted.toss_coin(drawing.entries[0]).entropy or b"", agreement)
 
@@ -40,7 +40,7 @@ def test_the_beacon_of_a_job_comes_from_the_shares_in_the_votes() -> None:
 def test_a_vote_counts_only_with_the_voters_own_share_for_that_block() -> None:
     async def story(world: World) -> None:
         judge, voter = (world.computers[name].role.application for name in ("v0", "v1"))
-        await until(lambda: judge._point.coin.dealings and voter._point.coin.dealings)
+        await until(lambda: judge._state.coin.dealings and voter._state.coin.dealings)
         height, address = judge.height + 1, vote_address(seat_keys("v1").vote)
         share = await voter.extend_vote(height, b"block")
         assert await judge.verify_vote(height, b"block", Extension(address, share))
@@ -89,7 +89,7 @@ def test_a_dealer_of_wrong_shares_loses_its_stake_and_the_draw_waits(monkeypatch
         cheat, *others = world.money.state.council.first.seats
         application = world.computers[others[0].operator].role.application
         job = asyncio.ensure_future(private_job(world))
-        await until(lambda: application._point.accused)
+        await until(lambda: application._state.accused)
         assert await application.prepare([b"entry"], [], 1 << 20) == []
         assert not await application.process(Proposal(0, 0, b"", (b"entry",))), "the entry would be lost"
         await job

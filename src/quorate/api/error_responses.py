@@ -24,7 +24,7 @@ def refusal(error: Exception, status: int = 0) -> Response:
     return Response(to_json(problem), problem.status, headers, error_codes.MEDIA_TYPE)
 
 
-def last_words(error: Exception) -> bytes:
+def raw_error_response(error: Exception) -> bytes:
     """Return the raw bytes of an error response, for a connection that is closed before its request is complete."""
     response = refusal(error)
     first = f"HTTP/1.1 {response.status_code} {HTTPStatus(response.status_code).phrase}".encode()

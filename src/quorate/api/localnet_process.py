@@ -15,8 +15,8 @@ from collections.abc import Callable
 from importlib import import_module
 from pathlib import Path
 
-from quorate.home.processes import SUPERVISOR_ENTRY, Process, mark_started, move_in, record, recorded
-from quorate.node.deployment.supervisor import obey_signals
+from quorate.home.processes import SUPERVISOR_ENTRY, Process, mark_started, record, recorded, set_up_forked_process
+from quorate.node.deployment.supervisor import reset_signals
 
 LATE_IMPORTS = ("cryptography.hazmat.backends.openssl.backend", "quorate.enclave.launcher")
 
@@ -54,7 +54,7 @@ def _fork_all(home: Path) -> Path | None:
 
 def main() -> None:
     gc.disable()  # garbage collection would only slow down the imports
-    obey_signals()
+    reset_signals()
     home, folder = Path(sys.argv[1]), None
     try:
         run = _preload()
@@ -64,7 +64,7 @@ def main() -> None:
         traceback.print_exc()
     if folder is None:  # the forks stay children of this process, and the supervisor needs none of their code
         os.execv(sys.executable, [sys.executable, *SUPERVISOR_ENTRY, str(home)])
-    move_in(folder)
+    set_up_forked_process(folder)
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
     sys.argv[1] = str(folder / "config.json")
     run()

@@ -27,7 +27,7 @@ from quorate.api.products import PLUGINS
 from quorate.crypto import ristretto
 from quorate.errors import OtherVersion, QuorateError
 from quorate.home.config import NodeConfig, load_config
-from quorate.home.processes import ENTRY, LastError, leave_error
+from quorate.home.processes import ENTRY, LastError, save_last_error
 from quorate.node.deployment.backup_store import BackupStore
 from quorate.node.deployment.staged_restore import take_staged
 from quorate.node.node import Node
@@ -117,7 +117,7 @@ def main(change: NodeChange | None = None) -> None:
         code = _profiled(config) if os.environ.get("QUORATE_PROFILE") else uvloop.run(serve(config, change))
     except QuorateError as exc:
         error = LastError(type(exc).__name__, exc.message, exc.field, exc.limit, exc.fix)
-        leave_error(Path(sys.argv[1]).parent, error)
+        save_last_error(Path(sys.argv[1]).parent, error)
         sys.exit(f"quorate: {error.kind}: {exc}")
     sys.exit(code)
 

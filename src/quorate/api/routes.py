@@ -113,7 +113,7 @@ class ApiApp:
             fix = "revoke the token, because URLs end up in logs; send the next one as `Authorization: Bearer TOKEN`"
             error = NotSignedIn("the URL contains a token", field="URL", limit="tokens only in a header", fix=fix)
             raise gate.turn_away(access.stranger(address or "socket"), "", error)
-        methods, request.scope["path_params"] = self._place(path)
+        methods, request.scope["path_params"] = self._match_route(path)
         if request.method not in methods:
             return _no_route(request.method, path, ", ".join(methods))
         caller = gate.identify(request.headers.get("authorization", ""), address)
@@ -144,7 +144,7 @@ class ApiApp:
         finally:
             self._active[caller.party] -= 1
 
-    def _place(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
+    def _match_route(self, path: str) -> tuple[dict[str, _Handler], dict[str, str]]:
         if path in self._fixed:
             return self._fixed[path], {}
         for pattern, methods in self._patterns:

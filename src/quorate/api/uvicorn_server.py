@@ -26,7 +26,7 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
-from quorate.api.error_responses import last_words
+from quorate.api.error_responses import raw_error_response
 from quorate.errors import MalformedBytes, QuorateError, TooFast, TooSlow
 from quorate.model.units import KIB
 
@@ -152,7 +152,7 @@ class _Connection(H11Protocol):
             self._opening.cancel()
             return
         if error and self.conn.our_state in (h11.IDLE, h11.SEND_RESPONSE) and not self.transport.is_closing():
-            self.transport.write(last_words(error))
+            self.transport.write(raw_error_response(error))
         if self.cycle:
             self.cycle.disconnected = True
         # Also abort, since `close` waits for a peer that may never read. The delay lets uvloop write the error.
@@ -203,7 +203,7 @@ class _Connections:
             with plain, contextlib.suppress(OSError):
                 if not self.tls:
                     plain.send(
-                        last_words(
+                        raw_error_response(
                             TooFast(
                                 "there are too many open connections",
                                 field="connections",

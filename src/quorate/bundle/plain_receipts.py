@@ -13,7 +13,7 @@ from quorate.files.saved_text import read_bytes
 from quorate.model.text_encodings import as_utf8
 from quorate.model.units import Digest, Millis
 from quorate.receipt.runtime_and_packages import LOCK_BYTES_MAX
-from quorate.receipt.verify import JSON_BYTES_MAX, ProofAtHand, ReceiptCheck, check_json
+from quorate.receipt.verify import JSON_BYTES_MAX, ReceiptCheck, SuppliedProof, check_json
 
 LOCK_SUFFIX = ".packages"
 
@@ -51,7 +51,7 @@ def check_plain_receipt(file: Path, data: bytes, network: Digest | None, verifie
         command = f"quorate receipt {report.job[:8]}"
         return _add_note(report, f"put the proof at {path}; {command} writes it beside the receipt")
     system = read_some(verifier, PROOF_FILE_BYTES_MAX) if verifier else None
-    proof = ProofAtHand(file=read_some(path, PROOF_FILE_BYTES_MAX + 1), verifier=system)
+    proof = SuppliedProof(file=read_some(path, PROOF_FILE_BYTES_MAX + 1), verifier=system)
     report = check_json(data, network=network, now_ms=now_ms, proof=proof)
     compare = f"quorate verify {path} --program YOUR_COPY --job {report.job}"
     note = f"the requester chose the program, and any program can have a function of this name; compare it: {compare}"

@@ -15,7 +15,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any
 
 from quorate.cli.terminal import broken_pipe, render
-from quorate.cli.terminal.foreground import farewell, get_termination_signal
+from quorate.cli.terminal.foreground import get_interruption_message, get_termination_signal
 from quorate.errors import (
     DISK_FULL_CODES,
     OPTION_OF_FIELD,
@@ -58,7 +58,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
 def interrupted(given: list[str]) -> int:
     """Tells the user what Ctrl-C has left behind; the answer is the exit code."""
     number = get_termination_signal()
-    return _end(128 + number if number else INTERRUPTED, "Interrupted", farewell(), given)
+    return _end(128 + number if number else INTERRUPTED, "Interrupted", get_interruption_message(), given)
 
 
 def _run(given: list[str], place: Place | None) -> int:

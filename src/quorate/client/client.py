@@ -653,7 +653,9 @@ class Client(ProductNamespaces):
         # If another process submitted the job, the node may still need wrapped keys, so first poll without waiting.
         left_ms = _left_ms(until) if self._submitter.has_finished(job_id) else 0
         while True:
-            listing = await self._listing(Await(jobs=(job_id,), wait_ms=max(0, left_ms), final=final, results=results))
+            listing = await self._poll_jobs(
+                Await(jobs=(job_id,), wait_ms=max(0, left_ms), final=final, results=results)
+            )
             (view,) = listing.jobs
             require_job(view.job, job_id.hex())
             if view.settled or (view.ended and not final):
@@ -681,10 +683,10 @@ class Client(ProductNamespaces):
             part = ids[start : start + 1024]
             while not all((found := views.get(job.hex())) and found.settled for job in part):
                 request = Await(jobs=part, wait_ms=WAIT_MS, final=True, results=False)
-                views.update({view.job: view for view in (await self._listing(request)).jobs})
+                views.update({view.job: view for view in (await self._poll_jobs(request)).jobs})
         return tuple([await self._run_counter.count(views[job.hex()]) for job in ids])
 
-    async def _listing(self, request: Await) -> JobList:
+    async def _poll_jobs(self, request: Await) -> JobList:
         """Long-poll the state of the jobs, and retry if the node restarts."""
         while True:
             try:

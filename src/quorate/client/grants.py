@@ -90,7 +90,7 @@ class GrantsClient:
         function, sealed, data = "", b"", b""
         public = await self.key_of(recipient)  # for every kind, to detect a mistyped recipient
         if kind == "function":
-            target, function = await self._function(what)
+            target, function = await self._resolve_function(what)
         elif kind == "data":
             granted = self._keys.keyring.data(what).data
             target = use_of(chunk_list(granted)).digest
@@ -123,7 +123,7 @@ class GrantsClient:
         check_grantee(found, self._parties.network, recipient)
         return found.seal_key
 
-    async def _function(self, what: str) -> tuple[Digest, str]:
+    async def _resolve_function(self, what: str) -> tuple[Digest, str]:
         text, _, function = what.partition(".")
         contract = endpoints.digest_named(text, "contract")
         head = (await self._contract_head(text)).head

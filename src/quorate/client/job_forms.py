@@ -24,7 +24,7 @@ from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import ContradictoryOptions, InvalidField, MissingPackage, PolicyRefused, QuorateError
 from quorate.model.buying import NOW
 from quorate.model.demands import ProofMethod
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
 from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_called
@@ -190,7 +190,7 @@ def _parse_variable(entry: str) -> tuple[str, str]:
 
 def _save_upload(upload: UploadFile, folder: Path) -> Path:
     name = upload.filename or ""
-    if "=" in name or path_fault(name):
+    if "=" in name or path_problem(name):
         raise InvalidField(
             f"{name[:80]!r} is not a valid name for a file of a job", field="file", fix="rename the file"
         )

@@ -9,7 +9,7 @@ from quorate.client.transport.api_client import ApiClient, SignInKey
 from quorate.crypto.digests import value_digest
 from quorate.errors import InvalidField, NoNetwork
 from quorate.home.config import load_genesis, read_settings
-from quorate.home.paths import DOOR, is_of_tenant
+from quorate.home.paths import API_SOCKET, is_of_tenant
 from quorate.model.users.access import DoorAddress
 
 ADDRESS_FILE = "door.json"
@@ -35,7 +35,7 @@ def api_client_of_process(home: Path, name: str) -> ApiClient:
             limit=", ".join(names),
             fix="choose one of these processes",
         )
-    return ApiClient(home / name / Path(DOOR).name)
+    return ApiClient(home / name / Path(API_SOCKET).name)
 
 
 def api_client_for(home: Path, user: str = USER) -> ApiClient:
@@ -48,7 +48,7 @@ def api_client_for(home: Path, user: str = USER) -> ApiClient:
                 field="as",
                 fix=f"run quorate tenant join INVITATION --as {name}",
             )
-        return ApiClient(home / DOOR)
+        return ApiClient(home / API_SOCKET)
     return ApiClient(
         address, SignInKey(keyring.identity(), value_digest(load_genesis(home)), address.node, address.url)
     )

@@ -106,7 +106,7 @@ class OwnPolicies:
         """Collect the facts on which a policy would decide this job now. Credentials are verified locally."""
         facts = await self._api.ask(policies.policy_facts, FactsWanted(job["region"]))
         trust = self.trust()
-        held = [self._held(one, trust, issuers) for one in facts.offers]
+        held = [self._verify_held(one, trust, issuers) for one in facts.offers]
         offers = (
             offer_facts(offer_of(one.offer), one.operator, claims_of(own.values(), "node"))
             for one, own in zip(facts.offers, held, strict=True)
@@ -125,9 +125,9 @@ class OwnPolicies:
 
     def _claims(self, shown: Sequence[ShownOffer], issuers: Collection[str], offer: Offer) -> IssuersClaims:
         own = next((one for one in shown if offer_of(one.offer).provider == offer.provider), None)
-        return claims_of(self._held(own, self.trust(), issuers).values(), "node") if own else {}
+        return claims_of(self._verify_held(own, self.trust(), issuers).values(), "node") if own else {}
 
-    def _held(self, shown: ShownOffer, trust: TrustFiles, issuers: Collection[str]) -> dict[str, ProvedClaims]:
+    def _verify_held(self, shown: ShownOffer, trust: TrustFiles, issuers: Collection[str]) -> dict[str, ProvedClaims]:
         return holding(shown.presentations, did_of(offer_of(shown.offer).provider), trust, issuers, now_ms())
 
     def trust(self) -> TrustFiles:

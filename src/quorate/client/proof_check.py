@@ -15,7 +15,7 @@ from quorate.model.outcome import Receipt
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
 from quorate.receipt.proofs import SEAL, proof_digest
-from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.receipt.verify import SuppliedProof, check, check_result
 from quorate.verify.stark.network_system import load_network_system
 
 CHECK_LINE = "its proof was checked here"
@@ -40,7 +40,7 @@ async def proved_result(found: Result, receipt: Receipt, api: ApiClient, network
             fix="report this to the operator of your node, which is faulty or dishonest",
         )
     file = await proof_of(api, receipt)
-    report = await asyncio.to_thread(check, receipt, network=network, proof=ProofAtHand(file))
+    report = await asyncio.to_thread(check, receipt, network=network, proof=SuppliedProof(file))
     if report.outcome != "invalid" and report.steps:
         load_network_system(receipt.genesis.verifier)
     if report.seal != SEAL or report.job != found.job:

@@ -16,7 +16,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import Identity
 from quorate.errors import NameTaken, PolicyRefused, TooFewCredits
 from quorate.home.config import home_folder, load_genesis
-from quorate.home.paths import DOOR
+from quorate.home.paths import API_SOCKET
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration
 from quorate.model.users.grant import did_of
@@ -73,7 +73,7 @@ async def open_pseudonym(purpose: str, home: str | Path = "") -> Identity:
             f"run quorate tenant join INVITATION --as {purpose}",
         )
         raise PolicyRefused(message, field="name", fix=fix)
-    identity, api = keyring.identity(), ApiClient(root / DOOR)
+    identity, api = keyring.identity(), ApiClient(root / API_SOCKET)
     async with await aconnect(root, pseudonym_folder(purpose)) as pseudonym:
         try:
             network = pseudonym.parties.network

@@ -243,7 +243,7 @@ async def _fit_draft(client: Client, draft: Draft, warnings: list[str]) -> Draft
 
 async def cancel_run(client: Client, request: Request) -> Response:
     view = await client.cancel((await _find_job(client, request)).job)
-    return await _described(client, request, view)
+    return await _describe_run(client, request, view)
 
 
 # Reading results
@@ -256,7 +256,7 @@ async def run_result(client: Client, request: Request) -> Response:
     with suppress(TimeoutError):
         async with asyncio.timeout(wait_s):
             await client.wait_settled(view.job)
-    return await _described(client, request, await client.status(view.job))
+    return await _describe_run(client, request, await client.status(view.job))
 
 
 async def run_output(client: Client, request: Request) -> Response:
@@ -318,7 +318,7 @@ def _failure(client: Client, view: JobView, result: Result, log: bytes) -> error
     return program_error(view, client.genesis.caps.limits, result.status, result.exit_code, log, is_native=is_native)
 
 
-async def _described(client: Client, request: Request, view: JobView) -> Response:
+async def _describe_run(client: Client, request: Request, view: JobView) -> Response:
     shown = RunResult(job=view.job, state=view.state, paid_micro=view.paid_micro)
     if view.has_result:
         shown = await _with_result(client, shown, view, _url(request, view.job))

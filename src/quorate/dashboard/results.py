@@ -39,7 +39,7 @@ from quorate.model.contracts.contract_call import CALL_OUTCOME, CallOutcome
 from quorate.model.responses.views import JobView
 from quorate.model.serialization.codec import decode
 from quorate.privacy.tiers import tier_in_view
-from quorate.receipt.verify import ProofAtHand, ReceiptCheck, check
+from quorate.receipt.verify import ReceiptCheck, SuppliedProof, check
 from quorate.verify.stark.statements import format_statement
 
 TEXT_BYTES_MAX = 8_000
@@ -115,7 +115,7 @@ async def checked(client: Client, job: str, vote: Vote | None = None) -> Receipt
     proof = None
     with contextlib.suppress(UnknownBlob):  # The report then notes that the proof is missing.
         proof = await client.proof(job) if receipt.proved else None
-    report = await asyncio.to_thread(check, receipt, network=client.parties.network, proof=ProofAtHand(proof))
+    report = await asyncio.to_thread(check, receipt, network=client.parties.network, proof=SuppliedProof(proof))
     claims = report.outcome != "invalid" and report.steps  # The receipt of a local job has no steps to check.
     if claims and (report.job != job or vote not in (None, receipt.verdict.vote)):
         raise BadCommitment(
@@ -196,11 +196,11 @@ def excerpt(data: bytes) -> Preview:
     try:
         text = codecs.getincrementaldecoder("utf-8")().decode(data[:TEXT_BYTES_MAX], final=whole)
     except UnicodeDecodeError:
-        return _binary(data)
+        return _preview_binary(data)
     return Preview(text, "" if whole else f"The beginning of {file_size(len(data))}.")
 
 
-def _binary(data: bytes) -> Preview:
+def _preview_binary(data: bytes) -> Preview:
     try:
         call = decode(data, CallOutcome)
     except FAULTS:

@@ -35,19 +35,19 @@ class EnclaveChild:
         self.process = child.process
         self._child = child
         self._numbers = count()
-        self._asked: dict[int, asyncio.Future[messages.EnclaveAnswer]] = {}
+        self._pending: dict[int, asyncio.Future[messages.EnclaveAnswer]] = {}
         self._listening = asyncio.create_task(self._listen())
 
     async def ask(self, order: messages.EnclaveOrder) -> messages.EnclaveAnswer:
         number = next(self._numbers)
-        answer = self._asked[number] = asyncio.Future[messages.EnclaveAnswer]()
+        answer = self._pending[number] = asyncio.Future[messages.EnclaveAnswer]()
         try:
             if not self._listening.done():
                 self._child.send((number, order))
             either: list[asyncio.Future[Any]] = [answer, self._listening]
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            del self._asked[number]
+            del self._pending[number]
         if not answer.done():
             raise WorldError(ENDED)
         return answer.result()
@@ -56,8 +56,8 @@ class EnclaveChild:
         with contextlib.suppress(OSError):
             while True:
                 number, answer = await self._child.receive(tuple[int, messages.EnclaveAnswer])
-                if number in self._asked:
-                    self._asked[number].set_result(answer)
+                if number in self._pending:
+                    self._pending[number].set_result(answer)
 
     async def close(self) -> None:
         """Close the connection, give the enclave time to stop its workers, and wait until its process has exited."""

@@ -95,8 +95,8 @@ class Launcher:
 
     async def _try_out_once(self, note: Path) -> bytes:
         """Run the trial unless `note` records a pass. Return the enclave's key, or b"" if the trial was skipped."""
-        tested = selftest_cache.circumstances(PACKAGES, (), self._code)
-        async with selftest_cache.turn_at(note):
+        tested = selftest_cache.environment_fingerprint(PACKAGES, (), self._code)
+        async with selftest_cache.lock_note(note):
             if selftest_cache.has_passed(note, tested):
                 return b""
             key = await self._try_out()

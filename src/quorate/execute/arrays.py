@@ -143,14 +143,14 @@ class _Array:
                 await self._changed.wait()
 
     async def _next_batch(self, left_ms: int) -> None:
-        indexes = self._take()
+        indexes = self._take_batch()
         try:
             execution = await self._run(indexes, left_ms)
         except QuorateError as error:
             self._refusal = self._refusal or error
             return await self.stop(RunStatus.CANCELLED)
         if self._verdict is None:
-            self._measure(execution)
+            self._add_usage(execution)
             if execution.status is not RunStatus.SUCCESS:
                 return await self.stop(execution.status)
             self._store_results(indexes, execution.ends)
@@ -169,7 +169,7 @@ class _Array:
         finally:
             self._batches.discard(name)
 
-    def _take(self) -> list[int]:
+    def _take_batch(self) -> list[int]:
         """Dequeue the next batch's indexes: up to `_batch_max` elements and BATCH_BYTES, but at least one element."""
         indexes = [self._pending.popleft()]
         size = len(self._task.inputs[indexes[0]])
@@ -187,7 +187,7 @@ class _Array:
         self._pending.extendleft(reversed(left))
         self._batch_max = len(ends) if left else min(BATCH_ELEMENTS, 2 * self._batch_max)
 
-    def _measure(self, batch: Execution) -> None:
+    def _add_usage(self, batch: Execution) -> None:
         now, so_far = asyncio.get_running_loop().time(), self._total
         if self._began_s is None:
             self._began_s = now - batch.wall_ms / 1000

@@ -31,7 +31,8 @@ SEND_BUFFER_BYTES = MIB
 
 
 class Channel:
-    """Exchanges frames over a socket with an untrusted peer. Use it in one event loop, or only through `ask_blocking`.
+    """Exchanges frames over a socket with an untrusted peer. Use it in one event loop, or only through
+    `request_blocking`.
 
     Reading raises OSError if the peer is gone, or if a frame is malformed or larger than `frame_bytes_max`.
     """
@@ -65,7 +66,7 @@ class Channel:
         except MalformedBytes:
             raise ConnectionError("the child process sent an invalid response") from None
 
-    def ask_blocking(self, message: object, kind: Any, seconds: float) -> Any:
+    def request_blocking(self, message: object, kind: Any, seconds: float) -> Any:
         """Send one frame and return the response. Raise TimeoutError if the exchange takes longer than `seconds`."""
         until = time.monotonic() + seconds
         self.socket.settimeout(seconds)
@@ -185,7 +186,7 @@ class ChildProcess(Channel):
         return asyncio.get_running_loop().run_in_executor(None, self.process.wait)
 
 
-async def fetch_fault(command: Sequence[str]) -> str:
+async def run_trusted_child(command: Sequence[str]) -> str:
     """Run a trusted child with this process's environment, and return its error message, which is empty on success.
     Cancelling the call kills the child."""
     try:

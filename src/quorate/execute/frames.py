@@ -104,12 +104,12 @@ class Forget(Frame, frozen=True):
 
 
 class DataBlock(Frame, frozen=True):
-    """The response to `AskBlock`."""
+    """The response to `BlockRequest`."""
 
     plaintext: bytes
 
 
-class AskBlock(Frame, frozen=True):
+class BlockRequest(Frame, frozen=True):
     """A running guest's request for a block of the data set at index `place` in its workspace."""
 
     number: int
@@ -192,7 +192,7 @@ class DoneBatch(Frame, frozen=True):
 
 ToWorker = Setup | LoadModule | RunTask | RunBatch | Withdraw | Forget | DataBlock
 FromWorker = (
-    WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | AskBlock | Saved | Repeating
+    WorkerReady | Unfit | Loaded | Withdrawn | RefusedTask | DoneTask | DoneBatch | BlockRequest | Saved | Repeating
 )
 
 _encoder = msgspec.msgpack.Encoder()

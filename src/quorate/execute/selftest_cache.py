@@ -27,7 +27,7 @@ def pass_note(subject: str, version: bytes = b"") -> Path:
 
 
 @contextlib.asynccontextmanager
-async def turn_at(note: Path) -> AsyncIterator[None]:
+async def lock_note(note: Path) -> AsyncIterator[None]:
     with contextlib.ExitStack() as held:
         with contextlib.suppress(OSError):
             note.parent.mkdir(parents=True, exist_ok=True)
@@ -37,7 +37,7 @@ async def turn_at(note: Path) -> AsyncIterator[None]:
         yield
 
 
-def circumstances(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
+def environment_fingerprint(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
     """Return a fingerprint of all that a test depends on. It changes on reboot and when a package is reinstalled."""
     origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
     files = [os.path.realpath(sys.executable), *origins, worker_jail.__file__, *sorted(map(str, own))]

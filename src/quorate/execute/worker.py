@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
 CHANNEL = 0
 ALARM_GRACE_S = 2.0
-EXIT_HOST_FAULT = 70
+EXIT_HOST_ERROR = 70
 
 _WARM_UP = """(module (memory (export "memory") 1) (table 1 funcref)
   (func (export "run") (result i32) (drop (memory.grow (i32.const 1))) (i32.load (i32.const 8)))
@@ -273,7 +273,7 @@ class Worker:
             if isinstance(linked, frames.RefusedTask):
                 return send(linked)
             if isinstance(order, frames.RunBatch):
-                return send(self._turn(order, linked, task))
+                return send(self._run_batch(order, linked, task))
             taker = SaveSender(order.number, self.shared_buffer, send, time.monotonic) if order.is_stoppable else None
             run = self._runner(task).run
             on_repeat = partial(self._announce_repeat, order)
@@ -296,7 +296,7 @@ class Worker:
 
     def _fetch_block(self, number: int, place: int, block: int) -> bytes:
         """Fetch a block of a data set from the pool. Other requests that arrive are queued until the run ends."""
-        send(frames.AskBlock(number, place, block))
+        send(frames.BlockRequest(number, place, block))
         while not self._blocks:
             self._receive()
         return self._blocks.pop()
@@ -351,7 +351,7 @@ class Worker:
             self._meter.peak_bytes(), cpu // 1000, wall // 1000, ended.files,
         )  # fmt: skip
 
-    def _turn(self, order: frames.RunBatch, linked: Linked, task: Task) -> frames.DoneBatch:
+    def _run_batch(self, order: frames.RunBatch, linked: Linked, task: Task) -> frames.DoneBatch:
         """Run inputs of a batch until its time slice is over. The meters and the alarm are set once for all runs."""
         program, dependencies = linked
         wall, cpu = self._begin(task.limits.run_ms + TURN_MS)
@@ -423,12 +423,12 @@ def main() -> None:
         worker.preload_runtimes()
     except (QuorateError, OSError, ValueError, HostFault) as error:
         send(frames.Unfit(str(error)))
-        sys.exit(EXIT_HOST_FAULT)
+        sys.exit(EXIT_HOST_ERROR)
     send(frames.WorkerReady(layers, engine.version, engine.artefact_kind))
     try:
         worker.serve()
     except BaseException:
-        os._exit(EXIT_HOST_FAULT)
+        os._exit(EXIT_HOST_ERROR)
     os._exit(0)
 
 

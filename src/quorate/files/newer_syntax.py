@@ -55,7 +55,7 @@ class OlderText:
         head = found[0].removeprefix("type").lstrip()
         if not found["kind"] or self._source[found.end()] != "[":
             return head, found.end()
-        end = self._end(found.end() + 1, "]") + 1
+        end = self._find_end(found.end() + 1, "]") + 1
         if "=" in self._source[found.end() : end]:
             self.needs = max(self.needs, (3, 13))
         return head + " \\\n" * self._source.count("\n", found.end(), end), end
@@ -83,7 +83,7 @@ class OlderText:
 
     def _field(self, start: int) -> int:
         """Parse one field of an f-string, store its expression, and return where the field ends."""
-        at = self._end(start, "}:!")
+        at = self._find_end(start, "}:!")
         try:
             inner = OlderText("(" + self._source[start:at].rstrip().rstrip("=,") + "\n,)")
             tree = ast.parse(inner.text, mode="eval")
@@ -101,7 +101,7 @@ class OlderText:
         self._fields.append(next(ast.iter_child_nodes(tree.body)))  # type: ignore[arg-type]
         return at + 1
 
-    def _end(self, start: int, ends: str) -> int:
+    def _find_end(self, start: int, ends: str) -> int:
         """Return the position of the first of `ends` that is outside strings and nested brackets."""
         depth = 0
         at = start

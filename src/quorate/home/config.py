@@ -153,7 +153,7 @@ def home_folder(given: str = "") -> Path:
     return home
 
 
-def home_of_any_age() -> Path:
+def home_of_any_format() -> Path:
     """Return the home even if release 0.1.0 wrote it, to stop or migrate it. Raise OtherVersion if it is too new."""
     format_of(home := Path(home_path()))
     return home

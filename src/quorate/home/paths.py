@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-DOOR = "node/door.sock"
+API_SOCKET = "node/door.sock"
 """The API socket of the user's node, relative to QUORATE_HOME."""
 FIRST_JOBS = "node/release-0.1.0"
 """The archive of finished jobs in a home that was migrated from release 0.1.0 (`legacy/archive.py`)."""
@@ -66,7 +66,7 @@ def stop_command(home: object) -> str:
     return "quorate node stop" if spans_machines(str(home)) else "quorate localnet down"
 
 
-def has_todays_format(home: str) -> bool:
+def has_current_format(home: str) -> bool:
     try:
         with open(os.path.join(home, FORMAT_FILE), "rb", buffering=0) as file:
             return file.read(256).startswith(b"format %d\n" % FORMAT)
@@ -76,4 +76,4 @@ def has_todays_format(home: str) -> bool:
 
 def has_listener(home: str) -> bool:
     """Return whether the API socket of the user's node exists under `home`."""
-    return os.path.exists(os.path.join(home, DOOR))
+    return os.path.exists(os.path.join(home, API_SOCKET))

@@ -157,7 +157,7 @@ def spawn(home: Path, process: Process, entry: Sequence[str] = ENTRY) -> tuple[P
     return mark_started(process, child.pid), child
 
 
-def move_in(folder: Path) -> None:
+def set_up_forked_process(folder: Path) -> None:
     """Give a forked process the session, directory and log that `spawn` sets up, and name it for `ps` and `top`."""
     os.setsid()
     os.chdir(folder)
@@ -208,7 +208,7 @@ def start_time(pid: int) -> int:
     return 0 if fields[0] in ("Z", "X") and int(fields[17]) <= 1 else int(fields[19])
 
 
-def leave_error(folder: Path, error: LastError) -> None:
+def save_last_error(folder: Path, error: LastError) -> None:
     """Save `error` for the supervisor. If the write fails, as on a full disk, only the exit status is reported."""
     with contextlib.suppress(OSError):
         (folder / LAST_ERROR).write_bytes(msgspec.json.encode(error))

@@ -34,7 +34,7 @@ class Takeover(NamedTuple):
     heirs: tuple[NodeId, ...]
 
 
-def is_valid_vow(record: ServiceRecord, signed: SignedVow) -> bool:
+def is_valid_view_change_vote(record: ServiceRecord, signed: SignedVow) -> bool:
     """Return whether a vote to replace a web service's leader is signed by a current voting host, for the current
     leadership term, with valid evidence from that term.
     """
@@ -56,7 +56,7 @@ def is_valid_vow(record: ServiceRecord, signed: SignedVow) -> bool:
 def compute_takeover(record: ServiceRecord, votes: Iterable[SignedVow]) -> Takeover | None:
     """Return where a service's history continues under a new leader, and who may lead, or None if `votes` are too few.
 
-    Pass only votes that `is_valid_vow` accepts. If a member has two votes, the later one counts.
+    Pass only votes that `is_valid_view_change_vote` accepts. If a member has two votes, the later one counts.
     """
     by_member = {signed.by.member: signed.vow for signed in votes}
     # Every agreed block carries a quorum of signatures, so one vote is enough to prove it.

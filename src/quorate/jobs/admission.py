@@ -22,7 +22,7 @@ from quorate.market.matching import term_ms
 from quorate.market.offer_fit import require_showable
 from quorate.model.demands import OWN_SEQUENCER, operators_named
 from quorate.model.job import NO_PRIORITY, Job, JobCore
-from quorate.model.job_parts.resources import require_time_to_travel
+from quorate.model.job_parts.resources import require_enough_bandwidth
 from quorate.model.network import LIMITS_MAX, TERM_MS_MAX, Genesis, check_caps
 from quorate.model.offer import DEVICE_CLASSES
 from quorate.model.program import TIER_LIMITS
@@ -141,7 +141,7 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
         kind.require_data_use(core.program, private=job.private)
     kind.require_use(core.resources, job.stored_bytes_most)
     sent_bytes = core.program.size_bytes + job.input_bytes + core.data_stored_bytes
-    require_time_to_travel(core.resources, sent_bytes, core.timeouts.transfer_ms)
+    require_enough_bandwidth(core.resources, sent_bytes, core.timeouts.transfer_ms)
     _check_demands(job, genesis)
 
 

@@ -306,7 +306,7 @@ def replay_block(
         finals = [*find_final_rows(state, (event for applied in results for event in applied.said))]
         archive.check(finals, block.height, journal.full_tiles())
         state = evict_rows(state, finals)
-        journal.put_away(len(journal))
+        journal.evict_tiles(len(journal))
     return Replayed(state, block, events)
 
 

@@ -14,7 +14,7 @@ from quorate.ledger.validator_set import first_validator_set
 from quorate.market.amount_formatting import in_credits
 from quorate.model.contracts.contract import ID_BYTES
 from quorate.model.network import Genesis
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.units import AMOUNT_MAX, HOUR_MS, Digest, NodeId
 
@@ -103,7 +103,7 @@ def _compute_supply(genesis: Genesis) -> int:
 def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
     """Return a new ledger's state; `past` is its archive. Raise InvalidField or BadSignature for a bad genesis."""
     network = value_digest(genesis)
-    require_spoken(genesis.version)
+    require_supported_protocol(genesis.version)
     if (needed := protocol_of(genesis)) > genesis.version:
         raise InvalidField(
             f"the fields of this genesis need protocol {needed}",

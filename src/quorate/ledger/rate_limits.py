@@ -42,8 +42,9 @@ WAIVED_KIB = Quota("waived_kib", 131_072, "KiB of forced results whose fee no es
 FALSE_NOTES = Quota("false_notes", 16, "false proofs of notes")
 """This quota is counted for the member that signs the spending transaction."""
 APPROVALS = Quota("approvals", 120, "proposals and approvals")
-DESKS = Quota("desks", 16, "changes of a governor's address or certificate")
-"""`DESKS` limits changes of an admission endpoint. Both quotas are low, as every node keeps these events for ever."""
+ENDPOINT_CHANGES = Quota("desks", 16, "changes of a governor's address or certificate")
+"""`ENDPOINT_CHANGES` limits changes of an admission endpoint. Both quotas are low, as every node keeps these events for
+ever."""
 TERMS = Quota("terms", 1_000, "new leaders of one service")
 BILLS = Quota("bills", 120, "bills of one service")
 

@@ -91,7 +91,7 @@ class JobArchive:
 
     def row(self, job: bytes) -> JobRow:
         with reading(self._folder / STORE):
-            row = msgspec.msgpack.decode(self._kept("job", job), type=JobRow)
+            row = msgspec.msgpack.decode(self._load_required("job", job), type=JobRow)
             if body_digest("job", row.job.body) != job:
                 raise damaged(self._folder / STORE, f"job {job.hex()[:16]} has the text of another")
             return replace(row, paid_unheard_micro=int.from_bytes(self._store.load(_PAID, job) or b""))
@@ -100,7 +100,7 @@ class JobArchive:
         with reading(self._folder / STORE):
             return self._store.blob(named)
 
-    def _kept(self, kind: str, key: bytes) -> bytes:
+    def _load_required(self, kind: str, key: bytes) -> bytes:
         if (value := self._store.load(kind, key)) is None:
             raise damaged(self._folder / STORE, f"it lacks {kind} {key.hex()[:16]}")
         return value
@@ -114,7 +114,9 @@ class JobArchive:
             genesis = decode((self._folder / "network.cbor").read_bytes(), Genesis)
             own, stamps = self._sign_own_statements(row, value_digest(genesis))
             named = {entry.provider: entry.offer for entry in row.roster.entries}
-            offers = [self._kept("offer", named[one]) for one in drawn_members(row.terms, row.roster, row.beacon)]
+            offers = [
+                self._load_required("offer", named[one]) for one in drawn_members(row.terms, row.roster, row.beacon)
+            ]
             draft = Receipt(
                 simulated=(),
                 trust=(),
@@ -159,7 +161,7 @@ class JobArchive:
         return replace(
             draft,
             bundles=tuple(known[key] for key in sorted(signers) if key in known),
-            stamps=tuple(own.get(key) or decode(self._kept("stamp", key), Stamp) for key in sorted(stamps)),
+            stamps=tuple(own.get(key) or decode(self._load_required("stamp", key), Stamp) for key in sorted(stamps)),
         )
 
 

@@ -180,9 +180,9 @@ class Books:
             self._require((block.network, block.height) == (network, height), f"it lacks block {height} of its network")
             for posted in block.transactions:
                 if posted.status == "ok":
-                    self._take(posted)
+                    self._apply_transaction(posted)
 
-    def _take(self, posted: Posted) -> None:
+    def _apply_transaction(self, posted: Posted) -> None:
         match posted.noun:
             case "open_escrow":
                 self.open_escrows += 1

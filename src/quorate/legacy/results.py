@@ -69,7 +69,7 @@ def _read_voted_copy(archive: JobArchive, row: JobRow, keyring: Keyring, part: _
         if blob is None:
             continue
         try:
-            plain, tag = _opened(row, keys, part, copy.member, blob)
+            plain, tag = _open_copy(row, keys, part, copy.member, blob)
         except BadSeal:
             continue
         if compare_digest(tag, outcome.accepted.tag if part == "result" else outcome.accepted.log_tag):
@@ -77,7 +77,7 @@ def _read_voted_copy(archive: JobArchive, row: JobRow, keyring: Keyring, part: _
     raise damaged(f"job {row.job_id.hex()[:16]}", f"no copy of its {part} is the one that its members agreed on")
 
 
-def _opened(row: JobRow, keys: JobKeys | None, part: _Part, member: NodeId, blob: bytes) -> tuple[bytes, bytes]:
+def _open_copy(row: JobRow, keys: JobKeys | None, part: _Part, member: NodeId, blob: bytes) -> tuple[bytes, bytes]:
     """Return the plaintext of a member's copy, and its tag."""
     if keys is None:
         return blob, (public_result_tag if part == "result" else public_log_tag)(blob)

@@ -338,13 +338,13 @@ def judged(terms: Terms, ballots: Ballots, pay_commits: bool = False) -> Judgeme
         if delivered:
             dues += _list_prices(terms, ballot, ended)
             dues += [
-                _attempt(terms, seat.member) for seat in ballot.seats if seat.opening and seat.member not in members
+                _attempt_fee(terms, seat.member) for seat in ballot.seats if seat.opening and seat.member not in members
             ]
             reputation += [ReputationEvent(member, "agreed") for member in ended.agreed]
             reputation += [ReputationEvent(member, "dissented") for member in ended.dissented]
         else:
             owed = tuple(_list_attempters(ballot, pay_commits))
-            dues += [_attempt(terms, member) for member in owed]
+            dues += [_attempt_fee(terms, member) for member in owed]
             reputation += [ReputationEvent(member, "attempted") for member in owed]
         if ended.outcome == "accepted":
             vote = _get_vote(ballot, ended)
@@ -379,7 +379,7 @@ def _list_attempters(ballot: Ballot, pay_commits: bool) -> Iterator[NodeId]:
             yield seat.member
 
 
-def _attempt(terms: Terms, member: NodeId) -> Due:
+def _attempt_fee(terms: Terms, member: NodeId) -> Due:
     return Due(member, attempt_pay(terms.prices[member], terms.agreement.attempt_max_micro), "attempt")
 
 

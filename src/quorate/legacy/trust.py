@@ -78,12 +78,12 @@ def trust_list(receipt: Receipt) -> tuple[str, ...]:
     lines = [
         ledger_trusted(core, receipt.genesis, case.agreement.ledger_trust.sequencer),
         who_sees(core),
-        _asked(case),
+        _describe_assigned(case),
         _describe_method(case),
         dispute(core),
         OPERATORS,
         WEIGHTS,
-        _engine(case),
+        _describe_engine(case),
         _describe_jail(case),
         machine(core),
         USAGE,
@@ -103,7 +103,7 @@ def simulated_list(receipt: Receipt) -> tuple[str, ...]:
     return tuple(sorted({word for member, offer in case.offers.items() if member in asked for word in offer.simulated}))
 
 
-def _asked(case: Case) -> str:
+def _describe_assigned(case: Case) -> str:
     asked, drawn = len(case.asked), len(case.offers)
     if not case.job.private:
         return f"{asked} of {drawn} drawn members were asked to run it."
@@ -126,7 +126,7 @@ def _describe_method(case: Case) -> str:
     )
 
 
-def _engine(case: Case) -> str:
+def _describe_engine(case: Case) -> str:
     return f"All members ran {case.agreement.engine}, by their own word; its faults would be shared by all of them."
 
 

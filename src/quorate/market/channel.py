@@ -38,8 +38,8 @@ DRAW_MICRO = 10_000
 DRAW_AFTER_MS = 60_000
 """A payee redeems its voucher this long after the unredeemed amount reaches `DRAW_MICRO`, so that a fast buyer does not
 cause a transaction every few jobs. A disk failure loses at most that amount plus the earnings of this period."""
-LOOKS_PER_WINDOW = 8
-AGAIN_MS = 5_000
+POLLS_PER_WINDOW = 8
+RETRY_MS = 5_000
 """The retry interval for requests to the ledger. A payer also waits this long for the payee to end the channel."""
 SOON_MS = 500
 REMIND_MS = 2_000
@@ -112,7 +112,7 @@ class Earned(msgspec.Struct, frozen=True):
     slice_micro: int
 
 
-class VoucherCame(msgspec.Struct, frozen=True):
+class VoucherReceived(msgspec.Struct, frozen=True):
     """The payee has received a voucher with a valid signature."""
 
     voucher: Voucher
@@ -161,7 +161,7 @@ ChannelEvent: TypeAlias = (
     Proved
     | Pay
     | Earned
-    | VoucherCame
+    | VoucherReceived
     | Close
     | Dropped
     | DrawAnswered
@@ -178,7 +178,7 @@ ChannelStep: TypeAlias = tuple[ChannelState, tuple[ChannelEffect, ...]]
 
 def ordered(terms: ChannelOpened, window_ms: int, now: Millis) -> ChannelState:
     """Return the payer's initial state, which is saved before the request to open the channel goes to the ledger."""
-    return ChannelState(side="payer", stage="opening", opened=terms, window_ms=window_ms, look_ms=now + AGAIN_MS)
+    return ChannelState(side="payer", stage="opening", opened=terms, window_ms=window_ms, look_ms=now + RETRY_MS)
 
 
 def found(side: Side, event: Proved, window_ms: int, now: Millis) -> ChannelState:
@@ -267,12 +267,12 @@ def _on_update(state: ChannelState, event: ChannelNews, now: Millis) -> ChannelS
         return replace(state, stage="ended"), ()
     state = _merge_update(state, event.standing.drawn_micro, event.standing.ends_ms, now)
     confirmed_ms = max(state.confirmed_ms, min(now, event.asked_ms))
-    return replace(state, confirmed_ms=confirmed_ms, look_ms=now + state.window_ms // LOOKS_PER_WINDOW), ()
+    return replace(state, confirmed_ms=confirmed_ms, look_ms=now + state.window_ms // POLLS_PER_WINDOW), ()
 
 
 def _on_draw_response(state: ChannelState, event: DrawAnswered, now: Millis) -> ChannelStep:
     """Schedule the next draw. Poll the ledger first, in case the event that accompanies this response was lost."""
-    pause_ms = AGAIN_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
+    pause_ms = RETRY_MS if event.is_ok and state.stage == "closing" else DRAW_AFTER_MS
     return replace(state, is_posting=False, post_ms=now + pause_ms, look_ms=now + SOON_MS), ()
 
 
@@ -294,7 +294,7 @@ def _on_restored(state: ChannelState, event: Restored, now: Millis) -> ChannelSt
 def _on_tick(state: ChannelState, event: ChannelTick, now: Millis) -> ChannelStep:
     opened, effects = state.opened, list[ChannelEffect]()
     if 0 < state.look_ms <= now:
-        state = replace(state, look_ms=now + AGAIN_MS)
+        state = replace(state, look_ms=now + RETRY_MS)
         effects.append(AskChannel(opened.network, opened.channel, opened.height, state.proof is None, now))
     if 0 < state.remind_ms <= now:
         state = replace(state, remind_ms=now + max(REMIND_MS, now - state.owing_ms) if state.owed_micro else 0)
@@ -345,7 +345,7 @@ def _post_as_payer(state: ChannelState, is_busy: bool, now: Millis) -> ChannelSt
         return _draw(state, DrawNow("end", voucher))
     if state.ends_ms or is_busy:
         return replace(state, post_ms=state.ends_ms + 1 if state.ends_ms else now + SOON_MS), ()
-    if state.asked_ms and now >= state.asked_ms + AGAIN_MS:
+    if state.asked_ms and now >= state.asked_ms + RETRY_MS:
         return _draw(state, DrawNow("close", voucher))
     state = replace(state, asked_ms=state.asked_ms or now, post_ms=now + 2 * SOON_MS)
     return state, (Send(state.opened.payee, voucher_of(state, last=True)),)
@@ -378,7 +378,7 @@ def check_voucher(opened: ChannelOpened, voucher: Voucher, signer: bytes) -> Non
         raise BadVoucher(message, field="paid_micro", limit=in_credits(opened.amount_micro), fix=fix)
 
 
-def _on_voucher(state: ChannelState, event: VoucherCame, now: Millis) -> ChannelStep:
+def _on_voucher(state: ChannelState, event: VoucherReceived, now: Millis) -> ChannelStep:
     """Record a higher voucher. A lower one changes no total and is no error, because messages can be reordered."""
     check_voucher(state.opened, event.voucher, event.signed.signer)
     if event.voucher.paid_micro > state.paid_micro:
@@ -410,7 +410,7 @@ HANDLERS: dict[type, Callable[[ChannelState, Any, Millis], ChannelStep]] = {
     Proved: _on_opened,
     Pay: _on_pay,
     Earned: _on_earned,
-    VoucherCame: _on_voucher,
+    VoucherReceived: _on_voucher,
     Close: lambda state, event, now: (_begin_closing(replace(state, closer=state.side), state.side, now), ()),
     Dropped: _on_open_refused,
     DrawAnswered: _on_draw_response,

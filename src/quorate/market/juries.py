@@ -47,7 +47,7 @@ def pledge_micro(genesis: Genesis, dispute: Dispute) -> int:
     return (genesis.bond_micro + dispute.surety_micro) * len(dispute.members)
 
 
-def without_wishes(core: JobCore) -> JobCore:
+def without_demands(core: JobCore) -> JobCore:
     """Return the job without its restrictions on providers, which an accuser could use to pick its accomplices as
     jurors.
 
@@ -57,7 +57,7 @@ def without_wishes(core: JobCore) -> JobCore:
     return msgspec.structs.replace(core, resources=resources, regions=(), demands=NO_DEMANDS, buy=None)
 
 
-def copy_fault(copy: Job, first: Job) -> str:
+def find_copy_mismatch(copy: Job, first: Job) -> str:
     """Return the first field in which a jury's job `copy` differs illegally from the disputed job `first`, or "".
 
     The time limit may be raised: a juror that runs out of time casts no vote, so more time cannot change a result.
@@ -67,7 +67,7 @@ def copy_fault(copy: Job, first: Job) -> str:
         if (core.requester, core.dispute_disclosure) != (first.core.requester, "jury"):
             return "dispute_disclosure"
         core = msgspec.structs.replace(core, dispute_disclosure=first.core.dispute_disclosure)
-    if core.resources != without_wishes(first.core).resources:
+    if core.resources != without_demands(first.core).resources:
         return "resources"
     if field := demand_on_members(core.regions, PLAIN, core.demands):
         return field

@@ -26,7 +26,7 @@ FAVOURITE_WEIGHT = 1_000_000
 OTHERS_WEIGHT = 1_000
 """The approximate total weight of the other providers. Their relative weights decide who replaces a failed
 favourite."""
-SLOTS_BELIEVED, SPEED_BELIEVED = 2, 4
+SLOTS_CAP_FACTOR, SPEED_CAP_FACTOR = 2, 4
 """Providers report their own slots and speed, so these figures are capped at these multiples of the median."""
 
 
@@ -65,11 +65,11 @@ def _pick_favourite(
     drawn = _pick_by_weight(found.roster.entries, digest("favourite at any price", seed))
     entries = [entry for entry in found.roster.entries if entry is drawn or not found.is_dear(entry.provider)]
     offers = [offer_of(entry.provider) for entry in entries]
-    slots = _cap_outliers([offer.slots for offer in offers], SLOTS_BELIEVED)
+    slots = _cap_outliers([offer.slots for offer in offers], SLOTS_CAP_FACTOR)
     # For each provider, count the full waves of jobs that must finish before this job can start.
     waves = [places[entry.provider] // count for entry, count in zip(entries, slots, strict=True)]
     if min(waves):
-        speeds = _cap_outliers([offer.fuel_per_s for offer in offers], SPEED_BELIEVED)
+        speeds = _cap_outliers([offer.fuel_per_s for offer in offers], SPEED_CAP_FACTOR)
         ends = [(wave + 1) * 10**18 // speed for wave, speed in zip(waves, speeds, strict=True)]
         soonest = min(ends)
         waves = [end - soonest for end in ends]

@@ -21,12 +21,12 @@ Lesson = Literal["good", "failed", "wrong"]
 result."""
 BEST, STRANGER, GATE = 10_000, 5_000, 2_500
 """The highest score, the score of an unknown operator, and the lowest score that still gets work."""
-HEALS_A_DAY = 100
+RECOVERY_PER_DAY = 100
 """The points by which a low score recovers each day, up to `STRANGER`, since an excluded operator cannot earn any."""
 DISSENTS_MIN = 3
 DISSENT_FACTOR = 4
 """An outlier has differed at least `DISSENTS_MIN` times, and at more than this multiple of the others' rate."""
-OUTLIER_MS = GATE // HEALS_A_DAY * DAY_MS
+OUTLIER_MS = GATE // RECOVERY_PER_DAY * DAY_MS
 """An outlier is excluded for as long as an operator with a wrong result."""
 VOTES_MAX = 200
 """At this many votes an operator's counts are halved, so that a long honest past does not hide recent cheating."""
@@ -39,7 +39,7 @@ class Experience(msgspec.Struct, frozen=True):
     time_ms: int = 0
 
     def at(self, now_ms: int) -> int:
-        recovered = self.score + max(0, now_ms - self.time_ms) // DAY_MS * HEALS_A_DAY
+        recovered = self.score + max(0, now_ms - self.time_ms) // DAY_MS * RECOVERY_PER_DAY
         return max(self.score, min(STRANGER, recovered))
 
     def after(self, lesson: Lesson, now_ms: int) -> Experience:

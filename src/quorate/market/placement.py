@@ -1,7 +1,8 @@
 """Decides whether the requester's own node runs a job, or the job is bought from providers.
 
 This comes before matching, which never selects the requester's node. The client calls `place` before it encrypts a job,
-because only the client may decide who reads the input. The node calls `hindrance` again before it accepts the job.
+because only the client may decide who reads the input. The node calls `find_local_obstacle` again before it accepts the
+job.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ NO_WORKERS = "does not run jobs for you"
 
 def place(core: JobCore, machine: OwnMachine) -> str:
     """Return why a job without a chosen proof method must be bought, or "". The text completes "your node ..."."""
-    if why := hindrance(core, machine):
+    if why := find_local_obstacle(core, machine):
         return why
     assert machine.offer is not None
     ahead = machine.busy + 1 - machine.offer.slots
     return "will not have a free slot soon" if ahead * machine.usual_ms > SOON_MS * machine.offer.slots else ""
 
 
-def hindrance(core: JobCore, machine: OwnMachine) -> str:
+def find_local_obstacle(core: JobCore, machine: OwnMachine) -> str:
     """Return why the node cannot run the job even after waiting, or "" if it can."""
     if why := beyond_class(core, machine.device_class):
         return why
@@ -42,7 +43,7 @@ def hindrance(core: JobCore, machine: OwnMachine) -> str:
 
 
 def require_here(core: JobCore, machine: OwnMachine) -> None:
-    if why := hindrance(core, machine):
+    if why := find_local_obstacle(core, machine):
         fix = (
             "run the job on the network, or start a node of your own with --runs-jobs"
             if why == NO_WORKERS

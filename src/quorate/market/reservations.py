@@ -72,7 +72,7 @@ def above_capacity(wanted: int, free: int) -> AboveCapacity:
     )
 
 
-def most_kept(holds: Iterable[Hold], from_ms: int, until_ms: int) -> int:
+def count_peak_reserved(holds: Iterable[Hold], from_ms: int, until_ms: int) -> int:
     """Return the peak number of reserved machines from `from_ms` up to, but excluding, `until_ms`."""
     inside = [hold for hold in holds if hold.from_ms < until_ms and from_ms < hold.until_ms]
     moments = {max(hold.from_ms, from_ms) for hold in inside}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from quorate.market.reservations import most_kept
+from quorate.market.reservations import count_peak_reserved
 from quorate.model.buying import Hold
 from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause
 
@@ -47,7 +47,7 @@ def moves(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_
     for reservation in dict.fromkeys(job.reservation for job in jobs if job.reservation):
         _plan_reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)
     firm = _plan_firm(slots, kept, [job for job in jobs if job.is_firm], now_ms, found)
-    room = slots - firm - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS)
+    room = slots - firm - count_peak_reserved(kept.values(), now_ms, now_ms + NOTICE_MS)
     _plan_stoppable(0 if drains else room, [job for job in jobs if job.is_stoppable], drains, found)
     return found
 
@@ -69,7 +69,7 @@ def _plan_firm(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser],
     """Add the decisions for firm jobs to `found`, and return how many slots these jobs occupy or wait for."""
     used, waiting = sum(job.slots for job in jobs), 0
     for job in (job for job in jobs if not job.slots):
-        room = slots - most_kept(kept.values(), now_ms, now_ms + NOTICE_MS + job.run_ms)
+        room = slots - count_peak_reserved(kept.values(), now_ms, now_ms + NOTICE_MS + job.run_ms)
         if room <= 0:
             found.refuse[job.key] = "its machines are reserved"
         elif used < room:
@@ -102,4 +102,4 @@ def free_for(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], w
         busy = slots if now_ms + sum(job.run_ms for job in firm) > wanted.from_ms else 0
     else:
         busy = sum(job.slots for job in firm if job.began_ms + job.run_ms > wanted.from_ms)
-    return max(0, slots - busy - most_kept(kept.values(), wanted.from_ms, wanted.until_ms))
+    return max(0, slots - busy - count_peak_reserved(kept.values(), wanted.from_ms, wanted.until_ms))

@@ -180,11 +180,11 @@ class EnvelopeCodec(EvidenceVerifier):
         """
         envelope = decode(message, Envelope)
         self.stamps.add_unverified(envelope.stamps, sender)
-        messages = [self._said(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
+        messages = [self._open_plain(sender, plain) for plain in envelope.plain if plain.noun != _KEYS]
         for keys in [plain for plain in envelope.plain if plain.noun == _KEYS][: len(envelope.stamps)]:
             self.directory.add(decode(keys.body, KeyBundle))
         if envelope.stamp is not None:
-            messages.extend(self._signed(sender, envelope.stamp, envelope.leaves))
+            messages.extend(self._open_signed(sender, envelope.stamp, envelope.leaves))
         elif envelope.leaves:
             raise BadSignature(
                 "a message from another node has signed statements but no batch signature to verify them with",
@@ -192,7 +192,7 @@ class EnvelopeCodec(EvidenceVerifier):
             )
         return OpenedEnvelope(messages, tuple(join_pieces(envelope.parcels)))
 
-    def _said(self, sender: NodeId, plain: Plain) -> Message:
+    def _open_plain(self, sender: NodeId, plain: Plain) -> Message:
         if plain.noun not in PLAIN:
             raise BadSignature(
                 f"a message from another node contains a {plain.noun} that is not signed", field="signature"
@@ -207,7 +207,7 @@ class EnvelopeCodec(EvidenceVerifier):
             self.directory.add(bundle)
         return Message(sender, plain.noun, plain.body)
 
-    def _signed(self, sender: NodeId, stamp: Stamp, leaves: Iterable[Leaf]) -> Iterator[Message]:
+    def _open_signed(self, sender: NodeId, stamp: Stamp, leaves: Iterable[Leaf]) -> Iterator[Message]:
         leaves = tuple(leaves)
         if stamp.signer != sender and any(leaf.noun not in TRANSACTIONS for leaf in leaves):
             raise BadSignature(

@@ -118,12 +118,12 @@ class EvidenceVerifier:
         if checkpoint is None:
             checkpoint = agreed_checkpoint(proven.checkpoints, validator_history, self.verify)
             self._checkpoints[proven.checkpoints] = checkpoint
-        known = _known(checkpoint.root, checkpoint.size)
+        known = _get_known_nodes(checkpoint.root, checkpoint.size)
         verify_known(known, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
         return checkpoint
 
 
 @lru_cache(maxsize=16)
-def _known(root: Digest, size: int) -> KnownNodes:
+def _get_known_nodes(root: Digest, size: int) -> KnownNodes:
     """Return the cache of verified Merkle nodes for one checkpoint, whose events share most of their paths."""
     return {top(size): root}

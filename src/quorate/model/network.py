@@ -10,7 +10,7 @@ from quorate.errors import AboveCap, Fix, InvalidField, Options, TooLarge
 from quorate.model.contracts.contract import GenesisContract
 from quorate.model.job import Job, JobLimits
 from quorate.model.job_parts.dataset import DATA_BYTES_MAX
-from quorate.model.protocols import OLDEST, Since, require_spoken
+from quorate.model.protocols import OLDEST, Since, require_supported_protocol
 from quorate.model.serialization.codec import Part, Value, decode, entry_in
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import (
@@ -173,7 +173,7 @@ def read_genesis(data: bytes) -> Genesis:
     """Decode a genesis. The version is checked first, because another version may have other fields."""
     version = entry_in(data, "version")
     if isinstance(version, int):
-        require_spoken(version)
+        require_supported_protocol(version)
     return decode(data, Genesis)
 
 

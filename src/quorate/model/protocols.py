@@ -109,7 +109,7 @@ def rules_among(protocols: Iterable[int]) -> Rules:
     return RULES[min(NEWEST, max((OLDEST, *protocols)))]
 
 
-def require_spoken(version: object) -> None:
+def require_supported_protocol(version: object) -> None:
     """Raise OtherVersion unless this release supports the protocol `version`."""
     if not isinstance(version, int) or version not in RULES:
         raise OtherVersion(

@@ -28,14 +28,14 @@ from quorate.ports import Chain, Entropy, Row, Store
 
 log = logging.getLogger("quorate.node")
 
-ServiceWish = Literal["serving", "drained", "left"]
+RequestedState = Literal["serving", "drained", "left"]
 RESTORED = Row("service", b"restored", b"yes")
 """Marks a restored store, which may lack the node's latest actions."""
 OLD_ACCESS = Row("service", b"old access", b"yes")
 """Marks a restored store, whose user roles, tokens and grants may have been revoked since the backup."""
 BACKUP_MARKS = (RESTORED, OLD_ACCESS)
 _REQUESTED_ROW = ("service", b"wish")
-_REQUESTED_STATES: dict[bytes | None, ServiceWish] = {b"drained": "drained", b"left": "left"}
+_REQUESTED_STATES: dict[bytes | None, RequestedState] = {b"drained": "drained", b"left": "left"}
 
 ASK_AGAIN_S = 1.0
 ANSWER_S = 15.0
@@ -92,11 +92,11 @@ class DrainState:
         if not self.takes_work:
             self._node.spawn(self._wind_up())
 
-    async def change(self, wish: ServiceWish) -> None:
+    async def change(self, wish: RequestedState) -> None:
         """Set the requested state, and return once it is on disk."""
         await in_turn(self._node.put, partial(self._change, wish))
 
-    def _change(self, state: ServiceWish, turn: Turn) -> None:
+    def _change(self, state: RequestedState, turn: Turn) -> None:
         took_work = self.takes_work
         self.wish = state
         turn.save(*_REQUESTED_ROW, state.encode())

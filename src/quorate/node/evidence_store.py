@@ -11,7 +11,7 @@ from quorate.model.signing.identity import KeyBundle
 from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
-from quorate.node.loop.rows import own_row
+from quorate.node.loop.rows import decode_stored
 from quorate.node.retention.expiry_index import ExpiryIndex, Thing
 
 REMEMBERED_MAX = 2_000
@@ -52,8 +52,8 @@ class EvidenceStore:
 
     def _load_stamp(self, key: Digest) -> Stamp | None:
         row = self._rows.load("stamp", key)
-        return own_row(lambda: decode(row, Stamp)) if row is not None else None
+        return decode_stored(lambda: decode(row, Stamp)) if row is not None else None
 
     def _load_bundle(self, signer: NodeId) -> KeyBundle | None:
         row = self._rows.load("bundle", signer)
-        return own_row(lambda: decode(row, KeyBundle)) if row is not None else None
+        return decode_stored(lambda: decode(row, KeyBundle)) if row is not None else None

@@ -36,7 +36,7 @@ from quorate.model.responses.governance_views import (
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Millis, NodeId
 from quorate.model.validators import RetireSequencer
 from quorate.node.admission.known_desks import KnownDesks
-from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.membership import member_named
@@ -111,7 +111,7 @@ class Governance:
         member = member_named(order.node, self._members.all())
         proposals = (one for one in self._members.proposals.values() if one.until_ms > self.node.ports.clock.now_ms())
         if not member.removed_ms or any(one.ends_with(member.account, member.operator) for one in proposals):
-            require_carried(await self.propose(Motion(remove=member.account)))
+            require_approved(await self.propose(Motion(remove=member.account)))
         return RemovalView(member.account.hex(), member.name, "")
 
     async def propose(self, motion: Motion) -> ProposalView:
@@ -140,7 +140,7 @@ class Governance:
             while found := await request.answer(1000 * ANSWER_S if answer else 0):
                 if _is_about(transaction, (event := found[1]).proposal):
                     return self.shown(event.proposal, is_done=event.is_done)
-        raise ledger_silent(
+        raise ledger_timeout_error(
             "check quorate network governors before you try again, because the request may still take effect"
         )
 
@@ -216,7 +216,7 @@ def require_handover_protocol(protocol: int) -> None:
         raise PolicyRefused(message, field="network", fix="run quorate network upgrade")
 
 
-def require_carried(proposal: ProposalView) -> None:
+def require_approved(proposal: ProposalView) -> None:
     if proposal.lacking:
         message = (
             f"proposal {proposal.number} ({proposal.motion}) has your approval, but needs more approvals to take effect"

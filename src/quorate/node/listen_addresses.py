@@ -16,7 +16,7 @@ LOOPBACK = "127.0.0.1"
 SET_ASIDE_S_MAX = 0.2
 
 
-def in_a_row(first: str, count: int) -> list[NodeAddress]:
+def consecutive_addresses(first: str, count: int) -> list[NodeAddress]:
     """Return `count` addresses with consecutive ports, starting at `first`."""
     host, port = parse_endpoint(first, "listen")
     if port + count - 1 > PORT_MAX:

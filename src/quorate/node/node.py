@@ -39,9 +39,9 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, MIB, Digest, Millis, NodeId
 from quorate.node.disk_space import Disk
 from quorate.node.drain_state import DrainState
 from quorate.node.evidence_store import EvidenceStore
-from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.error_log import ErrorLog, ends_node
 from quorate.node.loop.loop_pacing import TURN_ITEMS_MAX, TURN_ITEMS_MIN, TURN_MS, Pacing
-from quorate.node.loop.loop_turn import Turn, Work, attempted
+from quorate.node.loop.loop_turn import Turn, Work, attempt_work
 from quorate.node.loop.outbox import Outbox
 from quorate.node.loop.rows import SideRows
 from quorate.node.loop.timers import Alarm, SteadyClock, TimerKey, Timers
@@ -122,7 +122,7 @@ class Node:
         self._notified_members = self.members.ids
         self.contacts = Contacts(self.node_id, ports.transport, self.members, self.validator_history)
         self.discovery = Discovery(self.node_id, ports.transport, self.members, self.now)
-        self.fault_log = FaultLog(self.now)
+        self.fault_log = ErrorLog(self.now)
         self._ticks: dict[str, Callable[[bytes, Turn], None]] = {}
         self.drain = DrainState(self, ports.store, self.ports.chain, ports.entropy)
         self._restores: list[Work] = [self.drain.begin]
@@ -335,7 +335,7 @@ class Node:
 
     def attempt(self, source: bytes, work: Work, turn: Turn) -> bool:
         """Run `work` in `turn`. If it fails, undo its changes, log the error under `source`, and return False."""
-        return all(attempted(self.fault_log, source, work, turn))
+        return all(attempt_work(self.fault_log, source, work, turn))
 
     async def _turns(self) -> None:
         await self._turn(self._restore)
@@ -352,7 +352,7 @@ class Node:
             if isinstance(item, RawEnvelope):
                 yield from self._open(item.sender, item.data, turn)
             else:
-                yield from attempted(self.fault_log, self.node_id, item, turn)
+                yield from attempt_work(self.fault_log, self.node_id, item, turn)
             if done >= TURN_ITEMS_MIN and self.now() >= until:
                 break
         if self._inbox:

@@ -25,7 +25,7 @@ BEGIN_S = 60
 BYTES_PER_S_MIN = 100_000
 
 
-def patience_s(size_bytes: int) -> float:
+def download_timeout_s(size_bytes: int) -> float:
     """Return the timeout for a whole download, so that a peer that sends very slowly cannot delay it further."""
     return BEGIN_S + size_bytes / BYTES_PER_S_MIN
 
@@ -42,7 +42,7 @@ async def download(
     arriving, digest = _ArrivingFile(file), Digest(sha256)
     await arriving.discard(digest)
     try:
-        async with asyncio.timeout(patience_s(size_bytes)):
+        async with asyncio.timeout(download_timeout_s(size_bytes)):
             return await fetcher.fetch_into(arriving, digest, size_bytes, sources, others)
     except TimeoutError:
         return False

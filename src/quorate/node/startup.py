@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from quorate.errors import NotAMember
-from quorate.execute.limits.cpu_share import LOOK_S, CpuAccount
+from quorate.execute.limits.cpu_share import POLL_S, CpuAccount
 from quorate.home.config import REPLACED, NodeConfig
 from quorate.home.paths import is_local
 from quorate.model.nodes.device_profiles import DeviceProfile, profile_named
@@ -22,7 +22,7 @@ from quorate.node.admission.trusted_authorities import TrustedAuthorities
 from quorate.node.handlers.problem_reports import publish_problems
 from quorate.node.node import Node
 from quorate.node.roles.authority.admission_handler import answer
-from quorate.node.roles.authority.desk_naming import keep_named
+from quorate.node.roles.authority.desk_naming import keep_endpoint_published
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.wiring import certificates_of, trust_files_of
 
@@ -58,11 +58,11 @@ async def start(config: NodeConfig, node: Node) -> None:
     node.spawn(renewal.keep_up())
     node.spawn_contained(node.node_id, publish_problems(node))
     if profile := profile_named(config.device_profile):
-        node.spawn(keep_to(profile))
+        node.spawn(enforce_profile(profile))
     if listener is not None:
         node.spawn(listener.serve())
     if authority and not is_local(config.home):
-        node.spawn_contained(node.node_id, keep_named(authority))
+        node.spawn_contained(node.node_id, keep_endpoint_published(authority))
 
 
 def _require_not_replaced(sequencer: Path) -> None:
@@ -87,7 +87,7 @@ def _export_spans(node: Node) -> None:
     node.spawn(collector.keep_up(node.telemetry, source, node.fault_log))
 
 
-async def keep_to(profile: DeviceProfile) -> None:
+async def enforce_profile(profile: DeviceProfile) -> None:
     """Limit the node's process to its device profile for as long as it runs. Guests have their own caps
     (`execute/limits/cpu_share.py`). Only the soft memory limit is lowered, because each worker sets its own."""
     soft, hard = resource.getrlimit(resource.RLIMIT_DATA)
@@ -95,7 +95,7 @@ async def keep_to(profile: DeviceProfile) -> None:
         resource.setrlimit(resource.RLIMIT_DATA, (profile.memory_bytes, hard))
     account = CpuAccount(profile.cpu_per_mille, time.process_time())
     while True:
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
         _block(min(account.rest_s(time.process_time()), REST_S_MAX))
 
 

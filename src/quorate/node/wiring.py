@@ -35,7 +35,7 @@ from quorate.execute.engine import FULL, Engine
 from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.limits.cpu_share import WHOLE_CORE, Governor
 from quorate.execute.limits.idle_group import IDLE_GROUP
-from quorate.execute.models.selftest import lack_in_turn
+from quorate.execute.models.selftest import diagnose_models_once
 from quorate.execute.models.task import RUNS_MODELS
 from quorate.execute.models.workers import ModelWorker
 from quorate.execute.native.engine import OfferedScripts
@@ -85,7 +85,7 @@ from quorate.node.plugins import LocalWorkers
 from quorate.node.ports import Ports
 from quorate.node.products import CONTRACT_PLUGIN, PROVIDER_PLUGINS, WORKER_PLUGINS
 from quorate.node.role import Role
-from quorate.node.roles.authority.role import AuthorityRole, Office
+from quorate.node.roles.authority.role import AuthorityRole, AuthoritySettings
 from quorate.node.roles.ledger.history_settings import USUAL_PACE
 from quorate.node.roles.provider.available_memory import count_allowed_cores, memory_of_provider, within_caps
 from quorate.node.roles.provider.dependencies import ProviderResources
@@ -242,7 +242,7 @@ def _provider_resources(config: NodeConfig, node: Node) -> ProviderResources:
     async def measure(started: Engine) -> Offer:
         now_ms = node.ports.clock.now_ms()
         offer = await measured_offer(config, node.network, node.node_id, started, seal_key.public, now_ms)
-        if lack := await lack_in_turn(settings, pass_note("models")):
+        if lack := await diagnose_models_once(settings, pass_note("models")):
             logging.getLogger("quorate.node").info("models are not offered: %s", lack)
         if config.containers and containers.lack:
             logging.getLogger("quorate.node").error("containers are not offered: %s", containers.lack)
@@ -334,7 +334,9 @@ def _authority(config: NodeConfig, node: Node) -> AuthorityRole:
     )
     if config.one_port:
         connect = (str(endpoint),)
-    return AuthorityRole(node, Office(certifier, str(endpoint), connect, partial(check_room, hubs=node.genesis.hubs)))
+    return AuthorityRole(
+        node, AuthoritySettings(certifier, str(endpoint), connect, partial(check_room, hubs=node.genesis.hubs))
+    )
 
 
 def _validator(config: NodeConfig, node: Node) -> Role:
@@ -431,7 +433,7 @@ def _sequencer(config: NodeConfig, node: Node) -> Role:
         return _validator(config, node)
     sequencer = Sequencer(node, USUAL_PACE.keeping(config.keep_days), kernel_time)
     sequencer.clock_guard.is_alone = is_local(config.home)
-    sequencer.load_seat_keys = partial(_load_seat_keys, config, node)
+    sequencer.load_seat_keys = partial(_load_validator_keys, config, node)
     if sequencer.copier:
         sequencer.copier.may_have_successor = (config.folder / RECOVERY_WRITTEN).exists()
         sequencer.copier.take_consent = partial(_take_consent, config.folder / CONTINUE_CONSENT)
@@ -449,7 +451,7 @@ def _take_consent(path: Path) -> bool:
     return abs(age_s) < 2 * CONSENT_S
 
 
-def _load_seat_keys(started: NodeConfig, node: Node) -> SeatKeys:
+def _load_validator_keys(started: NodeConfig, node: Node) -> SeatKeys:
     """Return the keys that `quorate ledger hand-over` has created. Raise an error unless CometBFT could start now."""
     from quorate.adapters.consensus.cometbft.files import EngineFiles
     from quorate.adapters.consensus.cometbft.process import find_engine

@@ -86,9 +86,9 @@ class _Samples:
         for chosen in islice(product(*values.values()), SAMPLES_MAX):
             example = dict(zip(values, chosen, strict=True))
             facts = _build_facts(example)
-            yield example, [self._answer(rule, facts) for rule in rules]
+            yield example, [self._evaluate(rule, facts) for rule in rules]
 
-    def _answer(self, rule: PolicyRule, facts: Fields) -> bool:
+    def _evaluate(self, rule: PolicyRule, facts: Fields) -> bool:
         if isinstance(result := rule.condition.answer(facts), Fault):
             fix = "correct the rule: a rule that fails counts as a refusal"
             raise BadText(

@@ -22,7 +22,7 @@ from quorate.bundle.format import NativeRuntime
 from quorate.bundle.reader import open_bundle
 from quorate.environments.projects.public_packages import VARIABLE, is_declared_public, read_public_words
 from quorate.environments.projects.uv_settings import is_public_index
-from quorate.environments.wheels.source_archives import ARCHIVE_FAULTS, read_archive
+from quorate.environments.wheels.source_archives import ARCHIVE_ERRORS, read_archive
 from quorate.errors import QuorateError, WorldError
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.store import NativeStore
@@ -101,7 +101,7 @@ class _SourceReview:
         content = path.read_bytes()
         try:
             members = read_archive(io.BytesIO(content) if source.reference.endswith(".zip") else path)
-        except (*ARCHIVE_FAULTS, lzma.LZMAError):
+        except (*ARCHIVE_ERRORS, lzma.LZMAError):
             return "damaged, or too large when unpacked"
         if not has_free_license(source, {name.partition("/")[2]: one for name, one in members.items()}):
             return "no free licence is stated"

@@ -25,7 +25,7 @@ from quorate.execute.native import host_requirements
 from quorate.execute.native.install import copy_root_packages, list_root_files
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.cache import for_each, in_thread
-from quorate.execute.packages.file_store import PackageFiles, PinnedPackage, describe_fault, sort_largest_first
+from quorate.execute.packages.file_store import PackageFiles, PinnedPackage, describe_download_error, sort_largest_first
 from quorate.execute.packages.pip import BUSY, NO_ANSWER
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.execute.sandbox.backend import MACHINE, VARIABLE, choose_own_backend
@@ -120,7 +120,7 @@ async def prepare_packages(
 
     async def download(package: PinnedPackage) -> None:
         if error := await files.confirm_source(package):
-            error = describe_fault(package, error)
+            error = describe_download_error(package, error)
             message = f"nothing was run, because {package.file_name} could not be downloaded: {error}"
             fix = "try again, or ask the author for an archive (--save-packages), and pass it with --packages"
             raise MissingPackage(message, field="packages", fix=fix)
@@ -168,7 +168,7 @@ async def _compare_with_origins(
         if error.startswith((NO_ANSWER, BUSY)):
             unreachable.add(source.place)
         if error:
-            unconfirmed[source] = describe_fault(source, error)
+            unconfirmed[source] = describe_download_error(source, error)
         else:
             del unconfirmed[source]
 

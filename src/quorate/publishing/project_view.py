@@ -26,11 +26,11 @@ from quorate.files.project_files import LOCK_FILE
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.guest.starter.tool_state import BUILD_PRODUCT
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LocalFile
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_problem
 from quorate.model.units import MIB
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.project_record import ProjectRecord
-from quorate.scripts.excluded_files import NEVER_MISSED, has_secret_name, is_of_history, is_of_tool
+from quorate.scripts.excluded_files import NEVER_MISSED, has_secret_name, is_git_history, is_tool_directory
 from quorate.scripts.job_files import listed, placed
 from quorate.scripts.languages.latex.language import list_by_products
 from quorate.scripts.languages.launchers import LAUNCHER_SUFFIX
@@ -111,7 +111,7 @@ def show_project(
     earlier = (name_of(path) for path in record.list_inputs(scripts))
     for name in (*earlier, *_walk_project(), *_list_tracked_outside()):
         path = job.path_of(name.removesuffix("/"))
-        if path_fault(path) or path in files or path in hidden or not is_users_file(f"{path}/"):
+        if path_problem(path) or path in files or path in hidden or not is_users_file(f"{path}/"):
             continue
         if name.endswith("/"):
             folders.add(path)
@@ -172,7 +172,7 @@ def _simplify_profiles(files: dict[str, bytes | LocalFile]) -> set[str]:
 def _list_history() -> Iterator[Path]:
     """Yield the entries of `.git` that hold deleted files, URLs and logins. HEAD stays visible for scripts."""
     *_, top = folders_above(Path.cwd())
-    return (Path(os.path.relpath(path)) for path in (top / ".git").glob("*") if is_of_history(path))
+    return (Path(os.path.relpath(path)) for path in (top / ".git").glob("*") if is_git_history(path))
 
 
 def _choose_copy_limit(name: str, room_bytes: int) -> int:
@@ -218,7 +218,7 @@ def _walk_project() -> Iterator[str]:
                 continue
             if entry.name == ".git":  # Scripts use it to find the project's root.
                 yield from (f"{name}/", f"{name}/HEAD")
-            if not (entry.name.startswith(".") or entry.name in NEVER_MISSED or is_of_tool(Path(name))):
+            if not (entry.name.startswith(".") or entry.name in NEVER_MISSED or is_tool_directory(Path(name))):
                 yield f"{name}/"
                 waiting.append(f"{name}/")
 

@@ -21,7 +21,7 @@ from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.files.tilde import expanded
 from quorate.files.user_cache import cache_folder
 from quorate.publishing.saved_command import SavedCommand
-from quorate.scripts.excluded_files import PRIVATE_KEY, has_password_in_address, is_of_tool, is_secret
+from quorate.scripts.excluded_files import PRIVATE_KEY, has_password_in_address, is_secret, is_tool_directory
 from quorate.scripts.job_files import placed
 from quorate.scripts.steps.job_step import MAKE, makefile_of, split_command
 
@@ -153,4 +153,4 @@ def _is_outside(path: str | Path) -> bool:
 def _belongs_to_tool(path: str | Path) -> bool:
     """Return whether a path inside the project is hidden or in a tool's directory, such as `.git/hooks` or `venv`."""
     inner = Path(_resolve(path)).relative_to(Path.cwd())
-    return any(part.name.startswith(".") or is_of_tool(part) for part in (inner, *inner.parents) if part.name)
+    return any(part.name.startswith(".") or is_tool_directory(part) for part in (inner, *inner.parents) if part.name)

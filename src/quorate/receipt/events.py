@@ -11,7 +11,7 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import BadSignature
 from quorate.ledger.storage.event_log import event_leaf
 from quorate.model.network import Checkpoint, Genesis
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import V, decode
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.signature import Stamp
@@ -31,7 +31,7 @@ def verify_event_inclusion(proven: Proven, history: ValidatorHistory, check: Cal
             "version with which the network began",
             field="checkpoint",
         )
-    require_spoken(checkpoint.protocol)
+    require_supported_protocol(checkpoint.protocol)
     merkle.verify(checkpoint.root, event_leaf(proven.event), proven.index, checkpoint.size, proven.path)
     return checkpoint
 

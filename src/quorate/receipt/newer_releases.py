@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from quorate.errors import MalformedBytes, OtherVersion
-from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.protocols import NEWEST, require_supported_protocol
 from quorate.model.serialization.codec import entry_in
 from quorate.model.text_encodings import as_utf8
 
@@ -47,14 +47,14 @@ def refuse_newer(plain: object, bytes_of: Callable[[str], bytes] = _from_base64)
     """
     genesis = plain.get("genesis") if isinstance(plain, dict) else None
     if isinstance(genesis, dict) and type(version := genesis.get("version")) is int:
-        require_spoken(version)
+        require_supported_protocol(version)
     statements = [item for item in _walk_dicts(plain) if "noun" in item]
     in_channel = any(item["noun"] == "agreement" and _read_body_field(item, "channel", bytes_of) for item in statements)
     for item in statements:
         if item["noun"] == "checkpoint" or (in_channel and item["noun"] == "offer"):
             protocol = _read_body_field(item, "protocol", bytes_of)
             if type(protocol) is int and protocol > NEWEST:
-                require_spoken(protocol)
+                require_supported_protocol(protocol)
 
 
 def refuse_newer_value(value: msgspec.Struct) -> None:

@@ -10,7 +10,7 @@ import msgspec
 from quorate.crypto.digests import value_digest
 from quorate.errors import QuorateError
 from quorate.model.payments.note import NOTE_FORMAT, NoteReceipt, NoteSpent
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import Digest
 from quorate.receipt.events import verify_recorded_event
@@ -70,7 +70,7 @@ def check_note_receipt(data: bytes, pinned: Digest | None) -> NoteCheck:
     except (msgspec.MsgspecError, QuorateError, RecursionError, ValueError) as error:
         refuse_newer_file(data)
         return NoteCheck(outcome="invalid", line=f"INVALID: {error}")
-    require_spoken(receipt.genesis.version)
+    require_supported_protocol(receipt.genesis.version)
     network = value_digest(receipt.genesis)
     program = (spent.kind.program or b"").hex()
     if pinned not in (None, network):

@@ -23,7 +23,7 @@ from quorate.crypto.digests import value_digest
 from quorate.crypto.signing import check_bundle, node_id
 from quorate.errors import BadSignature, MalformedBytes, QuorateError
 from quorate.model.network import Genesis
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.sentences.sentence_wording import CARRIED, SHOWN, Wording
 from quorate.model.serialization.codec import V, decode, encode, type_tag
 from quorate.model.services.service import ServiceChanged, ServiceRecord
@@ -211,7 +211,7 @@ def check_service_receipt(data: bytes, network: Digest | None) -> AnswerCheck:
             refuse_newer_file(data)
             line = f"INVALID: step {number}, {last.name}: {last.sentence}"
             return AnswerCheck(outcome="invalid", line=line, steps=tuple(steps))
-        require_spoken(parsed.receipt.genesis.version)
+        require_supported_protocol(parsed.receipt.genesis.version)
     receipt = parsed.receipt
     record = parsed.record
     answered = parsed.answered

@@ -39,7 +39,7 @@ from quorate.ledger.status_codes import Refusal
 from quorate.model.network import Checkpoint
 from quorate.model.outcome import Receipt
 from quorate.model.program import NATIVE
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.sentences.sentence_wording import CARRIED, SHOWN
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.text_encodings import as_utf8
@@ -138,14 +138,14 @@ class Pins(NamedTuple):
     checkpoint: Checkpoint | None = None
 
 
-class ProofAtHand(NamedTuple):
+class SuppliedProof(NamedTuple):
     """The content of the receipt's proof file. `verifier` is its proof system, if Quorate does not ship that one."""
 
     file: bytes | None = None
     verifier: bytes | None = None
 
 
-NO_PROOF = ProofAtHand()
+NO_PROOF = SuppliedProof()
 ReceiptStep = Callable[[ParsedReceipt, Pins], str]
 STEPS: tuple[tuple[str, ReceiptStep], ...] = (
     ("form", lambda parsed, pins: check_form(parsed)),
@@ -172,7 +172,7 @@ def check(
     network: Digest | None,
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
-    proof: ProofAtHand = NO_PROOF,
+    proof: SuppliedProof = NO_PROOF,
     lock: bytes | None = None,
 ) -> ReceiptCheck:
     """Verify a receipt step by step, and return the report. An invalid receipt gives a report, not an exception.
@@ -187,7 +187,7 @@ def check(
     """
     if not isinstance(receipt, Receipt):
         return _load_legacy_reader().check(receipt, network=network, checkpoint=checkpoint, now_ms=now_ms)
-    require_spoken(receipt.genesis.version)
+    require_supported_protocol(receipt.genesis.version)
     own = method_of(OWN)
     # No provider and no ledger took part in such a job, so there is no evidence to check.
     if receipt.verdict.rule == own.rule:
@@ -223,7 +223,7 @@ def add_program(report: ReceiptCheck, kind: str, entry: str, digest: bytes, lock
     )
 
 
-def _list_steps(parsed: ParsedReceipt, proof: ProofAtHand) -> Iterator[tuple[str, ReceiptStep]]:
+def _list_steps(parsed: ParsedReceipt, proof: SuppliedProof) -> Iterator[tuple[str, ReceiptStep]]:
     """Yield the name and the function of each step of verifying a receipt.
 
     `proof` has the STARK proof files that the reader passed, if any. This is lazy, so that the agreement is read only
@@ -446,7 +446,7 @@ def from_json(data: bytes) -> Receipt:
 
 def _require_known_protocol(receipt: Receipt) -> Receipt:
     """Return the receipt, or raise OtherVersion if this release does not support the protocol of its genesis."""
-    require_spoken(receipt.genesis.version)
+    require_supported_protocol(receipt.genesis.version)
     return receipt
 
 
@@ -503,7 +503,7 @@ def check_json(
     network: Digest | None,
     checkpoint: Checkpoint | None = None,
     now_ms: Millis | None = None,
-    proof: ProofAtHand = NO_PROOF,
+    proof: SuppliedProof = NO_PROOF,
     lock: bytes | None = None,
 ) -> ReceiptCheck:
     """Parse and verify the content of a receipt file, and return the report. Data that is not a receipt is invalid.

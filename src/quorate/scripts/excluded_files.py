@@ -155,7 +155,7 @@ def _is_code(file: Path) -> bool:
     return file.suffix.lower() in _CODE_SUFFIXES or file.name.lower() in _CODE_NAMES
 
 
-def is_of_history(path: Path) -> bool:
+def is_git_history(path: Path) -> bool:
     """Return whether the path is inside `.git` and reveals more than commit hashes and the names of refs."""
     return any(
         folder == ".git" and name not in ("HEAD", "refs", "packed-refs") for folder, name in pairwise(path.parts)
@@ -166,7 +166,7 @@ def has_secret_name(path: str) -> bool:
     return bool(re.fullmatch(_SECRET, path.rpartition("/")[2]))
 
 
-def is_of_tool(folder: Path, *, keeps_packages: bool = False) -> bool:
+def is_tool_directory(folder: Path, *, keeps_packages: bool = False) -> bool:
     """Return whether the directory is a cache, a node's home or, unless `keeps_packages`, a package environment."""
     if folder.name in CACHES or os.path.lexists(folder / "identity.key"):
         return True
@@ -192,7 +192,9 @@ class Sieve:
         """Return whether the file or directory may be sent, and record the warnings that `tell` reports later."""
         if source.name in NEVER_MISSED:
             return False
-        if is_folder and (source.name in _SECRET_FOLDERS or is_of_tool(source, keeps_packages=self.keeps_packages)):
+        if is_folder and (
+            source.name in _SECRET_FOLDERS or is_tool_directory(source, keeps_packages=self.keeps_packages)
+        ):
             self.left_out.append(f"{source}/")
         elif not is_folder and is_secret(source, within):
             self.left_out.append(str(source))

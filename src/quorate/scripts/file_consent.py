@@ -153,7 +153,7 @@ def too_many(script_name: str, shown: str) -> TooLarge:
     return TooLarge(what, field=script_name, limit=f"{FILES_MAX:,} files", fix=AS_ARCHIVE)
 
 
-def missed_modules_fault(script: str, modules: Sequence[str], *, is_function: bool = False) -> UnsentFiles:
+def missed_modules_error(script: str, modules: Sequence[str], *, is_function: bool = False) -> UnsentFiles:
     message = f"{script} tried to import {some(modules)}, which your environment has but the job did not"
     place = "function" if is_function else "script"
     fix = f"write `import {modules[0]}` in the {place}, or list its package in requirements.txt"

@@ -18,7 +18,7 @@ from typing import NamedTuple, TypeAlias
 from quorate.errors import InvalidField, ReplaceFix, TooLarge, UnreadableFile, quote_word
 from quorate.files.tilde import expanded
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.runs.workspace import FILES_MAX, RunFile, path_fault
+from quorate.model.runs.workspace import FILES_MAX, RunFile, path_problem
 from quorate.model.units import MIB
 from quorate.scripts.excluded_files import Sieve
 
@@ -47,7 +47,9 @@ class FoundFile(NamedTuple):
     option: str
 
 
-def gathered(files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None) -> tuple[RunFile, ...]:
+def gather_files(
+    files: Iterable[Named], folders: Iterable[Named] = (), sieve: Sieve | None = None
+) -> tuple[RunFile, ...]:
     """Read the named files and directories, sorted by path. Raises a UserError that names the offending file."""
     return read_files(listed(files, folders, sieve))
 
@@ -181,7 +183,7 @@ def _stat_file(path: str, source: Path, option: str) -> FoundFile:
 
 
 def _require_name(path: str, option: str) -> None:
-    if error := path_fault(path):
+    if error := path_problem(path):
         raise InvalidField(
             f"the name {path[:80]!r} {error}", field=option, fix=f"rename the file, or use --{option} NAME=PATH"
         )

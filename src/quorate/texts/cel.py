@@ -77,7 +77,7 @@ class Expression:
             reason, _, fix = str(error).rpartition("; ")
             raise BadText((reason or fix)[:200], field=field, fix=fix if reason else "") from None
         except RuntimeError as error:
-            raise BadText(_said(error), field=field, fix=f"write CEL over {', '.join(variables)}") from None
+            raise BadText(_reason(error), field=field, fix=f"write CEL over {', '.join(variables)}") from None
         given = self._program.return_type().name()
         if self.result != "DYN" and given not in (self.result, "DYN"):
             raise BadText(f"the expression must give a {self.result_words}, but it gives {given.lower()}", field=field)
@@ -100,14 +100,14 @@ class Expression:
             found = self._program.eval(data=facts)
             given = found.type().name()
             if given in ("ERROR", "UNKNOWN"):
-                return Fault(_said(found.plain_value()))
+                return Fault(_reason(found.plain_value()))
             if self.result not in ("DYN", given):
                 return Fault(f"the result is no {self.result_words}: it is {given.lower()}")
             return found.plain_value()
         except (NoAnswer, Abort) as error:
             return Fault(str(error)[:200])
         except (RuntimeError, ValueError, TypeError, OverflowError) as error:
-            return Fault(_said(error))
+            return Fault(_reason(error))
 
     def _result(self, value: Any) -> Any:
         """Check the type of an edition 2 result. A fraction is truncated if the expression multiplies or divides, as
@@ -316,7 +316,7 @@ def _require_short_patterns(tokens: list[str], field: str) -> None:
         )
 
 
-def _said(error: object) -> str:
+def _reason(error: object) -> str:
     line = (str(error).splitlines() or ["is nested too deeply"])[0]
     return re.sub(r"^[A-Z_]+: (ERROR: <input>:)?| \[[A-Z_]+\]$| \(in container ''\)", "", line)[:200]
 

@@ -394,7 +394,7 @@ async def test_an_interruption_says_that_the_job_goes_on(
     ask: Asked, desk: BoxedHandler, private: tuple[str, ...]
 ) -> None:
     await ask("submit", *private)
-    assert foreground.farewell() == (
+    assert foreground.get_interruption_message() == (
         f"interrupted; the job keeps running: quorate status {only_job(desk)[:12]} "
         f"(or stop it: quorate cancel {only_job(desk)[:12]})"
     )

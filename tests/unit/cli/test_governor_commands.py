@@ -34,7 +34,9 @@ def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         monkeypatch.setattr(control, name, Mock(return_value=None))
     with homes() as folder:
         rules = new_network.Founding()
-        new_network.create_whole(folder, PROCESSES, rules, new_network.placed(folder, unused_address(), "", rules)[1])
+        new_network.create_whole(
+            folder, PROCESSES, rules, new_network.plan_founder_configs(folder, unused_address(), "", rules)[1]
+        )
         for name in PROCESSES:
             save_desks(folder / name, Desks(0, ()))
         yield folder

@@ -165,7 +165,7 @@ def test_a_stop_says_if_it_halts_the_ledger(
 
 
 def test_an_early_founder_learns_whom_it_waits_for(sites: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_control, "_own_site", Mock(return_value=sites))
+    monkeypatch.setattr(node_control, "_require_node_home", Mock(return_value=sites))
     monkeypatch.setattr(node_control, "on_interruption", Mock())
     monkeypatch.setattr(control, "start", Mock(return_value=False))
     monkeypatch.setattr(control, "await_service", Mock(side_effect=WorldError("it is still waiting", field="node")))

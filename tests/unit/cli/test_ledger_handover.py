@@ -47,7 +47,7 @@ class Server:
         """Makes the check that the sequencer makes before it hands over."""
         config = load_config(self.home / "sequencer" / "config.json")
         try:
-            return bool(wiring._load_seat_keys(config, SimpleNamespace(identity=ensure_identity(config.folder))))
+            return bool(wiring._load_validator_keys(config, SimpleNamespace(identity=ensure_identity(config.folder))))
         except PolicyRefused:
             return False
 

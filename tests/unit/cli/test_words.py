@@ -16,7 +16,7 @@ from quorate.cli.doctor import command as doctor
 from quorate.cli.doctor.command import load_features
 from quorate.cli.example_files import example
 from quorate.cli.jobs import explain_output
-from quorate.cli.machines.localnet import endings
+from quorate.cli.machines.localnet import describe_exits
 from quorate.cli.plaintext_search import executors, search, windows
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import write_whole
@@ -87,13 +87,13 @@ def test_how_a_process_ended_is_one_plain_sentence_and_its_log() -> None:
     how = how_ended(-signal.SIGKILL)
     ended = ProcessEnd(at_ms=0, after_s=850, how=how, last_line="")
     process = ProcessStatus("provider-1", "provider", 1, True, 1, 1, ends=1, last_end=ended)
-    (line,) = endings([process, process._replace(last_end=None)])
+    (line,) = describe_exits([process, process._replace(last_end=None)])
     assert line.endswith(
         ", after 14 min 10 s: it was killed by SIGKILL (by hand, or by the kernel for lack of memory). "
         "Its log is empty."
     )
     spoke = process._replace(last_end=msgspec.structs.replace(ended, last_line="no port"))
-    assert endings([spoke])[0].endswith(". Last line of its log: no port")
+    assert describe_exits([spoke])[0].endswith(". Last line of its log: no port")
 
 
 def test_plurals() -> None:
@@ -230,7 +230,7 @@ def test_doctor_lists_the_layers_that_held_in_the_self_test(monkeypatch: pytest.
     async def shown(home: Path) -> Passed:
         return Passed(("wasm:pure",), 1, "engine", ("rlimits", "seccomp"), 10**9)
 
-    monkeypatch.setattr(doctor, "_shown", shown)
+    monkeypatch.setattr(doctor, "_test_provider", shown)
     layers = doctor.examine()["layers"]
     assert {name for name, layer in layers.items() if layer["state"] == "real"} == {"rlimits", "seccomp"}
 

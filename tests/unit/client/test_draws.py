@@ -24,7 +24,7 @@ from quorate.jobs.requester import lifecycle
 from quorate.jobs.requester.state import JobState
 from quorate.model.agreement import Agreement, EscrowOpened
 from quorate.model.demands import OWN_SEQUENCER, Demands, Proof
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.signing.identity import Suite
 from quorate.model.units import JobId, Millis
@@ -286,11 +286,11 @@ def test_members_elsewhere_or_with_too_little_get_no_key(desk: BoxedHandler, pri
     with pytest.raises(PolicyRefused, match="is in local") as caught:
         scene.check(scene.draw)
     assert caught.value.field == "regions"
-    scene = Scene(desk, dataclasses.replace(private_draft, resources=asked({"cpu_cores": 3})))
+    scene = Scene(desk, dataclasses.replace(private_draft, resources=build_resources({"cpu_cores": 3})))
     with pytest.raises(PolicyRefused, match="has 2 cores, the job asks for 3") as caught:
         scene.check(scene.draw)
     assert caught.value.field == "resources"
-    fitting = dataclasses.replace(private_draft, regions=("local",), resources=asked({"cpu_cores": 2}))
+    fitting = dataclasses.replace(private_draft, regions=("local",), resources=build_resources({"cpu_cores": 2}))
     scene = Scene(desk, fitting)
     assert len(scene.check(scene.draw)) == 4
 

@@ -19,7 +19,7 @@ from quorate import Job, Split
 from quorate.client import gaussian_noise
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.models.split_files import OwnSplits
-from quorate.client.models.split_results import _through_tail
+from quorate.client.models.split_results import _run_tail
 from quorate.errors import (
     BadCut,
     BadEpsilon,
@@ -117,11 +117,11 @@ async def test_the_tail_refuses_what_is_not_its_activations(home: Path) -> None:
     assert ends
     own.begin(job, ends)
     good, dice = packed_arrays({"relu_9": np.ones((1, 64), "float32")}), Random(1)
-    assert list(unpacked_arrays(await _through_tail(good, own.of_job(job), own))) == ["topic"]
+    assert list(unpacked_arrays(await _run_tail(good, own.of_job(job), own))) == ["topic"]
     others = ({}, {"relu_9": np.ones(3)}, {"relu_9": np.ones((1, 63), "float32")}, {"other": np.ones(1)})
     for bad in (*map(packed_arrays, others), *(good[: dice.randrange(len(good))] + b"?" * 300 for _ in range(30))):
         with pytest.raises(MalformedBytes):
-            await _through_tail(bad, own.of_job(job), own)
+            await _run_tail(bad, own.of_job(job), own)
 
 
 def test_combinations_have_any_order() -> None:

@@ -7,7 +7,7 @@ import pytest
 from tests.support.compilers import need_go, need_rust
 
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
-from quorate.client.drafting.toolchains import built
+from quorate.client.drafting.toolchains import compile_module
 from quorate.client.drafting.wasm_programs import is_command
 from quorate.errors import CompileError, InvalidField, MissingCompiler, UnreadableFile
 
@@ -34,28 +34,30 @@ def test_a_go_package_is_built_without_the_names_of_the_users_folders(tmp_path):
     assert b"marmalade" in module
     assert tmp_path.name.encode() not in module
     with pytest.raises(CompileError, match=r"main\.go:2:23: undefined: word.*pass its directory"):
-        built(tmp_path / "main.go")
+        compile_module(tmp_path / "main.go")
     with pytest.raises(CompileError, match="main"):
-        built(tmp_path / "part")
+        compile_module(tmp_path / "part")
 
 
 def test_a_rust_file_gives_the_same_module_each_time(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     written(tmp_path, {"my tool.rs": "fn main() { panic!() }", "bad.rs": "fn main() { word }"})
-    module = built(tmp_path / "my tool.rs")
-    assert module == built(tmp_path / "my tool.rs")
+    module = compile_module(tmp_path / "my tool.rs")
+    assert module == compile_module(tmp_path / "my tool.rs")
     assert tmp_path.name.encode() not in module
     with pytest.raises(CompileError, match=r"bad\.rs:1:13: .*`word`"):
-        built(tmp_path / "bad.rs")
+        compile_module(tmp_path / "bad.rs")
 
 
 def test_a_cargo_project_needs_exactly_one_program(tmp_path, monkeypatch):
     need_rust(monkeypatch)
     with pytest.raises(InvalidField, match="0 programs"):
-        built(written(tmp_path, {"Cargo.toml": CARGO, "src/lib.rs": 'pub const WORD: &str = "marmalade";'}))
+        compile_module(written(tmp_path, {"Cargo.toml": CARGO, "src/lib.rs": 'pub const WORD: &str = "marmalade";'}))
     with pytest.raises(CompileError, match=r"src/main\.rs:1:13: "):
-        built(written(tmp_path, {"src/main.rs": "fn main() { word }"}))
-    module = built(written(tmp_path, {"src/main.rs": 'fn main() { println!("{}", tool::WORD) }'}) / "src/main.rs")
+        compile_module(written(tmp_path, {"src/main.rs": "fn main() { word }"}))
+    module = compile_module(
+        written(tmp_path, {"src/main.rs": 'fn main() { println!("{}", tool::WORD) }'}) / "src/main.rs"
+    )
     assert is_command(module)
     assert b"marmalade" in module
 
@@ -73,11 +75,11 @@ def test_a_rust_without_the_target_is_told_the_line_that_adds_it(tmp_path, monke
     (tmp_path / "rustc").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     with pytest.raises(MissingCompiler, match="yet; fix: run rustup target add wasm32-wasip1"):
-        built(tmp_path / "a.rs")
+        compile_module(tmp_path / "a.rs")
 
 
 def test_what_is_no_source_is_refused(tmp_path):
     with pytest.raises(UnreadableFile, match=r"gone\.go"):
-        built(tmp_path / "gone.go")
+        compile_module(tmp_path / "gone.go")
     with pytest.raises(UnreadableFile, match="--dir"):
-        built(tmp_path)
+        compile_module(tmp_path)

@@ -39,7 +39,7 @@ def test_a_child_inherits_nothing_and_is_reaped():
         assert sorted(os.listdir(place / "fd")) == ["0", "1", "2"]
         assert (place / "environ").read_text() == "".join(f"{k}={v}\0" for k, v in ENVIRONMENT_DEFAULT.items())
         with pytest.raises(TimeoutError):
-            child.ask_blocking("anybody?", str, 0.02)
+            child.request_blocking("anybody?", str, 0.02)
     finally:
         assert child.end() == -signal.SIGKILL
     assert not place.exists()
@@ -89,7 +89,7 @@ def test_a_wrong_frame_is_refused(data, ends):
     with pytest.raises(ConnectionError, match="invalid response"):
         asyncio.run(ends[0].receive(str))
     with pytest.raises(ConnectionError, match="invalid response"):
-        ends[0].ask_blocking("", str, 5)
+        ends[0].request_blocking("", str, 5)
 
 
 def test_the_files_that_the_self_test_of_models_watches_exist():
@@ -100,9 +100,9 @@ def test_a_channel_keeps_its_own_limit_on_frames():
     ours, theirs = socket.socketpair()
     with theirs, contextlib.closing(Channel(ours, frame_bytes_max=100)) as channel:
         theirs.sendall(frames.encode(bytes(90)) + frames.encode(bytes(110)))
-        assert channel.ask_blocking("", bytes, 5) == bytes(90)
+        assert channel.request_blocking("", bytes, 5) == bytes(90)
         with pytest.raises(ConnectionError, match="invalid response"):
-            channel.ask_blocking("", bytes, 5)
+            channel.request_blocking("", bytes, 5)
 
 
 def test_a_trusted_child_ends_with_its_children():

@@ -22,7 +22,7 @@ from quorate.client.local.local_run import arun_here
 from quorate.errors import BrokenFunction, ContradictoryOptions, InvalidField, NoSuchFunction, UnsupportedMachine
 from quorate.execute.engine import Execution, Limits
 from quorate.execute.functions.task import FunctionTask, function_program
-from quorate.execute.functions.worker import FunctionTemplate, FunctionWorker, probed
+from quorate.execute.functions.worker import FunctionTemplate, FunctionWorker, probe_function
 from quorate.execute.kinds import kind_of
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
@@ -278,7 +278,7 @@ async def test_changed_weights_are_another_build_and_must_pass_the_example(
     engine: WithWarmWorkers, package: Path
 ) -> None:
     weights = Path(f"{package}.weights")
-    agreed = build_engine(probed("weighted", SETTINGS, engine.workers.templates).build)
+    agreed = build_engine(probe_function("weighted", SETTINGS, engine.workers.templates).build)
     assert await done(engine, "weighted", "b'warm'", engine=agreed) == "warm"
     weights.write_text("w2")
     with pytest.raises(BrokenFunction, match="files of weighted have changed"):
@@ -286,7 +286,7 @@ async def test_changed_weights_are_another_build_and_must_pass_the_example(
     assert await done(engine, "weighted", "self.weights.read()") == "w2"
     weights.write_text("x2")
     with pytest.raises(BrokenFunction, match="answers its example with b'x', not b'w'"):
-        probed("weighted", SETTINGS, engine.workers.templates)
+        probe_function("weighted", SETTINGS, engine.workers.templates)
 
 
 async def test_weights_that_change_during_a_call_give_no_result(
@@ -301,7 +301,7 @@ async def test_weights_that_change_during_a_call_give_no_result(
 async def test_a_class_without_quorate_api_keeps_its_names_and_is_loaded_for_each_buyer(
     engine: WithWarmWorkers, package: Path
 ) -> None:
-    tested = probed("old", SETTINGS, engine.workers.templates)
+    tested = probe_function("old", SETTINGS, engine.workers.templates)
     deed, seen = "b'%s %a %a' % (self.weights, random.random(), self.dice.random())", set()
     for weights in ("w2", "w3"):
         Path(f"{package}.weights").write_text(weights)
@@ -309,7 +309,7 @@ async def test_a_class_without_quorate_api_keeps_its_names_and_is_loaded_for_eac
         assert answer.startswith(f"{weights} {random.Random(5).random()} ")
         seen.add(answer.split()[2])
     assert len(seen) == 2
-    assert probed("old", SETTINGS, engine.workers.templates) is tested
+    assert probe_function("old", SETTINGS, engine.workers.templates) is tested
 
 
 @pytest.mark.parametrize("name", ["old", "undeclared"])
@@ -328,7 +328,7 @@ async def test_a_function_that_is_added_again_is_loaded_again(
 
 
 def test_search_has_a_self_test_and_the_build_with_which_release_0_2_votes() -> None:
-    loaded = probed("search", SETTINGS)
+    loaded = probe_function("search", SETTINGS)
     assert loaded.answer
     assert loaded.build.hex() == "4e5b91ffa1798757711d0d12a05b0122a32fce0dd6554fa9a7485d028db9be7f"
 
@@ -345,7 +345,7 @@ def test_an_operators_own_package_wins_a_name_of_the_catalogue(package: Path) ->
     points = "[quorate.functions]\nresnet18 = strange:Weighted\n"
     (package.parent / "strange-1.0.dist-info" / "entry_points.txt").write_text(points)
     assert model_named("resnet18") is None
-    assert probed("resnet18", SETTINGS).answer == b"w"
+    assert probe_function("resnet18", SETTINGS).answer == b"w"
 
 
 async def test_a_function_confirms_an_output_or_computes_it_and_names_its_bill(engine: WithWarmWorkers) -> None:
@@ -362,7 +362,7 @@ async def test_a_refusal_has_the_same_words_after_each_load(engine: WithWarmWork
 
 
 async def test_a_changed_package_does_not_vote_as_the_agreed_build(engine: WithWarmWorkers, package: Path) -> None:
-    agreed = build_engine(probed("gullible", SETTINGS).build)
+    agreed = build_engine(probe_function("gullible", SETTINGS).build)
     assert said(await engine.run(task("gullible", data=b"a", engine=agreed))) == "a"
     package.write_text(PACKAGE + "# changed")
     with pytest.raises(BrokenFunction, match="files of gullible have changed"):

@@ -116,7 +116,7 @@ async def test_the_weaker_jail_denies_files_sockets_and_processes(monkeypatch: p
     denied += ["os.execv('/bin/true', ['true'])", "fcntl.ioctl(0, termios.FIONREAD, bytes(4))"]
     (allowed if landlock.abi() >= 8 else denied).append("os.read(os.open('/dev/zero', os.O_RDWR), 1)[0]")
     async with running() as engine:
-        worker.probed("busy", SETTINGS, engine.workers.templates, "GPU-1")
+        worker.probe_function("busy", SETTINGS, engine.workers.templates, "GPU-1")
         for code in allowed:
             assert said(await engine.run(task("busy", data=code.encode()))) == "0", code
         for code in (*denied, *(f"self.driver.submit(lambda: {code}).result()" for code in denied)):

@@ -243,20 +243,22 @@ def test_changed_bytes_give_a_typed_error_or_a_result() -> None:
 
 def test_the_self_test_is_noted_only_if_it_passes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     note = tmp_path / "cache" / "note"
-    assert selftest.lack_of_models(SETTINGS, note) == ""
+    assert selftest.diagnose_models(SETTINGS, note) == ""
     monkeypatch.setattr(selftest, "SQUARE", made.one_step("Relu"))
-    assert selftest.lack_of_models(SETTINGS, note) == ""
+    assert selftest.diagnose_models(SETTINGS, note) == ""
     note.write_text("of another start of the machine")
-    assert "wrong result" in selftest.lack_of_models(SETTINGS, note)
+    assert "wrong result" in selftest.diagnose_models(SETTINGS, note)
     assert note.read_text() == "of another start of the machine"
 
 
 async def test_providers_that_start_together_test_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    probed, real = [], selftest._probed
-    monkeypatch.setattr(selftest, "_probed", lambda settings: probed.append(1) or real(settings))
-    lacks = await asyncio.gather(*(selftest.lack_in_turn(SETTINGS, tmp_path / "cache" / "note") for _ in range(4)))
+    probed, real = [], selftest._run_test
+    monkeypatch.setattr(selftest, "_run_test", lambda settings: probed.append(1) or real(settings))
+    lacks = await asyncio.gather(
+        *(selftest.diagnose_models_once(SETTINGS, tmp_path / "cache" / "note") for _ in range(4))
+    )
     assert (lacks, probed) == ([""] * 4, [1])
-    assert await selftest.lack_in_turn(SETTINGS, Path(os.devnull, "no folder", "note")) == ""
+    assert await selftest.diagnose_models_once(SETTINGS, Path(os.devnull, "no folder", "note")) == ""
 
 
 def test_one_file_imports_onnxruntime() -> None:

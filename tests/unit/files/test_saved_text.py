@@ -81,10 +81,13 @@ READERS: dict[str, tuple[str | Callable[[], str], Callable[[Path], object]]] = {
     "a.opening": (lambda: commit({"a": 1}).to_bytes().decode(), read_opening),
     "policy.toml": (shipped("examples/flood/policy.toml"), text_to_sign),
     "a.toml.signed": (ENVELOPE, lambda path: kept_signatures(path.with_suffix(""))),
-    "event.json": (ENVELOPE, lambda path: event._envelope(path, "")),
-    "credential.vc": ("aa.b\nb.cc~\n", credential._text_in),
+    "event.json": (ENVELOPE, lambda path: event._read_envelope(path, "")),
+    "credential.vc": ("aa.b\nb.cc~\n", credential._read_text),
     "enclaves.toml": ('# é\nrefuse = ["arm-cca"]\n', lambda path: with_rules_of(path.parent, EvidencePolicy())),
-    "report.hex": ("0200\n0000\n", lambda path: enclave_reports._binary(enclave_reports._content(path, "report"))),
+    "report.hex": (
+        "0200\n0000\n",
+        lambda path: enclave_reports._decode_hex(enclave_reports._read_file(path, "report")),
+    ),
     ADDRESS_FILE: ('{\n"url": "http://127.0.0.1:1"\n}\n', lambda path: address_in(path.parent)),
     "receipt.json": (shipped("tests/vectors/receipts/plain.json"), lambda path: from_json(read_receipt(path))),
 }

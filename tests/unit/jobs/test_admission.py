@@ -15,7 +15,7 @@ from quorate.errors import AboveCap, ContradictoryOptions, InvalidField, PolicyR
 from quorate.jobs.admission import admit, compute_network_id
 from quorate.model.demands import Proof
 from quorate.model.job import Job
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.network import TERM_MS_MAX
 from quorate.model.program import TIER_LIMITS
 from quorate.model.serialization.codec import decode, encode
@@ -137,13 +137,13 @@ def test_what_is_not_built_is_refused_and_nothing_taken_in_its_place(change: dic
     [({"gpu_units": 1}, "gpu_units"), ({"storage_bytes": LIMITS.output_bytes}, "storage_bytes")],
 )
 def test_resources_that_contradict_the_job(resources: dict[str, int], field: str) -> None:
-    error = refusal(WORLD.job(resources=asked(resources)))
+    error = refusal(WORLD.job(resources=build_resources(resources)))
     assert (type(error), error.field) == (ContradictoryOptions, field)
     assert error.limit
 
 
 def test_storage_for_just_what_the_job_leaves_is_admitted() -> None:
-    admit(WORLD.job(resources=asked({"storage_bytes": WORLD.job().stored_bytes_most})), WORLD.genesis, NOW)
+    admit(WORLD.job(resources=build_resources({"storage_bytes": WORLD.job().stored_bytes_most})), WORLD.genesis, NOW)
 
 
 def test_another_network() -> None:

@@ -10,7 +10,7 @@ from tests.support.job_town import LIMITS, Town
 
 from quorate.execute.engine import REPEAT_TIME_FACTOR, Execution, Glimpse
 from quorate.jobs.member import lease
-from quorate.jobs.member.forced_rounds import compute_patience_end
+from quorate.jobs.member.forced_rounds import compute_wait_deadline
 from quorate.jobs.requester.timeouts import RUN_GRACE_MS, phase_deadline
 from quorate.market.crash_bills import bills_crashes_by_use, extend_term_ms
 from quorate.market.matching import term_ms
@@ -98,4 +98,4 @@ def test_a_member_whose_run_has_crashed_waits_for_the_repeats_of_the_others(prot
     state = replace(member_of(halted(town_of(protocol), "opening", limits=RUN), 0), stage="committed")
     vote = replace(state.body.vote, status=RunStatus.DIVISION_BY_ZERO)
     crashed = replace(state, body=replace(state.body, vote=vote))
-    assert compute_patience_end(crashed) - compute_patience_end(state) == more_ms
+    assert compute_wait_deadline(crashed) - compute_wait_deadline(state) == more_ms

@@ -13,7 +13,7 @@ from quorate.jobs.quote import build_quote
 from quorate.market.matching import match
 from quorate.model.demands import Proof
 from quorate.model.job import Job
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.responses.views import Quote
 from quorate.model.sentences.sentence_wording import SHOWN
 from quorate.model.settlement import Settlement
@@ -79,11 +79,11 @@ def test_it_says_what_a_private_job_cannot_have(town: Town) -> None:
 
 
 def test_it_says_that_resources_are_matched_and_not_enforced(town: Town) -> None:
-    found = quote_of(town, town.job(quorum(3), resources=asked({"cpu_cores": 2})).job)
+    found = quote_of(town, town.job(quorum(3), resources=build_resources({"cpu_cores": 2})).job)
     assert SHOWN["resources"] in found.sentences
     assert not found.error
     assert SHOWN["resources"] not in quote_of(town, town.job(quorum(3)).job).sentences
-    lacking = quote_of(town, town.job(quorum(3), resources=asked({"cpu_cores": 3})).job)
+    lacking = quote_of(town, town.job(quorum(3), resources=build_resources({"cpu_cores": 3})).job)
     assert lacking.error == "CohortTooLarge"
     assert all("rule resources removed" in line and "has 2 cores" in line for line in lacking.removed)
 

@@ -180,7 +180,7 @@ def test_a_log_whose_tiles_were_put_away_has_the_same_paths() -> None:
         journal.extend(new)
         for tile in journal.full_tiles():
             disk[tile.level, tile.number] = tile.nodes
-        journal.put_away(len(journal))
+        journal.evict_tiles(len(journal))
         assert not [*journal.full_tiles()]
     assert journal.root() == whole.root()
     for index in (0, 1, TILE_NODES - 1, TILE_NODES, 2 * TILE_NODES + 5, SIZE - 1):
@@ -191,7 +191,7 @@ def test_tiles_of_what_is_not_durable_stay() -> None:
     journal, whole = Journal(), Journal()
     for log in (journal, whole):
         log.extend(events(SIZE))
-    journal.put_away(TILE_NODES + 10)
+    journal.evict_tiles(TILE_NODES + 10)
     assert min(tile.number for tile in journal.full_tiles() if tile.level == 0) == 1
     journal.truncate(TILE_NODES + 10)
     journal.extend(events(SIZE)[TILE_NODES + 10 :])

@@ -18,7 +18,7 @@ from quorate.ledger.invariants import check
 from quorate.ledger.penalties.jury import find_jury_obstacle, preview_dispute
 from quorate.ledger.reputation import update_scores
 from quorate.ledger.state import RETAIN_MS, with_account
-from quorate.market.juries import without_wishes
+from quorate.market.juries import without_demands
 from quorate.market.pricing import escrow_micro
 from quorate.model.agreement import EscrowOpened
 from quorate.model.buying import Buy
@@ -189,7 +189,7 @@ def test_a_jury_has_the_same_cap_on_storage_and_judges_no_job_that_may_be_stoppe
     """Both decide how a run ends. Without these rules, a requester could have an honest member refuted."""
     world = town()
     capped = world.job(resources=msgspec.structs.replace(PLAIN, storage_bytes=4_096, cpu_cores=2))
-    assert without_wishes(capped.core).resources == msgspec.structs.replace(PLAIN, storage_bytes=4_096)
+    assert without_demands(capped.core).resources == msgspec.structs.replace(PLAIN, storage_bytes=4_096)
     stoppable = world.job(proof=TRUST, buy=made(Buy, way="stoppable"))
     reserved = world.job(proof=TRUST, buy=made(Buy, way="reserved"))
     assert [find_jury_obstacle(job.core, encode(job)) for job in (capped, stoppable, reserved)] == [

@@ -32,7 +32,7 @@ from quorate.market.offer_fit import RULES
 from quorate.market.pricing import escrow_micro, spend_at_most, term_ms_least
 from quorate.model.demands import Proof
 from quorate.model.job import Job
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.market.discovery import WANTED
 from quorate.model.offer import prices_of
 from quorate.model.signing.identity import Suite
@@ -109,7 +109,7 @@ LARGE = {"cpu_cores": 8, "storage_bytes": 1 << 40, "bandwidth_bytes_per_s": 1 <<
 
 
 def asking(**amounts: int) -> dict[str, Any]:
-    return {"resources": asked(amounts)}
+    return {"resources": build_resources(amounts)}
 
 
 # Rules: each removes the one offer that it is about

@@ -11,7 +11,7 @@ from tests.support.ledger_world import LIMITS, World
 from quorate.errors import PolicyRefused
 from quorate.market.offer_fit import misfit
 from quorate.model.job import Job
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.offer import Offer, TierPrice
 
 WORLD = World(providers=0)
@@ -30,17 +30,17 @@ def test_an_offer_cannot_bring_a_tier_that_is_not_built() -> None:
 
 
 def test_a_job_within_the_offer_is_covered() -> None:
-    resources = asked({"cpu_cores": OFFER.cpu_cores, "storage_bytes": OFFER.storage_bytes})
+    resources = build_resources({"cpu_cores": OFFER.cpu_cores, "storage_bytes": OFFER.storage_bytes})
     assert unfit(WORLD.job(regions=("north", "south"), resources=resources), OFFER) == ""
 
 
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        ({"resources": asked({"cpu_cores": 3})}, "has 2 cores, the job asks for 3"),
-        ({"resources": asked({"storage_bytes": 1 << 40})}, "bytes of storage"),
-        ({"resources": asked({"bandwidth_bytes_per_s": 1})}, "has 0 bytes per second"),
-        ({"resources": asked({"gpu_units": 1})}, "has 0 GPUs"),
+        ({"resources": build_resources({"cpu_cores": 3})}, "has 2 cores, the job asks for 3"),
+        ({"resources": build_resources({"storage_bytes": 1 << 40})}, "bytes of storage"),
+        ({"resources": build_resources({"bandwidth_bytes_per_s": 1})}, "has 0 bytes per second"),
+        ({"resources": build_resources({"gpu_units": 1})}, "has 0 GPUs"),
         ({"regions": ("south",)}, "is in north"),
         ({"limits": msgspec.structs.replace(LIMITS, memory_bytes=(1 << 30) + 1)}, "bytes of memory"),
         ({"privacy": ("enclave",)}, "privacy tier"),

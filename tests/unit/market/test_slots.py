@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from quorate.errors import InvalidField, ReservationInPast
-from quorate.market.reservations import due_minutes, most_kept, require_bookable, total_micro
+from quorate.market.reservations import count_peak_reserved, due_minutes, require_bookable, total_micro
 from quorate.market.slots import SlotUser, free_for, moves
 from quorate.model.buying import Hold
 from quorate.model.units import MINUTE_MS
@@ -28,7 +28,7 @@ def test_the_most_kept_machines_are_those_of_looking_at_every_minute() -> None:
         holds = [kept(at := dice.randrange(20), at + dice.randint(1, 9), dice.randint(1, 3)) for _ in range(5)]
         start, end = sorted(dice.sample(range(30), 2))
         each = (sum(h.machines for h in holds if h.from_ms <= m * MINUTE_MS < h.until_ms) for m in range(start, end))
-        assert most_kept(holds, start * MINUTE_MS, end * MINUTE_MS) == max(each)
+        assert count_peak_reserved(holds, start * MINUTE_MS, end * MINUTE_MS) == max(each)
 
 
 @pytest.mark.parametrize(

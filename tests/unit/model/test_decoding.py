@@ -14,7 +14,7 @@ from tests.support.byte_surgery import Anatomy, canonical, head
 from tests.support.value_types import every_type, samples, value_types
 
 from quorate.errors import InvalidField, MalformedBytes
-from quorate.model.serialization.codec import DEPTH_MAX, VERSION, Part, Value, decode, encode, judged, type_tag
+from quorate.model.serialization.codec import DEPTH_MAX, VERSION, Part, Value, decode, decode_slowly, encode, type_tag
 from quorate.model.serialization.decoding import OTHERWISE, map_reader
 from quorate.model.signing.identity import Suite
 from quorate.model.units import Bytes32, Word
@@ -87,7 +87,7 @@ def read(data: bytes, kind: type[Value]) -> object:
 
 def read_the_long_way(data: bytes, kind: type[Value]) -> object:
     try:
-        return judged(data, kind)
+        return decode_slowly(data, kind)
     except MalformedBytes:
         return NOTHING
 
@@ -105,7 +105,7 @@ def test_whatever_a_field_may_hold_is_read(value: Sample) -> None:
     data = encode(value)
     assert data == canonical(msgspec.to_builtins(value, builtin_types=(bytes,)) | {"v": VERSION})
     found = read(data, Sample)
-    assert found == value == judged(data, Sample)
+    assert found == value == decode_slowly(data, Sample)
     assert isinstance(found, Sample)
     assert type(found.suite) is Suite
 

@@ -17,7 +17,7 @@ from quorate.execute.kind import ProgramKind
 from quorate.execute.kinds import KINDS
 from quorate.model.demands import Proof, Timeouts
 from quorate.model.job import DEFAULT_LIMITS, Job, JobCore, JobLimits
-from quorate.model.job_parts.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, asked
+from quorate.model.job_parts.resources import GPU_UNITS_MAX, PLAIN, RANGES, Resources, build_resources
 from quorate.model.program import TIER_LIMITS, Program
 from quorate.model.serialization.codec import Value, decode, encode
 from quorate.model.units import AMOUNT_MAX, COHORT_MAX, MIB
@@ -112,14 +112,14 @@ def test_resources_out_of_range_are_refused_by_name(name: str) -> None:
 @pytest.mark.parametrize("amount", [0, -1, AMOUNT_MAX + 1, 1.5, True, "2"])
 def test_what_is_asked_for_is_a_positive_amount(name: str, amount: Any) -> None:
     with pytest.raises(InvalidField) as caught:
-        asked({name: amount})
+        build_resources({name: amount})
     assert caught.value.field == name
     assert caught.value.fix
 
 
 def test_what_is_not_asked_for_is_plain() -> None:
-    assert asked(dict.fromkeys(RANGES)) == PLAIN
-    assert asked({"cpu_cores": 4, "gpu_units": None}) == msgspec.structs.replace(PLAIN, cpu_cores=4)
+    assert build_resources(dict.fromkeys(RANGES)) == PLAIN
+    assert build_resources({"cpu_cores": 4, "gpu_units": None}) == msgspec.structs.replace(PLAIN, cpu_cores=4)
 
 
 @pytest.mark.slow

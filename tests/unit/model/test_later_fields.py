@@ -10,7 +10,7 @@ import pytest
 
 from quorate.errors import MalformedBytes
 from quorate.model.protocols import Since
-from quorate.model.serialization.codec import VERSION, Part, Value, decode, encode, judged, reading_as
+from quorate.model.serialization.codec import VERSION, Part, Value, decode, decode_slowly, encode, reading_as
 from quorate.model.serialization.decoding import map_reader
 from quorate.model.serialization.minimum_protocol import protocol_of
 from quorate.model.units import Small
@@ -49,7 +49,7 @@ def test_every_choice_of_later_fields_has_the_bytes_of_cbor2_and_takes_the_fast_
     data = encode(value)
     assert data == cbor2.dumps(plain_of(value), canonical=True)
     assert map_reader(Outer, VERSION)(data, 0) == (value, len(data))
-    assert judged(data, Outer) == value
+    assert decode_slowly(data, Outer) == value
 
 
 @pytest.mark.parametrize(

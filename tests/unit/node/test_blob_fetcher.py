@@ -212,4 +212,7 @@ def test_a_silent_or_slowing_peer_costs_a_package_bounded_time() -> None:
 
     dripping = Holder(lie=slower)
     assert download(Holder(NEVER * NEVER), is_package=True) == (False, pytest.approx(10, abs=1))
-    assert download(dripping, is_package=True) == (False, pytest.approx(package_transfer.patience_s(len(BLOB)), abs=1))
+    assert download(dripping, is_package=True) == (
+        False,
+        pytest.approx(package_transfer.download_timeout_s(len(BLOB)), abs=1),
+    )

@@ -16,7 +16,7 @@ from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.deployment.configs import AS_BEFORE, configure
 from quorate.node.deployment.external_services import Extras
 from quorate.node.deployment.new_network import Founding, create, found
-from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free
+from quorate.node.listen_addresses import LOOPBACK, consecutive_addresses, kept_or_free
 
 
 @pytest.fixture
@@ -27,7 +27,7 @@ def home(tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPat
 
 
 def test_a_chosen_port_stays_unless_another_program_has_taken_it() -> None:
-    first, second = in_a_row(unused_address(), 2)
+    first, second = consecutive_addresses(unused_address(), 2)
     with socket.create_server(first):
         moved, kept, twice = kept_or_free(first.host, [str(first), str(second), str(second)])
     assert kept == str(second)
@@ -70,7 +70,7 @@ def test_a_useless_address_makes_no_network(home: Path, listen: str, words: str)
 
 
 def test_a_taken_port_after_the_first_makes_no_network(home: Path) -> None:
-    first, _, last = in_a_row(unused_address(), 3)
+    first, _, last = consecutive_addresses(unused_address(), 3)
     with socket.create_server(last), pytest.raises(PortTaken, match=str(last)):
         found(home, str(first))
     assert not home.exists()

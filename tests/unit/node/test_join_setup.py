@@ -39,7 +39,7 @@ from quorate.node.deployment.new_network import found, require_no_network
 from quorate.node.deployment.saved_environment import FILE, build_environment, save_environment
 from quorate.node.deployment.systemd_unit import is_generated_like, unit_text
 from quorate.node.deployment.user_unit import enable_user_unit
-from quorate.node.listen_addresses import in_a_row
+from quorate.node.listen_addresses import consecutive_addresses
 
 SYSTEMCTL = """#!/bin/sh
 echo "$*" >> "$HOME/calls"
@@ -86,7 +86,7 @@ def test_providers_take_the_fixed_ports_in_order_even_before_they_listen(
     assert chosen_address.has_fixed_port(provider, "127.0.0.1")
     assert chosen_address.has_fixed_port(replace(provider, home="/other"), "192.0.2.1")
     assert not chosen_address.has_fixed_port(replace(provider, home="/other"), "127.0.0.1")
-    ports = in_a_row(unused_address(), 3)
+    ports = consecutive_addresses(unused_address(), 3)
     monkeypatch.setattr(chosen_address, "PROVIDER_PORTS", [one.port for one in ports])
     monkeypatch.setattr(chosen_address, "host_towards", lambda _: ports[0].host)
     monkeypatch.setattr(chosen_address, "is_loopback", lambda _: False)
@@ -157,7 +157,7 @@ def test_a_unit_takes_over_only_an_idle_node_and_warns_of_a_halt(
 ) -> None:
     (user / "fail-is-active").touch()
     record(home, [Process("node", "provider", 0)])
-    monkeypatch.setattr(control, "_asked", Mock(return_value={"jobs_open": jobs}))
+    monkeypatch.setattr(control, "_get_json", Mock(return_value={"jobs_open": jobs}))
     monkeypatch.setattr(control, "is_up", Mock(return_value=True))
     monkeypatch.setattr(control, "await_service", Mock(return_value=None))
     monkeypatch.setattr(control, "start", Mock())

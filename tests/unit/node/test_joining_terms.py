@@ -13,7 +13,7 @@ from quorate.model.serialization.codec import encode
 from quorate.model.units import Millis
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
-from quorate.node.deployment.join import JoinSettings, _with_keys
+from quorate.node.deployment.join import JoinSettings, _create_newcomer
 
 pytestmark = pytest.mark.slow
 
@@ -27,6 +27,6 @@ async def test_a_key_of_another_kind_is_refused_before_the_request(tmp_path: Pat
         return encode(terms)
 
     invitation = Invitation(address="founder.example:7700", fingerprint=bytes(32), secret=bytes(16))
-    validator = _with_keys(tmp_path, JoinSettings(role="validator", listen="10.0.0.2:7700"))
+    validator = _create_newcomer(tmp_path, JoinSettings(role="validator", listen="10.0.0.2:7700"))
     with pytest.raises(InvalidField, match=f"{kind} in this network"):
         await join_through(desk, invitation, validator, lambda: Millis(0))

@@ -27,10 +27,10 @@ async def test_a_later_start_remembers_the_days_and_a_running_network_refuses_ot
     ledger = wiring.build(load_config(tmp_path / "sequencer" / "config.json"))
     await ledger.close()
     assert ledger.roles[0].pace.keep_ms == 90 * DAY_MS
-    assert configs._keep_days(tmp_path, None, was_up=False) == 90
-    assert configs._keep_days(tmp_path, 0, was_up=False) == 0
+    assert configs._resolve_keep_days(tmp_path, None, was_up=False) == 90
+    assert configs._resolve_keep_days(tmp_path, 0, was_up=False) == 0
     with pytest.raises(NetworkRunning, match=r"--keep 90, not 7.*localnet down"):
-        configs._keep_days(tmp_path, 7, was_up=True)
+        configs._resolve_keep_days(tmp_path, 7, was_up=True)
 
 
 @pytest.mark.parametrize("days", [-1, 36_501])

@@ -114,8 +114,8 @@ async def provider_of(home, monkeypatch):
     monkeypatch.setattr(functions, "convert_in_child", convert)
     monkeypatch.setattr(functions, "probed", probed)
     monkeypatch.setattr(functions, "require_room", lambda model: None)
-    monkeypatch.setattr(functions, "LOOK_S", 0.01)
-    monkeypatch.setattr(functions, "LOOKS_PER_SURVEY", 10**9)
+    monkeypatch.setattr(functions, "POLL_S", 0.01)
+    monkeypatch.setattr(functions, "POLLS_PER_SURVEY", 10**9)
     monkeypatch.setattr(functions, "CONVERSION_RETRY_S", 0.01)
     sales = FunctionStore(home)
     for name in ("resnet18", "resnet50"):

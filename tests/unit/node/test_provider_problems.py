@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from quorate.cli.machines.network_upgrade import release_cells, say_protocol
+from quorate.cli.machines.network_upgrade import print_protocol, release_cells
 from quorate.execute.limits import machine_memory
 from quorate.execute.native import engine
 from quorate.execute.runtimes.published import runtime_named
@@ -86,7 +86,7 @@ async def test_a_recompilation_is_a_problem_only_after_it_has_failed(
         return "the disk is full"
 
     monkeypatch.setattr(runtime_recompiler, "fetch_fault", fail_to_compile)
-    await runtime_recompiler.prepare_again(store, 4096 * MIB)
+    await runtime_recompiler.recompile_runtimes(store, 4096 * MIB)
     assert seen == ["", ""]
     assert describe(checks, 4096).endswith("could not recompile it; run quorate runtime add python")
 
@@ -134,7 +134,7 @@ def test_a_start_does_not_wait_for_a_problem_but_names_it_if_it_times_out(
     monkeypatch.setattr(control, "load_config", lambda path: config)
     assert control.await_service(tmp_path, print, patience_s=0) is view
     view.waits_for = "the ledger to take its offer"
-    is_named = str(control.trouble_of(tmp_path, view, is_starting=True)).endswith("because of X; fix: do Y")
+    is_named = str(control.diagnose_deployment(tmp_path, view, is_starting=True)).endswith("because of X; fix: do Y")
     assert is_named == (code in ("ledger_halted", "second_copy"))
 
 
@@ -143,9 +143,9 @@ def test_the_status_of_a_full_disk_has_one_fix(
 ) -> None:
     monkeypatch.setattr(control, "load_config", lambda path: config)
     view = Mock(removed=False, waits_for="disk space: X", peers=2, problems=(NodeProblem("disk_full", "X", "do Y"),))
-    assert str(control.trouble_of(tmp_path, view)).endswith("disk space: X; fix: do Y")
+    assert str(control.diagnose_deployment(tmp_path, view)).endswith("disk space: X; fix: do Y")
     view.waits_for += "; fix: do Z"  # as a node of release 0.4.0 reports it
-    assert str(control.trouble_of(tmp_path, view)).endswith("disk space: X; fix: do Z; or do Y")
+    assert str(control.diagnose_deployment(tmp_path, view)).endswith("disk space: X; fix: do Z; or do Y")
 
 
 @pytest.mark.parametrize(
@@ -155,5 +155,5 @@ def test_the_release_of_a_silent_member_is_not_guessed(
     protocol: int, problems: tuple[str, ...], may_be_old: bool, capsys: pytest.CaptureFixture[str]
 ) -> None:
     member = MemberRelease("00", "p", True, None, None, problems)
-    say_protocol(ReleasesView(protocol, 0, (member,)))
+    print_protocol(ReleasesView(protocol, 0, (member,)))
     assert (release_cells(member), "0.2.0" in capsys.readouterr().err) == (("?", "?"), may_be_old)

@@ -22,7 +22,13 @@ from quorate.model.program import LINKED, RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.units import MIB, Digest, NodeId
 from quorate.node.deployment.resource_caps import NodeCaps
 from quorate.node.roles.provider import selftest
-from quorate.node.roles.provider.capacity import REMEMBERED, card_speeds, cores_usable, offered_machine, steady
+from quorate.node.roles.provider.capacity import (
+    REMEMBERED,
+    card_speeds,
+    cores_usable,
+    offered_machine,
+    stabilize_figure,
+)
 from quorate.node.roles.provider.selftest import measured_offer
 from quorate.texts.release_manifest import FILE_LIST_TYPE
 from quorate.texts.signed import sign
@@ -171,7 +177,7 @@ async def test_an_offer_under_a_profile_names_it_and_has_its_speed(tmp_path: Pat
 
 
 def test_noise_makes_no_new_offer_and_a_real_change_does(tmp_path: Path) -> None:
-    figures = [steady(tmp_path, "speed", measured) for measured in (1_234, 700, 2_900, 290, 400)]
+    figures = [stabilize_figure(tmp_path, "speed", measured) for measured in (1_234, 700, 2_900, 290, 400)]
     assert figures == [1_200, 1_200, 1_200, 290, 290]
 
 

@@ -22,7 +22,7 @@ from quorate.home.processes import (
     record,
     recorded,
 )
-from quorate.node.deployment.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, WELL_S, how_ended, next_pause_s
+from quorate.node.deployment.supervisor import PAUSE_S_MAX, PAUSE_S_MIN, STABLE_S, how_ended, next_pause_s
 
 pytestmark = [pytest.mark.slow, pytest.mark.processes]
 
@@ -50,7 +50,7 @@ def test_pauses_grow_until_a_process_has_run_well() -> None:
         pauses.append(pause_s := next_pause_s(pause_s, 1.0))
     assert pauses[:4] == [PAUSE_S_MIN, 2 * PAUSE_S_MIN, 4 * PAUSE_S_MIN, 8 * PAUSE_S_MIN]
     assert pauses[-1] == PAUSE_S_MAX
-    assert next_pause_s(PAUSE_S_MAX, WELL_S) == PAUSE_S_MIN
+    assert next_pause_s(PAUSE_S_MAX, STABLE_S) == PAUSE_S_MIN
 
 
 def test_ends_are_told_in_words() -> None:

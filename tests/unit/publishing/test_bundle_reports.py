@@ -69,7 +69,7 @@ def rerun(capfd, monkeypatch, tmp_path):
 
     monkeypatch.setattr(rerunning, "require_known_edition", lambda *arguments: None)
     monkeypatch.setattr(rerunning, "_prepare", prepare)
-    monkeypatch.setattr(rerunning, "_find_doubt", lambda *_: "")  # it would test the processor in a jail
+    monkeypatch.setattr(rerunning, "_explain_inconclusive", lambda *_: "")  # it would test the processor in a jail
     call.runs = []
     return call
 

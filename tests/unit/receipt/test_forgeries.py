@@ -25,7 +25,7 @@ from quorate.model.assignment import Ack, Assignment
 from quorate.model.claim import Commit, DeliveryAck, RoundAbort, RoundClose
 from quorate.model.demands import Proof
 from quorate.model.job import Job
-from quorate.model.job_parts.resources import asked
+from quorate.model.job_parts.resources import build_resources
 from quorate.model.offer import Offer
 from quorate.model.outcome import Receipt
 from quorate.model.serialization.codec import decode
@@ -349,7 +349,7 @@ def a_member_offers_less_memory_than_the_job_may_use(forge: Forge, some: Receipt
 
 @caught_by("roster")
 def a_member_has_fewer_cores_than_the_job_asks_for(forge: Forge, some: Receipts) -> Receipt:
-    return with_job(forge, some["plain"], resources=asked({"cpu_cores": 3}))
+    return with_job(forge, some["plain"], resources=build_resources({"cpu_cores": 3}))
 
 
 @caught_by("roster")

@@ -12,7 +12,7 @@ from quorate.errors import InvalidField, TooLarge, UnreadableFile
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import FILES_MAX, require_paths
 from quorate.scripts import job_files as sending
-from quorate.scripts.job_files import gathered
+from quorate.scripts.job_files import gather_files
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +37,7 @@ def _in_a_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_program_finds_files_under_the_paths_that_the_user_knows(
     files: list[str], folders: list[str], paths: list[str]
 ) -> None:
-    assert [file.path for file in gathered(files, folders)] == paths
+    assert [file.path for file in gather_files(files, folders)] == paths
 
 
 @pytest.mark.parametrize(
@@ -57,7 +57,7 @@ def test_a_program_finds_files_under_the_paths_that_the_user_knows(
 )
 def test_a_file_that_cannot_travel_is_refused_by_name(files: list[str], words: str) -> None:
     with pytest.raises((InvalidField, UnreadableFile), match=words) as refusal:
-        gathered(files)
+        gather_files(files)
     assert refusal.value.field == "file"
     assert refusal.value.fix
 
@@ -69,31 +69,31 @@ def test_a_file_that_cannot_travel_is_refused_by_name(files: list[str], words: s
 def test_a_bad_link_is_refused(target: str, words: str) -> None:
     Path("notes/link").symlink_to(target)
     with pytest.raises((InvalidField, UnreadableFile), match=words):
-        gathered([], ["notes"])
+        gather_files([], ["notes"])
 
 
 def test_a_link_inside_the_folder_travels_as_its_file() -> None:
     Path("notes/link").symlink_to("old/c.txt")
-    assert {file.path: file.content for file in gathered([], ["notes"])}["notes/link"] == b"work/notes/old/c.txt"
+    assert {file.path: file.content for file in gather_files([], ["notes"])}["notes/link"] == b"work/notes/old/c.txt"
 
 
 def test_a_name_that_is_not_utf8_is_refused() -> None:
     Path(os.fsdecode(b"notes/caf\xe9")).touch()
     with pytest.raises(InvalidField, match="not UTF-8"):
-        gathered([], ["notes"])
+        gather_files([], ["notes"])
 
 
 def test_too_many_files_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     assert FILES_MAX < 100_000
     monkeypatch.setattr(sending, "FILES_MAX", 2)
     with pytest.raises(TooLarge, match="more than 2 files"):
-        gathered([], ["."])
+        gather_files([], ["."])
 
 
 def test_a_large_file_is_refused_with_its_size_and_the_way_to_send_it() -> None:
     os.truncate("a.csv", INPUT_BYTES_MAX + 5)
     with pytest.raises(TooLarge, match=r"a\.csv alone has 67,108,869.*quorate data add"):
-        gathered(["a.csv"])
+        gather_files(["a.csv"])
 
 
 @pytest.mark.parametrize("paths", [["b", "a"], ["a", "a"], ["a", "a.b", "a/c"], ["a//b"], ["x" * 256]])

@@ -123,13 +123,13 @@ class CopiedBlobs(FileBlobs):
         self._under_way = list(islice(self._pending, AT_ONCE))
         for digest in self._under_way:
             del self._pending[digest]
-        ends = await asyncio.gather(*map(self._follow, self._under_way), return_exceptions=True)
+        ends = await asyncio.gather(*map(self._sync_blob, self._under_way), return_exceptions=True)
         self._enqueue(digest for digest, error in zip(self._under_way, ends, strict=True) if error)
         self._under_way = []
         if error := next(filter(None, ends), None):
             raise error
 
-    async def _follow(self, digest: Digest) -> None:
+    async def _sync_blob(self, digest: Digest) -> None:
         if digest in self._removed:
             self._sizes.pop(digest, None)
             await self._bucket.remove(digest)

@@ -132,7 +132,7 @@ class SqliteStore:
         await self._writer.submit(rows, check_rows(rows))
 
     def load(self, kind: str, key: bytes) -> bytes | None:
-        return self._answer(partial(self._value, kind, key))
+        return self._query(partial(self._value, kind, key))
 
     def scan(self, kind: str, *, after: bytes = b"", limit: int = 1 << 30) -> Iterable[tuple[bytes, bytes]]:
         self._refuse_closed()
@@ -140,7 +140,7 @@ class SqliteStore:
 
     def list_kinds(self) -> list[str]:
         kinds = [""]
-        while kind := self._answer(lambda: self._read.execute(_NEXT_KIND, kinds[-1:]).fetchone()[0]):
+        while kind := self._query(lambda: self._read.execute(_NEXT_KIND, kinds[-1:]).fetchone()[0]):
             kinds.append(kind)
         return kinds[1:]
 
@@ -249,7 +249,7 @@ class SqliteStore:
 
     def _pages(self, kind: str, after: bytes, limit: int) -> Iterator[tuple[bytes, bytes]]:
         while limit > 0:
-            page = self._answer(partial(self._page, kind, after, min(limit, SCAN_ROWS_MAX)))
+            page = self._query(partial(self._page, kind, after, min(limit, SCAN_ROWS_MAX)))
             if not page:
                 return
             yield from page
@@ -268,7 +268,7 @@ class SqliteStore:
         cursor.close()
         return page
 
-    def _answer(self, read: Callable[[], T]) -> T:
+    def _query(self, read: Callable[[], T]) -> T:
         self._refuse_closed()
         try:
             return read()

@@ -132,12 +132,12 @@ class RelayedRoutes(Routes):
 
     def put(self, peer: NodeId, channel: Channel, frame: bytes) -> None:
         if peer in self._peers and self._peers[peer].run:
-            self._carry(peer, channel, self._keys.seal(peer, channel, frame))
+            self._send(peer, channel, self._keys.seal(peer, channel, frame))
 
     def require_seals(self) -> None:
         """Do nothing, because frames through hubs are always sealed."""
 
-    def _carry(self, node: NodeId, channel: Channel, payload: bytes) -> None:
+    def _send(self, node: NodeId, channel: Channel, payload: bytes) -> None:
         queue = self._pick_queue(node, channel)
         if queue is not None:
             queue.queue(payload)  # all peers share the link, so it may be full even if this peer is reading
@@ -160,7 +160,7 @@ class RelayedRoutes(Routes):
             return
         try:
             if payload[:1] == ASK:
-                self._asked(sender, payload)
+                self._on_key_request(sender, payload)
             elif payload[:1] == GRANT:
                 self._granted(sender, self._keys.accept(sender, payload))
             else:
@@ -192,13 +192,13 @@ class RelayedRoutes(Routes):
             peer.ask_at = -inf
             peer.ask_again_s = ASK_AGAIN_S_MIN
 
-    def _asked(self, node: NodeId, request: bytes) -> None:
+    def _on_key_request(self, node: NodeId, request: bytes) -> None:
         grant, note = self._grants.answer(node, request)
         self.use(node)
         peer = self._peers.setdefault(node, _Peer())
         if peer.last_ask:
             peer.way = None  # it may be retrying because this route loses frames
-        self._carry(node, Channel.MESSAGES, grant)
+        self._send(node, Channel.MESSAGES, grant)
         peer.unsent_grant = b"" if peer.tokens else grant
         # The peer rejects this node's key once a second copy of this node has used a newer one. The peer's frames still
         # arrive, so a new request is the only sign of that. Repeats are ignored, or two slow nodes would loop.
@@ -224,11 +224,11 @@ class RelayedRoutes(Routes):
             peer.pings = None
             peer.ask_at = -inf
             peer.ask_again_s = ASK_AGAIN_S_MIN
-            self._ask(node, peer)
+            self._send_probe(node, peer)
         else:
             peer.ask_at = min(peer.ask_at, time.monotonic() + ASK_AGAIN_S_MIN)
 
-    def _ask(self, node: NodeId, peer: _Peer) -> None:
+    def _send_probe(self, node: NodeId, peer: _Peer) -> None:
         """Send the next ping, or a request for a key."""
         is_ping = peer.pings is not None and peer.pings < PINGS
         if not (peer.tokens and (is_ping or self._requests_left) and self.admits(node) and self._is_in_use(node)):
@@ -243,7 +243,7 @@ class RelayedRoutes(Routes):
             self._above.ping(node)
         else:
             self._requests_left -= 1
-            self._carry(node, Channel.MESSAGES, self._keys.ask(node))
+            self._send(node, Channel.MESSAGES, self._keys.ask(node))
 
     def token(self, session: Session, node: NodeId, word: str, is_up: bool) -> None:
         if word == PAUSE and is_up:
@@ -261,7 +261,7 @@ class RelayedRoutes(Routes):
             return
         words.add(word if word in words or len(words) < _WORDS_MAX else _MORE)
         if peer.unsent_grant:
-            self._carry(node, Channel.MESSAGES, peer.unsent_grant)
+            self._send(node, Channel.MESSAGES, peer.unsent_grant)
             peer.unsent_grant = b""
         if not peer.run or word.partition("_")[0] != peer.run:
             self._want_key(node)
@@ -313,7 +313,7 @@ class RelayedRoutes(Routes):
             if silence_s > SUSPECT_S and peer.ask_at == inf:
                 self._start_pings(peer)
             if peer.ask_at <= now:
-                self._ask(node, peer)
+                self._send_probe(node, peer)
             if not peer.tokens and node not in self.settings.members:
                 del self._peers[node]
 

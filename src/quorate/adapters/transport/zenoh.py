@@ -53,7 +53,7 @@ class ZenohTransport:
     def __init__(self, settings: MeshSettings, observer: Observer | None = None) -> None:
         self._settings = settings
         self._observer = observer
-        self._post: _Post | None = None
+        self._post: _Running | None = None
         self._started = self._requires_seals = False
         self._frames: FrameHandler = lambda sender, frame: None
         self._replies: dict[str, bytes] = {}
@@ -64,7 +64,7 @@ class ZenohTransport:
                 "the transport is already started (this node's connection to other nodes)", fix="start it once"
             )
         check_settings(self._settings, _now_ms())
-        self._started, self._post = True, _Post(self._settings, HandlerQueue(handler), blobs, self._observer)
+        self._started, self._post = True, _Running(self._settings, HandlerQueue(handler), blobs, self._observer)
         self._post.frames = self._frames
         self._post.routes.answer(self._replies)
         if self._requires_seals:
@@ -161,13 +161,13 @@ class ZenohTransport:
         if post is not None:
             await post.close()
 
-    def _open_post(self) -> _Post:
+    def _open_post(self) -> _Running:
         if self._post is None:
             raise WorldError("the transport is closed, so this node cannot reach other nodes", fix="start it first")
         return self._post
 
 
-class _Post:
+class _Running:
     """The state of a running transport, from `start` to `close`."""
 
     frames: FrameHandler

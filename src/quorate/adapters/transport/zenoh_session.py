@@ -209,7 +209,7 @@ class Session:
             reader.start()
             self._declared.append(frames)
             self._readers.append(reader)
-        on_link: Any = zenoh.handlers.Callback(lambda event: self._bridge.post(self._doubt_links), indirect=False)
+        on_link: Any = zenoh.handlers.Callback(lambda event: self._bridge.post(self._expire_links), indirect=False)
         self._declared.append(self._session.info.declare_link_events_listener(on_link))
         for node in followed:
             self.follow(node)
@@ -320,7 +320,7 @@ class Session:
             return self._session.info.links()
         return []
 
-    def _doubt_links(self) -> None:
+    def _expire_links(self) -> None:
         self._links_valid_until = 0.0
 
     async def _track(self, connections: set[_Connection]) -> None:

@@ -151,7 +151,7 @@ class Endpoint(Generic[Q, A]):
         self.permit(handlers, caller)
         access.charge(caller, self.name, self.weight + len(getattr(request, "jobs", ())) // JOBS_PER_POINT)
         try:
-            response = await self._guarded(handlers, caller, request)
+            response = await self._dispatch(handlers, caller, request)
             if caller.credential and isinstance(response, AsyncGeneratorType):
                 response = await access.watched(caller, response)
             elif self.scope in _READING:
@@ -164,7 +164,7 @@ class Endpoint(Generic[Q, A]):
         )
         return cast("A", response)
 
-    def _guarded(self, handlers: Handlers, caller: Caller, request: Q) -> Awaitable[Any]:
+    def _dispatch(self, handlers: Handlers, caller: Caller, request: Q) -> Awaitable[Any]:
         role = self.role
         if role.relay and role.relay in handlers:
             return handlers[role.relay].relay(self, caller, request)

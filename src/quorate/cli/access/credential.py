@@ -48,7 +48,7 @@ def _credential_store() -> CredentialStore:
     return CredentialStore()
 
 
-def _text_in(path: Path) -> str:
+def _read_text(path: Path) -> str:
     """Read a DID document or a token. Whitespace is removed from a token, because email may have wrapped it."""
     text = read_text(path, "file", 128 * 1024, error=errors.BadCredential).strip()
     return text if text.startswith("{") else "".join(text.split())
@@ -58,7 +58,7 @@ def _given(credential: str) -> str:
     """Return a credential id unchanged. Treat anything else as a path, and return the credential in that file."""
     if re.fullmatch("[0-9a-f]{1,16}", credential):
         return credential
-    read_credential(text := _text_in(Path(credential)))
+    read_credential(text := _read_text(Path(credential)))
     return text
 
 
@@ -315,7 +315,7 @@ def add(file: Path, /, *more: Path, output: OutputOptions = PLAIN) -> int:
         Further files.
     """
     store = _credential_store()
-    added = [store.add(_text_in(path).encode()) for path in (file, *more)]
+    added = [store.add(_read_text(path).encode()) for path in (file, *more)]
     if output.json:
         render.say_json({"added": added})
     else:

@@ -18,7 +18,7 @@ from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.formatting.units import money, plural, printable, short
-from quorate.client.teams.team_formatting import SHARED, UNPROVEN, UNREADABLE, deed, person
+from quorate.client.teams.team_formatting import SHARED, UNPROVEN, UNREADABLE, describe_post, person
 from quorate.model.program import NATIVE
 from quorate.model.users.grant import GRANT_DAYS, did_of
 
@@ -89,7 +89,7 @@ def show(job: str, /, *, output: OutputOptions = PLAIN) -> int:
         lines = []
         for post in thread.posts:
             when = datetime.fromtimestamp(post.time_ms / 1000, UTC).astimezone()
-            lines.append(f"{when:%Y-%m-%d %H:%M}  {deed(post, own)}")
+            lines.append(f"{when:%Y-%m-%d %H:%M}  {describe_post(post, own)}")
             text = UNREADABLE if post.text is None else post.text
             lines += [f"    {printable(line)}" for line in text.splitlines()]
         return output.answer(thread, "\n".join(lines) or "no shares, comments or copies")
@@ -172,12 +172,12 @@ def copy(
     from quorate.client.teams.job_copies import CopyChanges, copy_of
     from quorate.files.saved_text import read_bytes
     from quorate.model.job import INPUT_BYTES_MAX
-    from quorate.scripts.job_files import gathered
+    from quorate.scripts.job_files import gather_files
 
     _refuse_anonymous(job)
     changes = CopyChanges(
         arguments=None if arguments is None else shell_words(arguments),
-        files={entry.path: entry.content for entry in gathered(file, ())},
+        files={entry.path: entry.content for entry in gather_files(file, ())},
         input=read_bytes(input, "input", INPUT_BYTES_MAX) if input else None,
         budget_micro=budget,
     )

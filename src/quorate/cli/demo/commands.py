@@ -59,7 +59,7 @@ app = App(
 
 
 @dataclass(frozen=True)
-class Shown:
+class DemoJob:
     """The demo's finished job. `plaintexts` holds the unencrypted input and outputs, which no party may have stored."""
 
     job: str
@@ -194,7 +194,7 @@ def _build_draft(runtime: str, narrator: Narrator) -> Draft:
         return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=runtime, is_uploaded=True)).build()
 
 
-async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
+async def _run(home: Path, draft: Draft, narrator: Narrator) -> DemoJob:
     from quorate.cli.jobs import run_summary
     from quorate.cli.jobs.quote import fitted_soon
     from quorate.client.client import aconnect
@@ -212,10 +212,10 @@ async def _run(home: Path, draft: Draft, narrator: Narrator) -> Shown:
             narrator.line(line)
         narrator.line(f"done     {run_summary.end_line(view, ())}; new file {', '.join(files)}")
         plaintexts = (example(FOLDER, TABLE).read_bytes(), output, *files.values())
-        return Shown(job, output, plaintexts, view.elapsed_ms, await client.receipt(job))
+        return DemoJob(job, output, plaintexts, view.elapsed_ms, await client.receipt(job))
 
 
-def _save_receipt(home: Path, shown: Shown) -> Path:
+def _save_receipt(home: Path, shown: DemoJob) -> Path:
     from quorate.receipt.verify import to_json
 
     path = home / "receipt.json"
@@ -233,7 +233,7 @@ def _verify_receipt(path: Path, net: LocalNet, narrator: Narrator) -> ReceiptChe
     return report
 
 
-def _search_for_plaintext(home: Path, draft: Draft, shown: Shown, narrator: Narrator) -> list[Onlooker]:
+def _search_for_plaintext(home: Path, draft: Draft, shown: DemoJob, narrator: Narrator) -> list[Onlooker]:
     from quorate.cli.plaintext_search import onlookers, windows
 
     rows = [table.partition(b"\n")[2] for table in shown.plaintexts]  # The header row has only common words.
@@ -258,7 +258,7 @@ def _check_bundle(prompt: Prompt, narrator: Narrator) -> dict[str, Any]:
     return {"id": checked["bundle"], "outcome": checked["outcome"], "rerun": prompt.typed[-1]["output"].strip()}
 
 
-def _summarize(shown: Shown, net: LocalNet, report: ReceiptCheck, parties: list[Onlooker]) -> dict[str, Any]:
+def _summarize(shown: DemoJob, net: LocalNet, report: ReceiptCheck, parties: list[Onlooker]) -> dict[str, Any]:
     return {
         "network": net.network.hex(),
         "job": shown.job,

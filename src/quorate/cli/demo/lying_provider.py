@@ -38,7 +38,7 @@ def start_liar(home: Path, name: str) -> None:
             limit=limit,
             fix="pick a provider from quorate localnet status",
         )
-    with control.alone(home), control.uninterrupted():
+    with control.lock_home(home), control.uninterrupted():
         control.end_supervisor(home)
         stop([providers[name]])
         liar, _ = spawn(home, providers[name], ("-m", __name__))

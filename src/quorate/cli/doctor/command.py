@@ -20,14 +20,14 @@ from quorate import errors
 from quorate.api.error_codes import INVALID, UNAUTHENTICATED, exit_code
 from quorate.cli.doctor.installed_files import NO_FILES, FilesOptions, check_files
 from quorate.cli.jobs.explain_output import print_tiers
-from quorate.cli.machines.localnet import endings, plain_process
+from quorate.cli.machines.localnet import describe_exits, plain_process
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.execute.engine import FULL
 from quorate.home.config import SOCKET_PATH_BYTES_MAX, NodeConfig, home_folder, load_config
-from quorate.home.paths import DOOR, is_of_tenant, start_command
+from quorate.home.paths import API_SOCKET, is_of_tenant, start_command
 from quorate.model.offer import SIM_ENCLAVE
 from quorate.privacy.tiers import COMPARED
 from quorate.verify.methods import METHODS
@@ -146,7 +146,7 @@ def examine() -> dict[str, Any]:
     rows = load_features()
     models = model_facts()
     machine = machine_report()
-    tested = self_tested(home, models=models["state"] == "real")
+    tested = run_self_tests(home, models=models["state"] == "real")
     active_layers = tested.pop("layers_held")
     layers = {name: layer if name in active_layers else ABSENT_LAYER for name, layer in machine["layers"].items()}
     return {
@@ -159,7 +159,7 @@ def examine() -> dict[str, Any]:
         "network": (home / "network.cbor").exists(),
         "supervised": control.is_supervised(home),
         "processes": [plain_process(process) for process in processes],
-        "ended": endings(processes),
+        "ended": describe_exits(processes),
         "socket": socket_facts(home),
         "slots": slots_default(),
         "containers": container_facts(home),
@@ -196,9 +196,9 @@ def platform_notes() -> list[str]:
 
 def container_facts(home: Path) -> dict[str, str]:
     """Try to run a container, and report whether that worked and whether the providers under `home` may run them."""
-    from quorate.execute.containers.engine import lack_of_containers
+    from quorate.execute.containers.engine import diagnose_containers
 
-    if problem := foreground.run(lack_of_containers):
+    if problem := foreground.run(diagnose_containers):
         return {"state": "absent", "detail": problem}
     with contextlib.suppress(errors.InvalidField):
         if any(load_config(path).containers for path in home.glob("*/config.json")):
@@ -234,10 +234,10 @@ def native_facts() -> dict[str, Any]:
 
 
 def model_facts() -> dict[str, str]:
-    from quorate.execute.models.selftest import lack_of_models
+    from quorate.execute.models.selftest import diagnose_models
     from quorate.execute.pool.placement import PoolSettings
 
-    problem = lack_of_models(PoolSettings())
+    problem = diagnose_models(PoolSettings())
     return {
         "state": "absent" if problem else "real",
         "detail": problem or "onnxruntime has just run a test model in the jail",
@@ -278,7 +278,7 @@ def cometbft_facts() -> dict[str, str]:
 
 def socket_facts(home: Path) -> dict[str, Any]:
     """Report whether the path of the API's Unix socket is short enough (the kernel's `sun_path` holds 107 bytes)."""
-    path = home / DOOR
+    path = home / API_SOCKET
     size = len(os.fsencode(path))
     return {"path": str(path), "bytes": size, "bytes_max": SOCKET_PATH_BYTES_MAX, "fits": size <= SOCKET_PATH_BYTES_MAX}
 
@@ -386,14 +386,14 @@ def _print_tests(found: dict[str, Any]) -> None:
     render.say_filled("a job that requests any other privacy tier or proof method is rejected")
 
 
-def self_tested(home: Path, *, models: bool) -> dict[str, Any]:
+def run_self_tests(home: Path, *, models: bool) -> dict[str, Any]:
     """Run a provider's start-up self-test and that of each privacy tier, and return the results as data for JSON."""
     from quorate.node.roles.provider.selftest import tested_words
 
     failed = ""
     passed = None
     try:
-        passed = foreground.run(lambda: _shown(home))
+        passed = foreground.run(lambda: _test_provider(home))
     except errors.QuorateError as error:
         failed = str(error)
     can_run = passed is not None and bool(passed.capabilities)
@@ -436,7 +436,7 @@ async def _test_enclave() -> str:
     return await launcher_of(EnclaveSetup(1, FULL.memory_bytes, ""), lambda: time.time_ns() // 10**6).self_test()
 
 
-async def _shown(home: Path) -> Passed:
+async def _test_provider(home: Path) -> Passed:
     from quorate.execute.pool.placement import PoolSettings
     from quorate.execute.pool.pool import WorkerPool
     from quorate.execute.pool.worker_count import slots_default

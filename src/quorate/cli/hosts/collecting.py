@@ -24,7 +24,7 @@ from quorate.files.file_formatting import some
 from quorate.files.private import make_private_folder
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.publishing.private_data.decisions import Consent, read_decisions
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.projects.project_lock import find_private_results, open_project_record
@@ -99,13 +99,13 @@ def _note_edits(ticket: Ticket, results: Mapping[str, FileEntry]) -> None:
 
 
 def _is_made(path: str) -> bool:
-    return path.startswith(f"{MADE}/") and not path_fault(path)
+    return path.startswith(f"{MADE}/") and not path_problem(path)
 
 
 def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
     """Return the place of a result. No host can make it leave the project, or enter git's directory."""
     top, _, inner = path.partition("/")
-    if path_fault(path) or top not in ticket.places or not inner or ".git" in inner.lower().split("/"):
+    if path_problem(path) or top not in ticket.places or not inner or ".git" in inner.lower().split("/"):
         raise errors.WorldError(
             f"it offers the result {path[:80]!a}, which has no place here", fix="run quorate cancel"
         )

@@ -11,8 +11,8 @@ from pathlib import Path
 from quorate.cli.hosts.messages import GIVEN, MADE, PROJECT
 from quorate.environments.projects.project import folders_above
 from quorate.errors import InvalidField, TooLarge, UnreadableFile, UnsentFiles
-from quorate.model.runs.workspace import path_fault
-from quorate.scripts.excluded_files import Sieve, is_of_tool
+from quorate.model.runs.workspace import path_problem
+from quorate.scripts.excluded_files import Sieve, is_tool_directory
 from quorate.scripts.tracked_files import list_tracked
 
 FILES_MAX = 100_000
@@ -71,7 +71,7 @@ class HostFiles:
 
     def require_sent(self, names: Iterable[str], option: str, purpose: str) -> None:
         """Raise UnsentFiles if any of these files, or any part of these directories, would not be uploaded."""
-        unsent = {Path(os.path.abspath(name)): name for name in self.list_unsent() if not is_of_tool(Path(name))}
+        unsent = {Path(os.path.abspath(name)): name for name in self.list_unsent() if not is_tool_directory(Path(name))}
         sent = set(self.places.values())
         for place in sorted({Path(os.path.abspath(name)) for name in names} - sent):
             for other, name in unsent.items():
@@ -87,7 +87,7 @@ class HostFiles:
                 yield from (
                     f"{above}/{name}"
                     for name in os.listdir(folder)[:NEIGHBOURS_MAX]
-                    if name[0] != "." and not path_fault(f"_/{name}")
+                    if name[0] != "." and not path_problem(f"_/{name}")
                 )
 
     def _walk(self, folder: Path, path: str, excluded: Collection[Path], top: Path | None) -> None:
@@ -104,7 +104,7 @@ class HostFiles:
             # Keep a symlink as a symlink, or --withhold would not recognise its target.
             if is_link and self._top and (real := place.resolve()).is_relative_to(self._top):
                 self.links[inner] = os.path.relpath(Path(PROJECT, real.relative_to(self._top)), path)
-            elif is_link or path_fault(inner) or not os.access(place, os.R_OK):
+            elif is_link or path_problem(inner) or not os.access(place, os.R_OK):
                 self.sieve.left_out.append(str(place))
             elif is_folder:
                 self._walk(place, inner, excluded, top)

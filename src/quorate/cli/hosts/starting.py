@@ -30,7 +30,7 @@ from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.publishing.private_data.decisions import Decisions, read_decisions
 from quorate.publishing.project_record import ProjectRecord
 from quorate.publishing.projects.project_lock import choose_time_zone
-from quorate.scripts.excluded_files import is_of_tool
+from quorate.scripts.excluded_files import is_tool_directory
 from quorate.scripts.job_files import placed
 from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.job_step import split_command
@@ -186,7 +186,7 @@ def _add_record(order: Order, files: HostFiles, clock_ms: int | None, has_new_cl
     record.save()
     if os.path.lexists(SAVED_COMMAND_FILE):  # On a project's first run, the host has no lock file with the time zone.
         record.state.time_zone = choose_time_zone(record)
-    unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_of_tool(Path(name))]
+    unsent = [name for name in (*files.list_unsent(), *files.list_neighbours()) if not is_tool_directory(Path(name))]
     options = (order.options[0], order.options[1] | {"unsent": unsent})
     return replace(order, options=options, clock_ms=record.state.clock_ms, own_files=record.export_own_files())
 

@@ -121,12 +121,16 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
     If the program failed, return its error, with the reason that its log gives.
     """
     from quorate.cli.jobs.result_output import stdout_of
-    from quorate.client.formatting.run_endings import bad_end
+    from quorate.client.formatting.run_endings import find_run_error
 
     parts = (await client.result(view.job)).elements()
     agreed: dict[StreamName, bytes] = {"stdout": stdout_of(parts), "stderr": await client.logs(view.job)}
     origin = client.origin_of(view.job)
-    error = bad_end(view, client.genesis.caps.limits, parts, agreed["stderr"], origin) if view.program_failed else None
+    error = (
+        find_run_error(view, client.genesis.caps.limits, parts, agreed["stderr"], origin)
+        if view.program_failed
+        else None
+    )
     if output.json:
         texts = {name: data.decode(errors="replace") for name, data in agreed.items()}
         refutation = build_refutation_field(view.refuted_by)

@@ -8,13 +8,13 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from quorate.errors import PolicyRefused
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 
 
 def list_named_files(command: Sequence[str]) -> list[str]:
     """Return the visible files under the current directory that a command names, as in `tool in.svg`."""
     paths = {word.removeprefix("./") for place, word in enumerate(command) if place or "/" in word}
-    visible = (path for path in sorted(paths) if not path_fault(path) and "/." not in f"/{path}")
+    visible = (path for path in sorted(paths) if not path_problem(path) and "/." not in f"/{path}")
     return [path for path in visible if os.path.isfile(path) and os.path.realpath(path) == os.path.abspath(path)]
 
 

@@ -21,7 +21,7 @@ from quorate.cli.jobs.bytecode_output import shown_call
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
-from quorate.client.formatting.run_endings import bad_end, describe_price, out_of_stack, stopped, with_price
+from quorate.client.formatting.run_endings import describe_price, find_run_error, out_of_stack, stopped, with_price
 from quorate.client.models.results import ModelResult
 from quorate.client.models.split_results import SplitResult
 from quorate.client.records.run_record_check import RunRecord
@@ -130,7 +130,7 @@ async def write_result(
     record = RunRecord(origin := client.origin_of(view.job), parts)
     where.review(record, parts)
     log = await client.logs(view.job) if view.program_failed else b""
-    error = bad_end(view, client.genesis.caps.limits, parts, log, origin)
+    error = find_run_error(view, client.genesis.caps.limits, parts, log, origin)
     facts = _trust_as_data(found, view) | record.as_data()
     facts |= origin.runtime_as_data() if origin else {}
     if found.simulated and not (ran or output.json):

@@ -21,7 +21,7 @@ from quorate.cli.options.job_options import JobOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
 from quorate.cli.terminal.transfer_display import TransferDisplay
-from quorate.client.formatting.run_endings import blame_hold
+from quorate.client.formatting.run_endings import explain_lowered_fuel
 from quorate.client.local.missing_file_reruns import PRICE_WAIT_S, RunAllowance
 from quorate.market.amount_formatting import in_credits
 
@@ -74,7 +74,7 @@ def run_as_job(
             return await handed(client, view, log)
         except errors.JobFailed as error:
             if sent.hold == "shrunk" and view.outcome == "out_of_fuel":
-                blame_hold(error, "--budget")
+                explain_lowered_fuel(error, "--budget")
             raise
 
     return with_chosen_sender(work, draft, options, output, key)

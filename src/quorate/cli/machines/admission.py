@@ -12,8 +12,8 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.api.endpoints import admission, governance, monitoring
-from quorate.cli.machines.governors import warn_without_desk
-from quorate.cli.machines.network_upgrade import asked_releases, release_cells, say_protocol
+from quorate.cli.machines.governors import warn_without_admission_endpoint
+from quorate.cli.machines.network_upgrade import fetch_releases, print_protocol, release_cells
 from quorate.cli.machines.operator_removal import remove_operator
 from quorate.cli.machines.voting_note import assess_voting_here, note_voting, request_voting
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -105,7 +105,7 @@ def invite(
     if output.json:
         render.say_json(made)
     else:
-        say_invitation(made, minutes)
+        print_invitation(made, minutes)
     _note_votes(made)
     return 0
 
@@ -134,7 +134,7 @@ def _note_votes(made: NewInvitation) -> None:
     note_voting(voting)
 
 
-def say_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
+def print_invitation(made: NewInvitation, minutes: int = USUAL_MINUTES) -> None:
     command = "ledger" if made.roles == ("validator",) else "node"
     role = " --role requester" if made.roles == ("requester",) else ""
     render.say(f"join with: quorate {command} join {shlex.quote(made.line)}{role}")
@@ -196,7 +196,7 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
         Show former members too.
     """
     views = [view for view in foreground.ask(admission.members, None) if removed or view.state != "removed"]
-    releases = asked_releases()
+    releases = fetch_releases()
     release_by_id = {one.id: one for one in releases.members} if releases else {}
     offers = fetch_offers()
     if output.json:
@@ -211,7 +211,7 @@ def members(*, removed: bool = False, output: OutputOptions = PLAIN) -> int:
         return 0
     _print_members(views, release_by_id, offers)
     note_problems(release_by_id.values())
-    say_protocol(releases)
+    print_protocol(releases)
     note_voting(assess_voting_here(views))
     if any(view.state == "unreachable" for view in views):
         render.note(f"unreachable members are stopped, cut off, or behind NAT: {NAT_ADVICE}")
@@ -269,7 +269,7 @@ def remove(
     foreground.on_interruption("interrupted; the removal may still take effect: see quorate network members")
     view = foreground.ask(admission.remove_member, RemovalOrder(node, keep_invitation))
     with contextlib.suppress(errors.QuorateError):  # The removal has succeeded even if these checks fail.
-        warn_without_desk(foreground.ask(governance.governors, None))
+        warn_without_admission_endpoint(foreground.ask(governance.governors, None))
         _warn_after_removal(view.id, foreground.ask(admission.members, None))
     if output.json:
         render.say_json(view)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli.machines.node_control import say_node
+from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
@@ -51,7 +51,7 @@ def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, outpu
         control.down(home)
         desks.set_desk(home, address, listen, new_key=new_key)
         control.start(home, say=render.note)
-    own = desks.own_desk(home)
+    own = desks.load_own_endpoint(home)
     if output.json:
         render.say_json({"address": own.address, "hash": own.fingerprint.hex(), "line": str(own)})
     else:
@@ -82,10 +82,10 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
             field="line",
             fix=fix,
         ) from None
-    endpoints = desks.desks_at(home, trusted)
+    endpoints = desks.fetch_governors_at(home, trusted)
     foreground.on_interruption(_INTERRUPTED)
     control.down(home)
     desks.adopt_desks(home, endpoints)
     control.start(home, say=render.note)
-    say_node(home, control.await_service(home, render.note), output)
+    print_node(home, control.await_service(home, render.note), output)
     return 0

@@ -43,7 +43,7 @@ pay_app = App(
 def governors(*, output: OutputOptions = PLAIN) -> int:
     """Show who governs the network, its treasury, and the open proposals."""
     view = foreground.ask(governance.governors, None)
-    warn_without_desk(view)
+    warn_without_admission_endpoint(view)
     if output.json:
         render.say_json(view)
         return 0
@@ -115,7 +115,7 @@ def pay(amount: Amount, /, *, to: str, output: OutputOptions = PLAIN) -> int:
     return output.answer(view, _format_proposal(view))
 
 
-def warn_without_desk(view: GovernorsView) -> None:
+def warn_without_admission_endpoint(view: GovernorsView) -> None:
     if not any(one.address for one in view.governors):
         render.note_field("warning", NO_DESK)
 

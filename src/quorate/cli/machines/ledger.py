@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import admission
-from quorate.cli.machines.admission import REFUSALS, say_invitation
+from quorate.cli.machines.admission import REFUSALS, print_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
@@ -56,7 +56,7 @@ def invite(*, operator: str = "", minutes: int = USUAL_MINUTES, output: OutputOp
     if output.json:
         render.say_json(made)
     else:
-        say_invitation(made, minutes)
+        print_invitation(made, minutes)
     return 0
 
 
@@ -95,8 +95,8 @@ def join(
     run_with_engine(lambda: become_member(home, invited, settings), consensus_key, render.note)
     render.note_field("starting", "it votes when it has caught up")
     control.start(home)
-    control.await_service(home, render.note, control.SEAT_S)
-    say_ledger(foreground.ask(endpoints.ledger_state, None), output)
+    control.await_service(home, render.note, control.VALIDATOR_START_S)
+    print_ledger(foreground.ask(endpoints.ledger_state, None), output)
     return 0
 
 
@@ -104,7 +104,7 @@ def join(
 def status(*, output: OutputOptions = PLAIN) -> int:
     """Show who orders the ledger, and whether it is making progress, as the node of this machine sees it."""
     view = foreground.ask(endpoints.ledger_state, None)
-    say_ledger(view, output)
+    print_ledger(view, output)
     if view.halted and not output.json:
         raise errors.LedgerHalted(view.halted)
     return 0
@@ -125,7 +125,7 @@ def confirm_clock(*, output: OutputOptions = PLAIN) -> int:
     )
 
 
-def say_ledger(view: LedgerView, output: OutputOptions) -> None:
+def print_ledger(view: LedgerView, output: OutputOptions) -> None:
     if output.json:
         render.say_json(view)
         return

@@ -11,7 +11,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import governance
-from quorate.cli.machines.ledger import say_ledger
+from quorate.cli.machines.ledger import print_ledger
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
@@ -20,7 +20,7 @@ from quorate.model.responses.views import LedgerView
 
 HANDOVER_S = 30.0
 FIRST_BLOCK_S = 120.0
-LOOK_S = 0.2
+POLL_S = 0.2
 WITHDRAW = "quorate ledger hand-over --withdraw"
 
 hand_over_app = App(
@@ -52,20 +52,20 @@ def hand_over(*, listen: str = "", withdraw: bool = False, output: OutputOptions
     """
     home = home_folder()
     if withdraw:
-        say_ledger(_withdraw(home, listen), output)
+        print_ledger(_withdraw(home, listen), output)
         return 0
     foreground.on_interruption("interrupted; run the command again to finish the handover")
     if not _has_validators():
         if not _approve(home, listen):
             render.note("prepared, waiting for the governors: the handover happens as soon as enough of them approve")
             render.note(f"they run quorate ledger hand-over; until then, {WITHDRAW} takes your consent back")
-            say_ledger(_read_ledger(), output)
+            print_ledger(_read_ledger(), output)
             return 0
         _await_handover()
     if (home / "sequencer").is_dir():
         _await_first_block(home)
     view = _read_ledger()
-    say_ledger(view, output)
+    print_ledger(view, output)
     if not output.json and not view.faults_tolerated:
         render.note("next, for each other organisation: quorate ledger invite --operator NAME")
     return 0
@@ -87,14 +87,14 @@ def _approve(home: Path, listen: str) -> bool:
     """
     from quorate.node.deployment.handover import prepare_handover, save_consent, withdraw_consent
     from quorate.node.deployment.validator_keys import run_with_engine
-    from quorate.node.governance_handler import require_carried, require_handover_protocol
+    from quorate.node.governance_handler import require_approved, require_handover_protocol
 
     try:
         node = foreground.ask(endpoints.node_state, None)
         require_handover_protocol(node.protocol)
         run_with_engine(lambda: prepare_handover(home, listen), None, render.note)
         if not _runs_sequencer(home):
-            require_carried(foreground.ask(governance.propose_handover, None, wait_ms=60_000))
+            require_approved(foreground.ask(governance.propose_handover, None, wait_ms=60_000))
             return True
         is_approved = _approve_if_governor(node.node)
         save_consent(home)  # Save it last, because the sequencer may act on it at once.
@@ -156,7 +156,7 @@ def _await_handover() -> None:
                 fix="run this command on the sequencer's machine; if you did, it keeps trying: see sequencer/log.txt "
                 f"there, or run {WITHDRAW}",
             )
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
 
 
 def _await_first_block(home: Path) -> None:
@@ -166,7 +166,7 @@ def _await_first_block(home: Path) -> None:
         with contextlib.suppress(errors.WorldError, errors.NoNetwork):  # the process is starting
             if _read_ledger("sequencer").height:
                 return
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     raise errors.WorldError(
         "the sequencer has handed over, but timed out waiting for its first block as a validator",
         field="ledger",

@@ -21,8 +21,8 @@ from quorate.cli.purge import confirm_home_purge
 from quorate.cli.terminal import foreground, render
 from quorate.errors import InvalidField, NoNetwork
 from quorate.execute.sandbox.host_requirements import REQUIRED_PROGRAM
-from quorate.home.config import home_folder, home_of_any_age, load_config, load_genesis
-from quorate.home.paths import DOOR
+from quorate.home.config import home_folder, home_of_any_format, load_config, load_genesis
+from quorate.home.paths import API_SOCKET
 from quorate.home.processes import warm_processes
 from quorate.model.demands import operators_named
 from quorate.model.network import DRAW_BLOCKS_MAX, FEE_PER_MILLE_MAX, SCORE_AT_START, Genesis
@@ -178,9 +178,9 @@ def _parse_operators(names: str, providers: int) -> tuple[str, ...]:
 
 
 def require_containers() -> None:
-    from quorate.execute.containers.engine import lack_of_containers
+    from quorate.execute.containers.engine import diagnose_containers
 
-    if problem := foreground.run(lack_of_containers):
+    if problem := foreground.run(diagnose_containers):
         raise errors.UnsupportedMachine(problem, field="containers")
 
 
@@ -224,11 +224,11 @@ def rules_of(
     if threshold is not None:
         given["threshold"] = _parse_fraction(threshold)
     if reputation_gate is not None:
-        given["reputation_gate"] = up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
+        given["reputation_gate"] = require_up_to(SCORE_AT_START, reputation_gate, "reputation_gate")
     if fee_per_mille:
-        given["fee_per_mille"] = up_to(FEE_PER_MILLE_MAX, fee_per_mille, "fee_per_mille")
+        given["fee_per_mille"] = require_up_to(FEE_PER_MILLE_MAX, fee_per_mille, "fee_per_mille")
     if draw_blocks is not None:
-        given["draw_blocks"] = up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
+        given["draw_blocks"] = require_up_to(DRAW_BLOCKS_MAX, draw_blocks, "draw_blocks")
     return Founding(**given)
 
 
@@ -254,7 +254,7 @@ def _parse_fraction(text: str) -> tuple[int, int]:
     return int(part), int(whole)
 
 
-def up_to(maximum: int, number: int, field: str) -> int:
+def require_up_to(maximum: int, number: int, field: str) -> int:
     """Return `number`, or raise InvalidField unless it is between 0 and `maximum`."""
     if not 0 <= number <= maximum:
         raise InvalidField(
@@ -285,7 +285,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     processes = control.status(home)
     if not processes:
         raise _no_network(home)
-    seen = control.overview(home / DOOR)
+    seen = control.overview(home / API_SOCKET)
     alive = all(process.alive for process in processes)
     supervised = control.is_supervised(home)
     ids = control.node_ids(home)
@@ -300,7 +300,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
         say_listener(home)
         rows = [(*process_row(item), ids.get(item.name, "")[:8]) for item in processes]
         render.say_table(("process", "role", "state", "pid", "port", "memory", "node"), rows)
-        for line in endings(processes):
+        for line in describe_exits(processes):
             render.say_wrapped(line)
         if not supervised:
             render.note(
@@ -341,7 +341,7 @@ def down(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
     """
     from quorate.node.deployment.localnet import require_local
 
-    home = home_of_any_age()
+    home = home_of_any_format()
     require_local(home, "quorate node stop")
     # Programs of release 0.2.0 remove a localnet with --json, whatever it holds. Its ledger goes with it.
     losses = confirm_home_purge(home, yes=yes, as_json=output.json, unattended_ok=output.json) if purge else []
@@ -376,7 +376,7 @@ def _no_network(home: Path) -> NoNetwork:
     return NoNetwork(message, field="QUORATE_HOME", fix="run quorate localnet up")
 
 
-def endings(processes: Sequence[ProcessStatus]) -> list[str]:
+def describe_exits(processes: Sequence[ProcessStatus]) -> list[str]:
     """Return one sentence for each process that exited without being asked to."""
     lines = []
     for process in processes:
@@ -402,7 +402,7 @@ def process_row(process: ProcessStatus) -> tuple[object, ...]:
 
 
 def _overview(home: Path, seen: dict[str, Any]) -> dict[str, Any]:
-    return {"home": str(home), "door": str(home / DOOR), "answers": bool(seen), **seen, **listener_json(home)}
+    return {"home": str(home), "door": str(home / API_SOCKET), "answers": bool(seen), **seen, **listener_json(home)}
 
 
 def _format_overview(home: Path, seen: dict[str, Any]) -> list[str]:

@@ -10,8 +10,8 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.api.endpoints import admission
-from quorate.cli.machines.admission import say_invitation
-from quorate.cli.machines.localnet import rules_of, up_to
+from quorate.cli.machines.admission import print_invitation
+from quorate.cli.machines.localnet import require_up_to, rules_of
 from quorate.cli.machines.node_control import BUCKET_SEES, RECOVERY_ADVICE
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
@@ -134,7 +134,7 @@ def create(
         hubs=rules.hubs,
         one_port=one_port,
         extras=replace(extras_of(extras.bucket, door=extras.tcp_listener()), runs_jobs=extras.runs_jobs),
-        puzzle_bits=up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
+        puzzle_bits=require_up_to(PUZZLE_BITS_MAX, rules.puzzle_bits, "puzzle-bits"),
     )
     home = home_folder()
     addresses = run_with_engine(lambda: found(home, listen, public_host, founding), rules.consensus_key, render.note)
@@ -153,7 +153,7 @@ def create(
     if one_port and founding.validators:
         render.say(f"other validators must also reach port {addresses[-1].port}")
     say_listener(home)
-    say_invitation(invitation)
+    print_invitation(invitation)
     render.note("for each further operator: quorate network add HOST, or network invite; a vote needs three")
     if not extras.runs_jobs:
         render.note("this node buys all your jobs; to run them here: quorate node stop, then node start --runs-jobs")

@@ -71,7 +71,7 @@ def upgrade(
     return 0
 
 
-def asked_releases() -> ReleasesView | None:
+def fetch_releases() -> ReleasesView | None:
     """Fetch the members' releases. Return None if the caller is a tenant or the node runs release 0.2.0."""
     try:
         return foreground.ask(upgrades.releases, None)
@@ -86,7 +86,7 @@ def release_cells(member: MemberRelease | None) -> tuple[str, str]:
     return (member.release, str(member.protocol)) if member.release else ("?", "?")
 
 
-def say_protocol(view: ReleasesView | None) -> None:
+def print_protocol(view: ReleasesView | None) -> None:
     if view is None:
         render.note("this node does not report releases: it runs 0.2.0, or you do not operate it")
         return

@@ -17,7 +17,7 @@ from quorate.cli.options.listener_options import listener_json
 from quorate.cli.purge import confirm_home_purge
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import on_interruption
-from quorate.home.config import RECOVERY_WRITTEN, home_of_any_age, load_config, load_genesis
+from quorate.home.config import RECOVERY_WRITTEN, home_of_any_format, load_config, load_genesis
 from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.nodes.node_problems import describe_problem_code, select_unreported
 from quorate.model.offer import RAY_WEAKENS
@@ -91,7 +91,7 @@ def start(
     os.environ.pop(INVITATION_VARIABLE, None)
     if kept.containers:
         localnet.require_containers()
-    home, switches = _own_site(), kept.switches()
+    home, switches = _require_node_home(), kept.switches()
     if foreground:
         control.serve_here(home, switches, render.note)
     on_interruption("interrupted; the processes that were started are stopped again")
@@ -100,7 +100,7 @@ def start(
     on_interruption("interrupted; the node keeps trying: quorate node status")
     with explain_missing_founders(home):
         view = control.await_service(home, render.note)
-    say_node(home, view, output)
+    print_node(home, view, output)
     return 0
 
 
@@ -109,7 +109,7 @@ def status(*, output: OutputOptions = PLAIN) -> int:
     """Show this machine's identity in its network, whether its node is working, and its processes."""
     from quorate.node.deployment import control, shared_home
 
-    home = _own_site()
+    home = _require_node_home()
     load_genesis(home)
     shared_home.require_not_running_elsewhere(home)
     if not control.is_up(home):
@@ -117,16 +117,16 @@ def status(*, output: OutputOptions = PLAIN) -> int:
             f"the node under {home} is not running", field="QUORATE_HOME", fix="run quorate node start"
         )
     view, processes = control.node_view(home), control.status(home)
-    say_node(home, view, output)
+    print_node(home, view, output)
     if not output.json:
         render.say_table(("process", "role", "state", "pid", "port", "memory"), map(localnet.process_row, processes))
-        for line in localnet.endings(processes):
+        for line in localnet.describe_exits(processes):
             render.say_wrapped(line)
         if line := control.other_release_runs(home):
             render.note(line)
         if not control.is_supervised(home):
             render.note("no supervisor is running, so a process that ends stays down; fix: quorate node start")
-    error = control.trouble_of(home, view)
+    error = control.diagnose_deployment(home, view)
     if error and not output.json:
         raise error
     return exit_code(error) if error else 0
@@ -148,7 +148,7 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
     """
     from quorate.cli.machines.halt_warning import predict_halt
 
-    home = _own_site()
+    home = _require_node_home()
     losses = confirm_home_purge(home, yes=yes, as_json=output.json) if purge else []
     on_interruption("interrupted; run quorate node stop again")
     farewell = f"removed keys and stores under {home}" if purge else "quorate node start starts it again"
@@ -159,15 +159,15 @@ def stop(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
     return code
 
 
-def _own_site() -> Path:
+def _require_node_home() -> Path:
     from quorate.node.deployment.localnet import require_no_tenant
 
-    home = home_of_any_age()  # Accept a home of release 0.1.0 for `stop`; other commands reject it later.
+    home = home_of_any_format()  # Accept a home of release 0.1.0 for `stop`; other commands reject it later.
     require_no_tenant(home)
     return home
 
 
-def say_node(home: Path, view: NodeView | None, output: OutputOptions, **more_json: object) -> None:
+def print_node(home: Path, view: NodeView | None, output: OutputOptions, **more_json: object) -> None:
 
     from quorate.node.deployment import control
 

@@ -12,7 +12,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli.machines.join_setup import SetupOptions, add_runtimes, note_port, note_restart, note_setup
 from quorate.cli.machines.network_create import no_main_network
-from quorate.cli.machines.node_control import INVITATION_VARIABLE, say_node
+from quorate.cli.machines.node_control import INVITATION_VARIABLE, print_node
 from quorate.cli.machines.voting_note import note_voting, request_voting
 from quorate.cli.options.cap_options import CapOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
@@ -166,7 +166,7 @@ def join(
         "voting": voting.as_json() if voting else None,
     }
     if view:
-        say_node(home, (runtimes and control.node_view(home)) or view, output, **report)
+        print_node(home, (runtimes and control.node_view(home)) or view, output, **report)
     elif output.json:
         render.say_json({"home": str(home), **identity, **report})
     note_port(home)

@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.api.endpoints.drain import drain as drain_endpoint
 from quorate.api.endpoints.drain import leave as leave_endpoint
 from quorate.api.endpoints.drain import resume as resume_endpoint
-from quorate.cli.machines.node_control import say_node
+from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
@@ -81,7 +81,7 @@ def _show_node(output: OutputOptions) -> int:
     from quorate.node.deployment import control
 
     view = control.await_service(home_folder(), render.note)
-    say_node(home_folder(), view, output)
+    print_node(home_folder(), view, output)
     if view.service == "recovering":
         render.note("the node resumes by itself once the ledger has closed its old jobs: quorate node status")
     return 0
@@ -207,5 +207,5 @@ def restore(
     render.note("its tokens and grants have ended, and its tenants are paused: quorate tenant list")
     control.start(home_folder(), say=render.note)
     if made.has_validator:
-        control.await_service(home_folder(), render.note, control.SEAT_S)
+        control.await_service(home_folder(), render.note, control.VALIDATOR_START_S)
     return _show_node(output)

@@ -11,7 +11,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import on_interruption
-from quorate.home.config import home_of_any_age
+from quorate.home.config import home_of_any_format
 from quorate.home.home_format import FIRST, format_of
 from quorate.home.paths import start_command
 
@@ -41,7 +41,7 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
 
         carry_over(old, new)
 
-    home = home_of_any_age()
+    home = home_of_any_format()
     on_interruption("interrupted; nothing is lost: run quorate node migrate again")
     done, now = control.migrate_home(home, carry), format_of(home)
     carried: list[str] = []

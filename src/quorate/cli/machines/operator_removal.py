@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from quorate import errors
 from quorate.api import endpoints
 from quorate.api.endpoints import admission, governance
-from quorate.cli.machines.governors import warn_without_desk
+from quorate.cli.machines.governors import warn_without_admission_endpoint
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.model.networks.governance import FOUNDER
@@ -94,7 +94,7 @@ def _report_removals(operator: str, members: Sequence[MemberView], output: Outpu
     removed = [one.name for one in members if one.state == "removed"]
     waiting = [one.name for one in members if one.state != "removed"]
     view = foreground.ask(governance.governors, None)
-    warn_without_desk(view)
+    warn_without_admission_endpoint(view)
     lines = [f"removed: {', '.join(removed)}"] if removed else []
     if waiting:
         lines.append(f"approved, but not removed yet: {', '.join(waiting)}")

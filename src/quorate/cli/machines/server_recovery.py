@@ -9,7 +9,7 @@ from pathlib import Path
 from cyclopts import App
 
 from quorate import errors
-from quorate.cli.machines.node_control import say_node
+from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import foreground, render
@@ -96,8 +96,8 @@ def recover(
     if not view.ledger_copies:
         fix = "see quorate node status; the server keeps trying"
         waiting = errors.LedgerHalted("the members have not confirmed the ledger yet", field="ledger", fix=fix)
-        raise control.trouble_of(home, view) or waiting
-    say_node(home, view, output)
+        raise control.diagnose_deployment(home, view) or waiting
+    print_node(home, view, output)
     return 0
 
 

@@ -177,7 +177,7 @@ def list_functions(*, output: OutputOptions = PLAIN) -> int:
     ranked = sorted(catalogue().values(), key=lambda model: (model.task, model.rank))
     others = sorted({*sold, *recorded_names()} - catalogue().keys())
     ranked += map(recall_model, filter(None, map(find_model, others)))
-    models = [(_described(model), sold.get(model.name)) for model in ranked if model.name not in packages]
+    models = [(_describe(model), sold.get(model.name)) for model in ranked if model.name not in packages]
     rows = [(name, package, sold.get(name)) for name, package in sorted(packages.items())]
     if output.json:
         found = [{"name": name, "package": package, "sold": one and _plain(one)} for name, package, one in rows]
@@ -233,7 +233,7 @@ def remove(name: str, /, *, purge: bool = False, yes: bool = False, output: Outp
         answer["freed_bytes"] = freed_bytes = _delete(model)
         download = f"; to delete its download too: hf cache rm model/{model.repository}" if model.repository else ""
         lines.append(f"freed {size(freed_bytes)}{download}")
-    elif model and _described(model)["installed"]:
+    elif model and _describe(model)["installed"]:
         lines.append(f"its files stay; to free the disk: quorate function remove {model.name} --purge")
     return output.answer(answer, *lines)
 
@@ -272,7 +272,7 @@ def _plain(function: FunctionOffer) -> dict[str, Any]:
     return asdict(function) | digests | {"prices": asdict(function.prices)}
 
 
-def _described(model: CatalogueModel) -> dict[str, Any]:
+def _describe(model: CatalogueModel) -> dict[str, Any]:
     from quorate.execute.functions.catalogue import converted_folder
 
     fields = ("name", "task", "repository", "revision", "licence", "notice", "download_bytes", "loaded_bytes")

@@ -33,7 +33,7 @@ def follow(job: str) -> None:
     on_interruption(f"interrupted; the job keeps running: quorate status {name} (or stop it: quorate cancel {name})")
 
 
-def farewell() -> str:
+def get_interruption_message() -> str:
     """Return the message for an interruption of the command."""
     return _farewell
 

@@ -12,7 +12,7 @@ from quorate.cli.job_commands import JOB_COMMANDS
 from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, NUMBER_BYTES_MAX, HandedCommand
 from quorate.errors import InvalidField, WorldError
-from quorate.home.paths import WARM, has_listener, has_todays_format, home_path
+from quorate.home.paths import WARM, has_current_format, has_listener, home_path
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def hand_over(given: list[str]) -> int | None:
         kind = fingerprint.WITH_NUMPY if SHARES in words else fingerprint.PLAIN
         if not kind and _runs_here(words):
             home, kind = _find_runtime_dir(), fingerprint.WITH_WORKERS
-        elif not (has_listener(home) and has_todays_format(home)):
+        elif not (has_listener(home) and has_current_format(home)):
             return None
         if numbers[:3] != [0, 1, 2] or any(map(_is_device, words)) or fingerprint.is_traced():
             return None

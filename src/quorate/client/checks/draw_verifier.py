@@ -138,7 +138,7 @@ class DrawVerifier:
         with self._lock:
             terms = self._check_terms(draw, job, job_id)
             agreement = body_digest("agreement", draw.agreement.body)
-            opened = self._opened(draw, terms, agreement, job.core.demands)
+            opened = self._check_funding(draw, terms, agreement, job.core.demands)
             jury = opened.panel if job.core.disputes and isinstance(opened, EscrowOpened) else None
             if job.core.disputes and jury is None:
                 raise BadCommitment(
@@ -196,7 +196,7 @@ class DrawVerifier:
             )
         return terms
 
-    def _opened(self, draw: Draw, terms: Agreement, agreement: Digest, demands: Demands) -> Funding:
+    def _check_funding(self, draw: Draw, terms: Agreement, agreement: Digest, demands: Demands) -> Funding:
         trust = trust_of(self.genesis)
         if terms.ledger_trust != trust:
             raise BadSignature(

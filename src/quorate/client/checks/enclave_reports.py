@@ -65,7 +65,7 @@ def verify_evidence(
 
 def family_in(data: bytes) -> HardwareFamily | None:
     """Return the hardware family of the report in `data`, or None if `data` is not a report."""
-    return None if len(data) > FILE_BYTES_MAX or data.startswith(b"{") else families.family_of(_binary(data))
+    return None if len(data) > FILE_BYTES_MAX or data.startswith(b"{") else families.family_of(_decode_hex(data))
 
 
 class EvidenceCheck(msgspec.Struct, frozen=True):
@@ -145,15 +145,15 @@ class EvidenceQuestion:
             allow=frozenset(self.allow),
             measurements=frozenset(_from_hex(text, "measurement") for text in self.measurements),
             firmware_min={family: dict(map(_parse_firmware, self.firmware))},
-            anchors=tuple(anchor_of(_content(anchor, "anchor")) for anchor in self.anchors),
+            anchors=tuple(anchor_of(_read_file(anchor, "anchor")) for anchor in self.anchors),
         )
         return replace(policy, nonce=_from_hex(self.nonce, "nonce")) if self.nonce else policy
 
 
 def _evidence(report: EvidenceFile, certificates: Sequence[EvidenceFile], collateral: EvidenceFile) -> Attestation:
-    data = _content(report, "report")
-    found = dict.fromkeys(one for file in certificates for one in unwrapped(_content(file, "certificates")))
-    if len(_binary(data)) > REPORT_BYTES_MAX:
+    data = _read_file(report, "report")
+    found = dict.fromkeys(one for file in certificates for one in unwrapped(_read_file(file, "certificates")))
+    if len(_decode_hex(data)) > REPORT_BYTES_MAX:
         raise MalformedEvidence(
             "the report is too large to be an enclave's attestation report", limit=f"{REPORT_BYTES_MAX} bytes"
         )
@@ -164,9 +164,9 @@ def _evidence(report: EvidenceFile, certificates: Sequence[EvidenceFile], collat
             limit=limit,
             fix="pass only the certificate chain of this report",
         )
-    extra = _content(collateral, "collateral")
+    extra = _read_file(collateral, "collateral")
     return Attestation(
-        _family(data), _binary(data), tuple(found), extra if extra.lstrip()[:1] == b"{" else unwrapped(extra)[0]
+        _family(data), _decode_hex(data), tuple(found), extra if extra.lstrip()[:1] == b"{" else unwrapped(extra)[0]
     )
 
 
@@ -181,13 +181,13 @@ def _family(report: bytes) -> HardwareFamily:
     )
 
 
-def _binary(data: bytes) -> bytes:
+def _decode_hex(data: bytes) -> bytes:
     """Decode a report that is written in hex, as some tools do. Return any other data unchanged."""
     digits = b"".join(as_utf8(data).split())
     return bytes.fromhex(digits.decode()) if _HEX.fullmatch(digits) else data
 
 
-def _content(file: EvidenceFile, field: str) -> bytes:
+def _read_file(file: EvidenceFile, field: str) -> bytes:
     """Read a file without converting line endings, because it may be binary or signed."""
     return as_utf8(read_bytes(file, field, FILE_BYTES_MAX))
 

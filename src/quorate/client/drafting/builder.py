@@ -53,7 +53,7 @@ from quorate.model.demands import (
 from quorate.model.job import JobLimits, demand_on_members
 from quorate.model.job_parts.job_labels import Cause, labels_of
 from quorate.model.job_parts.media_types import is_of_media, require_media
-from quorate.model.job_parts.resources import PLAIN, asked
+from quorate.model.job_parts.resources import PLAIN, build_resources
 from quorate.model.program import BYTECODE, DEPENDENCIES_MAX, GIVEN, TIER_LIMITS, Program
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.tensors import TENSORS
@@ -469,7 +469,7 @@ class Builder:
             gpu_units: The number of GPU units. Default: no requirement.
         """
         given = {"cpu_cores": cpu_cores, "storage_bytes": storage_bytes, "gpu_units": gpu_units}
-        self._rest["resources"] = asked({**given, "bandwidth_bytes_per_s": bandwidth_bytes_per_s})
+        self._rest["resources"] = build_resources({**given, "bandwidth_bytes_per_s": bandwidth_bytes_per_s})
         return self
 
     def tier(self, wasm_tier: Literal["light", "full"]) -> Builder:

@@ -18,7 +18,7 @@ class BuyTerms(TypedDict, total=False):
     machines: int | None
 
 
-MOST = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
+TERM_MAXIMA = {"answer_ms": HOUR_MS, "jobs": BATCH_JOBS_MAX, "machines": MACHINES_MAX}
 
 
 def buy_of(way: str, terms: BuyTerms) -> Buy | None:
@@ -63,7 +63,7 @@ def _validate_term(way: str, name: str, amount: object) -> int:
         raise ContradictoryOptions(
             f"this option cannot be used with buy {way}, the chosen way to pay for the job", field=name, fix=fix
         )
-    maximum = MOST.get(name, AMOUNT_MAX)
+    maximum = TERM_MAXIMA.get(name, AMOUNT_MAX)
     if type(amount) is not int or not 1 <= amount <= maximum:
         raise InvalidField(
             f"{repr(amount)[:40]} is not a valid value for this option",

@@ -25,7 +25,7 @@ from quorate import __version__
 from quorate.client.drafting.input_sources import content_of
 from quorate.crypto.digests import blob_digest, stream_digest
 from quorate.errors import ContradictoryOptions, InvalidField, PolicyRefused, TooLarge, UnreadableFile, WorldError
-from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries, read_image
+from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, read_image, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, WORK, LayerFile, RootTree
 from quorate.execute.containers.task import (
     INLINE_BYTES_MAX,
@@ -55,7 +55,7 @@ USUAL_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:
 REGISTRY_NAME = re.compile(r"[a-z0-9][\w./:@-]*")
 SCRIPT_SUFFIXES = ("", ".sh", ".bash")
 ARCHIVE_SUFFIXES = (".tar", ".gz", ".tgz", ".zst", ".oci")
-REAL = "sees the real clock and real random numbers"
+UNPINNED_NOTE = "sees the real clock and real random numbers"
 PIECES_MAX = 128
 """Only this many pieces of an executable are inspected, because they are held in memory."""
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
@@ -238,14 +238,14 @@ def can_pin(image: CheckedImage, program: str, note: Callable[[str], None]) -> b
     """Return whether the image supports the determinism shim, which fixes the clock and random numbers. Notify the user
     if the shim cannot affect the image or `program`, the command's path in the image (which may be empty)."""
     if why := image.recall("pins", lambda stream: _find_image_obstacle(read_image(stream), image.tree), note):
-        note(f"the image {why}, so it {REAL}")
+        note(f"the image {why}, so it {UNPINNED_NOTE}")
         return False
     if file := image.tree.file(program):
         why = image.recall(
             f"pins {file}", lambda stream: _find_program_obstacle(_read_file(read_image(stream), file)), note
         )
     if why:
-        note(f"{program[:80]!r} {why}, so it {REAL}")
+        note(f"{program[:80]!r} {why}, so it {UNPINNED_NOTE}")
     return True
 
 
@@ -276,7 +276,7 @@ def _find_program_obstacle(content: bytes) -> str:
     return "is linked with musl" if b"/ld-musl-" in content[:4096] else ""
 
 
-@damage_named()
+@wrap_archive_errors()
 def _read_file(image: SavedImage, file: LayerFile) -> bytes:
     header, tar = next(found for place, found in enumerate(entries(image.layers[file.layer])) if place == file.place)
     stream = tar.extractfile(header)

@@ -130,7 +130,7 @@ def _check_kinds(function: FunctionSignature, arguments: tuple[Argument, ...]) -
             )
 
 
-def check_born_with(contract: Contract, state: bytes) -> ContractState:
+def check_initial_state(contract: Contract, state: bytes) -> ContractState:
     """Decode a contract's initial state. Raises MalformedBytes, TooLarge, or InvalidField if it declares another."""
     if len(state) > CONTRACT_STATE_MAX:
         raise TooLarge(

@@ -42,7 +42,7 @@ from quorate.model.runs.workspace import PACKAGES, RunInput
 from quorate.model.serialization.codec import decode
 from quorate.verify.methods import method_of
 
-ADD_IT = "on each provider, install your release and run quorate runtime add native"
+ADD_NATIVE_FIX = "on each provider, install your release and run quorate runtime add native"
 DATA_ON_DISK = (
     "while the job runs, its data sets are stored unsealed on the providers' disks; --runtime python keeps them sealed"
 )
@@ -174,7 +174,9 @@ class LaneChoice:
         native = await self._count(lanes.native.probes)
         everyone = len(set[str]().union(*self._offers.values()))
         why = f"only {native} of {everyone} operators offer native"
-        self.why_not = UserError(why if native else "no provider offers native, or a policy forbids it", fix=ADD_IT)
+        self.why_not = UserError(
+            why if native else "no provider offers native, or a policy forbids it", fix=ADD_NATIVE_FIX
+        )
         if everyone and not native:
             return await self._webassembly_only(self.why_not)
         if native < enough_operators(self._place.places, everyone):

@@ -80,7 +80,7 @@ class NativeJob:
         """Return the job's packing, with one program for each processor vendor in `makers`. Raises a UserError, or a
         WorldError if a package index fails."""
         require_runnable(self._steps, self._request.environment)
-        needs, shell_text = self._needs()
+        needs, shell_text = self._find_needs()
         if needs.own_package is None:
             report_unbuilt(needs.steps, needs.helpers, note)
         locked = (self._request.lock_packages or lock_packages)(needs, note)
@@ -169,7 +169,7 @@ class NativeJob:
         choices = _choices(WheelLock(wheels=locked.lock.wheels), locked.dependencies, makers, FIRST_EDITION)
         return packing._replace(choices=choices, files=(*packing.files, starter))
 
-    def _needs(self) -> tuple[JobNeeds, str]:
+    def _find_needs(self) -> tuple[JobNeeds, str]:
         """Return what the job needs installed, and the text of its shell scripts and Makefiles."""
         first = self._steps[0]
         sources = {path: content for step in self._steps for path, content in step.files.items()}

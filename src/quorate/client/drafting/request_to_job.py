@@ -25,7 +25,7 @@ from quorate.client.drafting.script_lanes import (
     choices_of,
     has_lanes,
     lanes_of,
-    native_only_fault,
+    native_only_error,
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import with_hidden_seed
@@ -44,9 +44,9 @@ from quorate.files.user_notes import ImportantNote, ProgressNote
 from quorate.model.locks.environment_lock import PYTHON_2_VERSION
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.run_settings import STEPS_MAX
-from quorate.model.runs.workspace import RunFile, Workspace, path_fault
+from quorate.model.runs.workspace import RunFile, Workspace, path_problem
 from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.job_files import FoundFile, Named, advise_for_container, gathered, listed, placed, read_files
+from quorate.scripts.job_files import FoundFile, Named, advise_for_container, gather_files, listed, placed, read_files
 from quorate.scripts.languages.octave.language import OCTAVE_VARIABLE
 from quorate.scripts.languages.python.entry_points import is_python, script_of, start_of
 from quorate.scripts.languages.python.script import Script, packed_for, read_script
@@ -112,7 +112,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
             fix="omit --repeatable: other programs are voted on without it",
         )
     if runnable is None and is_model(request.program):
-        return model_builder(request, started(request))
+        return model_builder(request, prepare_model(request))
     if runnable is None and is_script and has_lanes(request):
         request = with_build_step(request)
     read_ns = time.time_ns()
@@ -192,7 +192,7 @@ def companions_of(request: RunRequest) -> dict[str, bytes]:
     """Return the companion files that were passed for a model, and reject options that a model cannot use."""
     from quorate.client.drafting.models import COMPANIONS
 
-    files = {file.path: file.content for file in gathered(request.files, ())}
+    files = {file.path: file.content for file in gather_files(request.files, ())}
     for name, given in (
         ("file", files.keys() - COMPANIONS),
         ("dir", request.folders),
@@ -208,7 +208,7 @@ def companions_of(request: RunRequest) -> dict[str, bytes]:
     return files
 
 
-def started(request: RunRequest) -> ModelStart:
+def prepare_model(request: RunRequest) -> ModelStart:
     """Validate the request's model, and read its input."""
     from quorate.client.drafting.models import model_start
 
@@ -303,7 +303,7 @@ def _arguments_in_folders(request: RunRequest) -> list[str]:
         Path(os.path.realpath(source)) for path, source in map(placed, request.folders) if path == placed(source)[0]
     ]
     words = (word.rpartition("=")[2] for word in request.arguments if tops)
-    files = (word for word in words if not path_fault(word.removeprefix("./")) and os.path.isfile(word))
+    files = (word for word in words if not path_problem(word.removeprefix("./")) and os.path.isfile(word))
     return [word for word in files if any(map(Path(os.path.realpath(word)).is_relative_to, tops))]
 
 
@@ -375,9 +375,9 @@ def _from_source(request: RunRequest) -> Runnable:
     slow = threading.Timer(SLOW_BUILD_S, request.note, [ProgressNote(f"your compiler is building {path}")])
     slow.start()
     try:
-        from quorate.client.drafting.toolchains import built
+        from quorate.client.drafting.toolchains import compile_module
 
-        module = built(path)
+        module = compile_module(path)
     finally:
         slow.cancel()
     return Runnable(Builder().wasm(module), path.resolve().stem)
@@ -407,7 +407,7 @@ def python_runnable(request: RunRequest, script: Script | None = None) -> Runnab
     step = _python_step(request, script or script_of(request.program, request.arguments))
     if has_lanes(request):
         return _steps_runnable(request, step, published())
-    if error := native_only_fault(request, step.kind):
+    if error := native_only_error(request, step.kind):
         raise error
     assert step.read is not None
     files, runtimes, _ = packed_for(step.read, request.runtime, request.note)
@@ -457,7 +457,7 @@ def _find_command_kind(request: RunRequest, program: Named, arguments: Sequence[
 def _command_step(request: RunRequest, kind: str, program: Named, arguments: Sequence[str]) -> JobStep:
     if request.is_uploaded:
         raise BadScript("a form accepts only Python scripts and notebooks", field="program", fix="use quorate run")
-    if not has_lanes(request) and (error := native_only_fault(request, kind)):
+    if not has_lanes(request) and (error := native_only_error(request, kind)):
         raise error
     return command_step(kind, program, arguments)
 

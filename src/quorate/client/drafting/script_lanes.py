@@ -27,7 +27,7 @@ from quorate.scripts.languages.python.script import ReadScript, packed_for
 from quorate.scripts.languages.python.starter import describe_current_starter, starter_file
 from quorate.scripts.languages.table import COMMAND_TYPES
 from quorate.scripts.request import RunRequest, find_large_demand
-from quorate.scripts.settings.host_settings import JobSurroundings, works_against_time
+from quorate.scripts.settings.host_settings import JobSurroundings, runs_until_deadline
 from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
@@ -78,7 +78,7 @@ def lanes_of(
     makers = MAKERS if request.same_processor else ("",)
     modules = [*_list_pickled_libraries(chain(files, read_pickle_heads(request.local_files))), *request.modules]
     first = steps[0]
-    obstacle = native_only_fault(request, first.kind)
+    obstacle = native_only_error(request, first.kind)
 
     def native(around: JobSurroundings, note: Callable[[str], None]) -> Packing:
         from quorate.client.drafting.native_packing import NativeJob  # slow to import
@@ -118,7 +118,7 @@ def lanes_of(
     )
 
 
-def native_only_fault(request: RunRequest, kind: str) -> BadScript | None:
+def native_only_error(request: RunRequest, kind: str) -> BadScript | None:
     """Return the reason why WebAssembly cannot run a job whose first step is of this kind, if there is one."""
     title = COMMAND_TYPES[kind].title if kind in COMMAND_TYPES else ""
     for field, is_given, what in (
@@ -150,7 +150,7 @@ def _pack_lane(
 def _native_loss(read: ReadScript) -> str:
     if _SAVES.search(read.code):
         return "quorate.save cannot keep its work when the job is preempted"
-    return "computing does not advance its clock" if works_against_time(read.code) else ""
+    return "computing does not advance its clock" if runs_until_deadline(read.code) else ""
 
 
 def _prefers_native(read: ReadScript) -> bool:

@@ -30,7 +30,7 @@ ERROR_CHARACTERS_MAX = 400
 _ERROR_LINE = re.compile(r"^\S+:\d+:\d+: (?!warning).*", re.MULTILINE)
 
 
-def built(source: Path) -> bytes:
+def compile_module(source: Path) -> bytes:
     """Compile a `.go` or `.rs` file, a Go package or a Cargo project, and return the module. Raises a UserError."""
     if not os.path.exists(source):
         raise UnreadableFile(f"{source}: No such file or directory", field="program", fix="pass a file that exists")

@@ -25,7 +25,7 @@ from quorate.files.user_notes import ImportantNote
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.workspace import PACKAGES, Workspace
-from quorate.scripts.file_consent import Need, missed_modules_fault, with_needs
+from quorate.scripts.file_consent import Need, missed_modules_error, with_needs
 from quorate.scripts.job_files import listed, named_as, placed
 from quorate.scripts.languages.shell.language import SHELL
 from quorate.scripts.request import RunRequest
@@ -108,7 +108,7 @@ def send_unsent(
     if modules := [each.source for each in unsent if each.is_module]:
         is_new = not (is_function or set(modules) & set(request.modules))
         if not (is_new and _may_send_modules(request, script, modules, own_words)):
-            raise missed_modules_fault(script, modules, is_function=is_function)
+            raise missed_modules_error(script, modules, is_function=is_function)
         request.note(f"{script} imports {some(modules)} by a computed name, so the job gets that from your environment")
         raise RunAgain(replace(request, modules=[*request.modules, *modules]), "packages")
     needs = []

@@ -23,7 +23,7 @@ from quorate.execute.own_files import OWN_FILES
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.runs.large_files import LocalFile
 from quorate.model.runs.step_array import ELEMENTS_FOLDER, PLACEHOLDER
-from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_fault
+from quorate.model.runs.workspace import NO_WORKSPACE, PACKAGES, RunFile, RunInput, path_problem
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import KIB
 from quorate.scripts.job_files import FoundFile, named_as, read_files
@@ -65,8 +65,8 @@ def find_files(pattern: str, results: Path) -> list[EachFile]:
 
 def _describe(name: str, folder: str) -> EachFile:
     """Describe a file. In the job it keeps its path if that is valid there, and otherwise only its base name."""
-    path = os.path.basename(name) if path_fault(name) else name
-    if problem := path_fault(path):
+    path = os.path.basename(name) if path_problem(name) else name
+    if problem := path_problem(path):
         raise InvalidField(f"the name {name[:80]!r} {problem}", field="each", fix="rename the file")
     facts = os.stat(name)
     return EachFile(name, folder, LocalFile(path, os.path.realpath(name), facts.st_size, facts.st_mtime_ns))

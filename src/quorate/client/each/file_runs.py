@@ -21,7 +21,7 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted
 from quorate.client.each.file_drafts import FileDrafts
 from quorate.client.each.file_results import Ending, FileResults, measure_results
-from quorate.client.formatting.run_endings import bad_end
+from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_progress import MapProgress
 from quorate.client.functions.part_window import RUNNING_MAX, Part, PartWindow, StartedPart, can_give_result
@@ -252,7 +252,7 @@ class FileRuns(PartWindow[StartedFiles, _Runs]):
         self._observe(elements, result.outcome.accepted.fuel_bucket)
 
         def explain(element: Element, log: bytes) -> errors.QuorateError | None:
-            error = bad_end(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
+            error = find_run_error(view, compute.genesis.caps.limits, (element,), log, started.draft.origin)
             has_bought_fuel = self._budget_micro is not None and "fuel" in started.draft.left_open
             if error and element.status == RunStatus.OUT_OF_FUEL and has_bought_fuel:
                 error.fix = "run it again with a higher --budget"

@@ -200,7 +200,7 @@ def _more_fuel(view: RunTerms, caps: JobLimits) -> str:
     return f"pass --fuel {_brief(fuel)}{time}" + (", the maximum that this network allows" if fuel == caps.fuel else "")
 
 
-def blame_hold(error: errors.JobFailed, budget: str) -> None:
+def explain_lowered_fuel(error: errors.JobFailed, budget: str) -> None:
     """Explain in `error` that the fuel had been lowered to fit the free credits. `budget` is the option's spelling."""
     from quorate.jobs.ledger_refusals import advise_getting_credits
 
@@ -233,7 +233,7 @@ def _brief(number: int) -> str:
     return f"{digits}e{zeros}" if zeros > 3 else str(number)
 
 
-def bad_end(
+def find_run_error(
     view: RunTerms, caps: JobLimits, parts: tuple[Element, ...], log: bytes, origin: Origin | None
 ) -> errors.JobFailed | None:
     bad = [part for part in parts if not part.ok]

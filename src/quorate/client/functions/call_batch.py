@@ -10,7 +10,7 @@ from typing import Generic, TypeVar, Unpack
 
 from quorate.client.blocking import connect
 from quorate.client.draft import Draft
-from quorate.client.formatting.run_endings import blame_hold
+from quorate.client.formatting.run_endings import explain_lowered_fuel
 from quorate.client.functions.call_drafts import PackedCalls
 from quorate.client.functions.map_parts import MapParts
 from quorate.client.functions.options import FunctionOptions, JobOptions
@@ -239,7 +239,7 @@ class FunctionCalls(Generic[R]):
             else:
                 end.error.calls = self
                 if draft.hold == "shrunk" and element.status == "out_of_fuel":
-                    blame_hold(end.error, "budget=")
+                    explain_lowered_fuel(end.error, "budget=")
                 is_capped = element.status == "output_limit" and draft.limits.output_bytes <= LIMITS_MAX.output_bytes
                 if is_capped and self._options.here:
                     end.error.fix = MORE_OUTPUT_HERE

@@ -308,7 +308,7 @@ class Keyring:
         write_secret(self._folder / "plans" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
 
     def plan(self, job: JobId) -> KeptPlan:
-        return self._kept("plans", job, KeptPlan)
+        return self._read_record("plans", job, KeptPlan)
 
     def save_model(self, job: JobId, kept: KeptModel) -> None:
         write_secret(self._folder / "models" / job.hex(), msgspec.msgpack.encode(kept), KEPT_BYTES_MAX)
@@ -321,7 +321,7 @@ class Keyring:
         return (self._folder / "models" / job.hex()).exists()
 
     def model(self, job: JobId) -> KeptModel:
-        return self._kept("models", job, KeptModel)
+        return self._read_record("models", job, KeptModel)
 
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
         """Save the members that were drawn for a job. Raises PolicyRefused for a different second draw, because a
@@ -337,7 +337,7 @@ class Keyring:
                 ) from None
 
     def places(self, job: JobId) -> KeptPlaces:
-        return self._kept("places", job, KeptPlaces)
+        return self._read_record("places", job, KeptPlaces)
 
     def operators(self, job: JobId) -> tuple[str, ...]:
         """Return the operators that were drawn for a job on shares, or () if none are saved."""
@@ -346,7 +346,7 @@ class Keyring:
         except MissingKey:
             return ()
 
-    def _kept(self, folder: str, job: JobId, kind: type[_Kept]) -> _Kept:
+    def _read_record(self, folder: str, job: JobId, kind: type[_Kept]) -> _Kept:
         path = self._folder / folder / job.hex()
         try:
             return msgspec.msgpack.decode(read_secret(path, KEPT_BYTES_MAX), type=kind)

@@ -67,7 +67,7 @@ if TYPE_CHECKING:
 
 _ZEROS = Digest(bytes(DIGEST_BYTES))
 _NOBODY = Parties(_ZEROS, NodeId(_ZEROS), NodeId(_ZEROS))
-LOOK_S = 0.05
+POLL_S = 0.05
 SLOW_WHEELS_S = 1.5
 COMPILE_NOTE_S = 20
 """The delay until the first reminder that a module is still compiling. It doubles after each reminder."""
@@ -203,7 +203,7 @@ async def _note_compiling(size_bytes: int, glimpse: Callable[[], Glimpse | None]
         if time.monotonic() - began_s >= next_note_s:
             note(ProgressNote(f"still compiling after {next_note_s} s"))
             next_note_s *= 2
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
 
 @contextmanager
@@ -310,7 +310,7 @@ async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse |
     work = asyncio.ensure_future(running)
     shown = (0, 0)
     try:
-        while not (await asyncio.wait([work], timeout=LOOK_S))[0]:
+        while not (await asyncio.wait([work], timeout=POLL_S))[0]:
             if (seen := glimpse()) and (ends := (seen.stdout.end, seen.stderr.end)) != shown:
                 shown = ends
                 await watch(seen)

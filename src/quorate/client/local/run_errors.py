@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from quorate.client.draft import Draft
-from quorate.client.formatting.run_endings import bad_end
+from quorate.client.formatting.run_endings import find_run_error
 from quorate.client.local.machine_limits import find_engine_caps, find_machine_caps
 from quorate.client.results.array_elements import Element
 from quorate.errors import JobFailed
@@ -30,7 +30,7 @@ def error_of(draft: Draft, parts: tuple[Element, ...], log: bytes, out: Path | N
     limits = draft.limits
     terms = _Terms(limits.memory_bytes, limits.fuel, limits.run_ms, limits.output_bytes, draft.output_media)
     caps = LIMITS_MAX if all(part.ok for part in parts) else find_machine_caps(draft, out)
-    error = bad_end(terms, caps, parts, log, draft.origin)
+    error = find_run_error(terms, caps, parts, log, draft.origin)
     if error and parts[0].status == RunStatus.OUTPUT_LIMIT and limits.output_bytes >= caps.output_bytes:
         from quorate.execute.sandbox.run import TOO_MUCH_PRINTED  # slow to import
 

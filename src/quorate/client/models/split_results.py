@@ -42,14 +42,14 @@ async def split_result(middle: ModelResult, terms: SplitTerms, own: OwnSplits) -
         return middle
     try:
         kept = own.of_job(JobId(middle.outcome.job))
-        answer = await _through_tail(middle.decrypt(), kept, own)
+        answer = await _run_tail(middle.decrypt(), kept, own)
     except (MissingTail, MalformedBytes, MissingExtra) as error:
         return SplitResult(middle, terms, error, 0)
     output = Output(status=middle.status, exit_code=0, stdout=answer, files=())
     return SplitResult(middle, terms, output, own.spent(kept.model).left_milli)
 
 
-async def _through_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> bytes:
+async def _run_tail(returned: bytes, kept: KeptSplit, own: OwnSplits) -> bytes:
     arrays = arrays_in(returned)
     from quorate.client.model_worker import with_worker
     from quorate.execute.models.numpy_arrays import packed_arrays

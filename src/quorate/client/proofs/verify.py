@@ -241,7 +241,7 @@ class _ProofChecker:
             program = programs.program_of(source, self.statement.function)
             binary = program.binary
             if program.translation is not None and not program.translation.is_whole:
-                statements.require_fit(self.statement, program.contract.binary.exports[0])
+                statements.require_matching_arguments(self.statement, program.contract.binary.exports[0])
                 shown = [statements.decode_argument(argument) for argument in self.statement.arguments]
                 binary = program.translation.for_statement(cast("list[int | None]", shown))
         except (errors.UnknownFunction, errors.NotProvable, errors.ProofTooLong) as error:

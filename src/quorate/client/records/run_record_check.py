@@ -33,7 +33,7 @@ from quorate.files.file_formatting import printable, some
 from quorate.files.job_paths import JobFolders, name_of
 from quorate.model.runs.workspace import FILES_MAX
 from quorate.scripts.excluded_files import Sieve
-from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_fault
+from quorate.scripts.file_consent import OPTIONS_MAX, missed_modules_error
 from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
 from quorate.scripts.user_locale import find_user_locale
 
@@ -198,7 +198,7 @@ class RunRecord:
             return
         assert self._origin is not None
         if unsent[0].is_module:
-            raise missed_modules_fault(self._origin.script, [each.source for each in unsent])
+            raise missed_modules_error(self._origin.script, [each.source for each in unsent])
         sources = [each.source for each in unsent]
         folder = self._folder
         message = f"{self._origin.script} looked for {some(sources)}, which the job did not have"

@@ -99,7 +99,7 @@ class KeyRecovery:
             )
         holder = self._keyring.identity().node_id
         plan = _plan_in(await keys_at(self._api, request.account))
-        share = secret_shares.own_share(self._whose(request.account), plan, holder, self._keyring.vaults())
+        share = secret_shares.own_share(self._shared_account(request.account), plan, holder, self._keyring.vaults())
         return secret_shares.given_for(request, holder, share)
 
     # The owner's steps
@@ -252,7 +252,7 @@ class KeyRecovery:
     ) -> RecoveryPlan:
         secret_shares.check_holders(account, holders, needed)
         seal_keys = {holder: await self._seal_key_of(holder) for holder in holders}
-        return secret_shares.new_plan(self._whose(account), seal_keys, needed, vaults, self._draw)
+        return secret_shares.new_plan(self._shared_account(account), seal_keys, needed, vaults, self._draw)
 
     async def _seal_key_of(self, holder: NodeId) -> bytes:
         found = await keys_at(self._api, holder)
@@ -271,7 +271,7 @@ class KeyRecovery:
         order = signed_order(self._keyring.identity(), self._network, value, self._draw)
         await self._api.ask(keys.post_keys, order)
 
-    def _whose(self, account: NodeId) -> SharedAccount:
+    def _shared_account(self, account: NodeId) -> SharedAccount:
         return SharedAccount(self._network, account)
 
     def _folder(self, account: NodeId) -> Path:

@@ -12,7 +12,7 @@ from quorate.errors import MalformedBytes
 from quorate.guest.chunks import ENDS
 from quorate.guest.values import unpack
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import RunFile, path_fault
+from quorate.model.runs.workspace import RunFile, path_problem
 
 _STATUSES = frozenset(RunStatus)
 
@@ -54,7 +54,7 @@ def read_ends(chunk: Element, calls: int = sys.maxsize) -> list[tuple[str, int, 
 
 
 def _run_of(place: int, status: str, code: int, output: bytes, log: bytes, files: dict[str, bytes]) -> CallRun:
-    kept = [RunFile(path, files[path]) for path in sorted(files) if not path_fault(path)]
+    kept = [RunFile(path, files[path]) for path in sorted(files) if not path_problem(path)]
     if len(kept) < len(files):
         log += b"left out of the result: %d names that a result cannot have\n" % (len(files) - len(kept))
     return CallRun(element_of(place, status, code, output, kept), log)

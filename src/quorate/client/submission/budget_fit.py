@@ -15,7 +15,7 @@ from quorate.errors import QuorateError
 from quorate.model.responses.views import Quote
 from quorate.model.units import NodeId
 
-PATIENCE_S = 5
+BALANCE_TIMEOUT_S = 5
 """The timeout for reading the balance. It is short because a payment channel can pay while the ledger is down."""
 
 
@@ -52,7 +52,7 @@ async def affordable(
 
 async def _free_micro(api: ApiClient, user: NodeId) -> int | None:
     with contextlib.suppress(QuorateError, TimeoutError):
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(BALANCE_TIMEOUT_S):
             return (await api.ask(endpoints.account, endpoints.AccountName(user.hex()))).balance_micro
     return None
 

@@ -17,7 +17,7 @@ from quorate.crypto.wrapping import SealKey
 from quorate.errors import MissingKey, NotDisputable, ResultGone, UnaffordableJob
 from quorate.ledger.reputation import compute_next_score
 from quorate.market.amount_formatting import in_credits
-from quorate.market.juries import pledge_micro, undisclosed, without_wishes
+from quorate.market.juries import pledge_micro, undisclosed, without_demands
 from quorate.market.slot_waits import SLOT_WAIT_MS, TRANSFER_MS, extend_transfer_ms
 from quorate.model.demands import Timeouts
 from quorate.model.dispute import Case
@@ -143,7 +143,7 @@ def jury_job(case: Case, parties: Parties, genesis: Genesis, budget_micro: int, 
     if old_timeouts.transfer_ms > SLOT_WAIT_MS:
         transfer_ms = old_timeouts.transfer_ms
     copy = replace(
-        without_wishes(core),
+        without_demands(core),
         requester=parties.requester,
         node=parties.node,
         disputes=case.dispute,

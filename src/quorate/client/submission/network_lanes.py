@@ -14,7 +14,14 @@ from functools import partial
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import least_demanding, within_caps
-from quorate.client.drafting.lane_choice import ADD_IT, LaneChoice, LanePlace, open_lanes, packed_draft, prepare_machine
+from quorate.client.drafting.lane_choice import (
+    ADD_NATIVE_FIX,
+    LaneChoice,
+    LanePlace,
+    open_lanes,
+    packed_draft,
+    prepare_machine,
+)
 from quorate.client.keys.keyring import Keyring
 from quorate.client.lanes import ScriptLanes
 from quorate.client.submission.submitter import Submitter
@@ -35,7 +42,7 @@ from quorate.model.job_parts.resources import PLAIN
 from quorate.verify.methods import method_of
 
 OFFERED_WITHIN_S = 30
-LOOK_S = 0.2
+POLL_S = 0.2
 """How long and how often to poll for offers after the native runtime is installed. Providers test it first."""
 
 
@@ -76,7 +83,7 @@ class NetworkLanes:
         kind_of(draft.program).require_options(self._submitter.placer.core(draft))
         error = await self._prepare(native, lambda line: None)
         if not await self._operators(native) and (error or await self._operators(draft)):
-            error = error or UserError("no provider offers it, or a policy forbids it", fix=ADD_IT)
+            error = error or UserError("no provider offers it, or a policy forbids it", fix=ADD_NATIVE_FIX)
             message = (
                 f"the proof method {draft.proof.method} compares the results of providers, but a model needs the "
                 f"runtime native for that: {error.message}"
@@ -129,5 +136,5 @@ class NetworkLanes:
         while time.monotonic() < deadline:
             if max([len(await self._operators(probe)) for probe in draft.variants]) >= method_of(draft.proof).places:
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         return None

@@ -15,7 +15,7 @@ from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.submission.large_jobs import assume_data_set
 from quorate.client.transport.api_client import ApiClient
 from quorate.crypto.digests import body_digest
-from quorate.market.placement import everyday_memory_bytes, hindrance, place, require_here
+from quorate.market.placement import everyday_memory_bytes, find_local_obstacle, place, require_here
 from quorate.model.job import JobCore, JobLimits
 from quorate.model.responses.views import OwnMachine
 from quorate.model.units import Millis
@@ -52,7 +52,7 @@ class Placer:
 
     async def placed(self, drafts: Sequence[Draft]) -> Sequence[Draft]:
         """Return the drafts with their placement. Raises CannotRunHere if one must run here but cannot."""
-        if not any(map(self._is_due, drafts)):
+        if not any(map(self._needs_placing, drafts)):
             return drafts
         machine = await self.machine()
         found = []
@@ -61,14 +61,14 @@ class Placer:
             machine = msgspec.structs.replace(machine, busy=machine.busy + found[-1].is_here)
         return found
 
-    def _is_due(self, draft: Draft) -> bool:
+    def _needs_placing(self, draft: Draft) -> bool:
         return not draft.is_placed and (draft.is_here or (self.may_ask and draft.proof == draft.usual_proof))
 
     def _place_draft(self, draft: Draft, machine: OwnMachine) -> Draft:
-        if not self._is_due(draft):
+        if not self._needs_placing(draft):
             return draft
         variants = [self._fit_limits(variant, machine) for variant in draft.variants]
-        rule = hindrance if draft.is_here else place
+        rule = find_local_obstacle if draft.is_here else place
         if fitting := next((one for one in variants if not rule(self.core(one), machine)), None):
             return replace(fitting, proof=OWN, is_placed=True)
         if draft.is_here:

@@ -31,7 +31,7 @@ from quorate.crypto.digests import blob_digest, body_digest, digest
 from quorate.crypto.signing import Identity
 from quorate.errors import BadCommitment, JobError, JobFailed, QuorateError, WrongResult
 from quorate.execute.kinds import kind_of
-from quorate.market.placement import beyond_class, hindrance
+from quorate.market.placement import beyond_class, find_local_obstacle
 from quorate.model.demands import OPERATORS_MAX
 from quorate.model.job import Job
 from quorate.model.offer import FunctionOffer, Offer, build_engine
@@ -51,7 +51,7 @@ DOUBTED = "DOUBTED: {operator} has returned a wrong result since its last correc
 FAILED_CHECKS_MAX = 3
 """The most attempts at a reference run. Each can cost fees, and the client cannot verify a reported failure."""
 SETTLED_WITHIN_S = 60
-SAME = (
+COPIED_FIELDS = (
     *("program", "elements", "arguments", "input_media", "output_media", "limits", "resources", "data"),
     *("budget_micro", "timeouts", "regions", "demands", "started_ms", "labels"),
 )
@@ -153,8 +153,8 @@ class SpotChecks:
         machine = await self._placer.machine()
         core = self._placer.core(draft)
         program = draft.program
-        if not hindrance(core, machine):
-            _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
+        if not find_local_obstacle(core, machine):
+            _, known = await self._run_reference(replace(draft, proof=OWN), f"spot {view.job} here")
             difference = difference_of(program, given, known)
             if not (difference and program.may_split):  # a nondeterministic program may differ honestly
                 return _Finding("your node", difference)
@@ -187,8 +187,8 @@ class SpotChecks:
             found = _Finding("this machine", difference_of(draft.program, given, ran.elements))
             return found._replace(how="one pass") if is_confirmed else found
         own = machine.offer.function_for(draft.program) if machine.offer else None
-        if own and own.build == sold.build and not hindrance(core, machine):
-            _, known = await self._answer(replace(draft, proof=OWN), f"spot {view.job} here")
+        if own and own.build == sold.build and not find_local_obstacle(core, machine):
+            _, known = await self._run_reference(replace(draft, proof=OWN), f"spot {view.job} here")
             return _Finding("your node", difference_of(draft.program, given, known))
         return await self._check_by_others(draft, view, given, engine)
 
@@ -212,10 +212,10 @@ class SpotChecks:
 
         One matching run confirms the result; refuting it takes two runs that agree. `engine` names a function's build.
         """
-        second, known = await self._answer(_without(draft, view.operator), f"spot {view.job} 2", engine)
+        second, known = await self._run_reference(_exclude(draft, view.operator), f"spot {view.job} 2", engine)
         if not (difference := difference_of(draft.program, given, known)):
             return _Finding(second, "")
-        third, last = await self._answer(_without(draft, view.operator, second), f"spot {view.job} 3", engine)
+        third, last = await self._run_reference(_exclude(draft, view.operator, second), f"spot {view.job} 3", engine)
         if not difference_of(draft.program, given, last):
             return _Finding(third, "")
         if difference_of(draft.program, known, last):
@@ -225,7 +225,7 @@ class SpotChecks:
             )
         return _Finding(f"{second} and {third}", difference)
 
-    async def _answer(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
+    async def _run_reference(self, draft: Draft, key: str, engine: str = "") -> tuple[str, Sequence[Element]]:
         """Buy a reference run, and return its operator and elements.
 
         The idempotency `key` ensures that an interrupted check is not paid for twice.
@@ -272,7 +272,7 @@ class SpotChecks:
             proof=TRUST,
             expires_in_ms=Millis(core.expires_ms - core.started_ms),
             listed_name=f"check of {job_id.hex()[:8]}",
-            **{name: getattr(core, name) for name in SAME},
+            **{name: getattr(core, name) for name in COPIED_FIELDS},
         )
 
     async def _blob(self, name: Digest) -> bytes:
@@ -285,7 +285,7 @@ class SpotChecks:
         return data
 
 
-def _without(draft: Draft, *operators: str) -> Draft:
+def _exclude(draft: Draft, *operators: str) -> Draft:
     shunned = (*operators, *draft.demands.shunned)[:OPERATORS_MAX]
     return replace(draft, demands=msgspec.structs.replace(draft.demands, shunned=shunned))
 

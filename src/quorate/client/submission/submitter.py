@@ -81,7 +81,7 @@ INLINE_BYTES_MAX = 256 * KIB
 DRAW_WAIT_MS = 500
 FINISHED_MAX = 4_096
 KEY_CHARACTERS_MAX = 128
-THERE_NS = 24 * 3_600 * 10**9
+UPLOAD_VALID_NS = 24 * 3_600 * 10**9
 """How long the client assumes that the node still has an uploaded program. The node deletes unused programs."""
 CLAIM_S = 60.0
 CLAIM_AGAIN_S = 0.02
@@ -117,7 +117,7 @@ class Submitter:
         self.upload_progress: DataProgress | None = None
         self.on_replacement: Callable[[str], None] = print_warning
         """Called with a message for the user when a job for four providers is replaced by a job for three."""
-        self._there: set[Digest] = set()
+        self._uploaded: set[Digest] = set()
         self._uploaded_since_ns = time.time_ns()
         self._fresh: dict[JobId, tuple[Job, JobKeys]] = {}
         self._finished: FIFOCache[JobId, None] = FIFOCache(FINISHED_MAX)
@@ -420,8 +420,8 @@ class Submitter:
         complete = await self._upload_local_files(drafts)
         if step_ms := max(draft.tier.step_ms for draft in drafts):
             await asyncio.sleep((-time.time_ns() // 1_000_000) % step_ms / 1000)  # hides when the job was made
-        if abs(time.time_ns() - self._uploaded_since_ns) > THERE_NS:
-            self._there = set()
+        if abs(time.time_ns() - self._uploaded_since_ns) > UPLOAD_VALID_NS:
+            self._uploaded = set()
             self._uploaded_since_ns = time.time_ns()
         sealed, programs = await asyncio.to_thread(self._seal_all, complete)
         if key:
@@ -452,7 +452,7 @@ class Submitter:
                 fix="use the same release of Quorate for the client and the node",
             )
         self.keys.remember((job.job_id, job.keys) for job in sealed if not method_of(job.job.core.proof).is_proved)
-        self._there.update(programs)
+        self._uploaded.update(programs)
         self._finish(job.job_id for job, draft in zip(sealed, drafts, strict=True) if not _needs_wraps(draft))
         return accepted
 
@@ -463,7 +463,7 @@ class Submitter:
         programs: dict[Digest, bytes] = {}
         sealed = []
         for draft in drafts:
-            modules = self._programs.seal(draft, vault, self._there, programs)
+            modules = self._programs.seal(draft, vault, self._uploaded, programs)
             sealed.append(seal(self._prepared(draft), self._parties, now, self.draw, vault, modules))
         for each, draft in zip(sealed, drafts, strict=True):
             if draft.split:

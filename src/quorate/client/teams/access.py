@@ -152,10 +152,10 @@ class Access:
             except TooFewCredits:
                 pool = await self._ask(endpoints.account, endpoints.AccountName(view.pool))
             if (missing_micro := view.promised_micro + view.credits_micro - pool.balance_micro) > 0:
-                await self._fill(view, missing_micro)
+                await self._fund_pool(view, missing_micro)
         return await self._ask(access.invite_person, order)
 
-    async def _fill(self, tenant: TenantView, missing_micro: int) -> None:
+    async def _fund_pool(self, tenant: TenantView, missing_micro: int) -> None:
         try:
             await self._send(missing_micro, tenant.pool)
         except TooFewCredits as error:

@@ -19,7 +19,7 @@ def person(did: str, own: str = "") -> str:
     return "you" if did == own else f"key {short(did.removeprefix(DID))}"
 
 
-def deed(post: PostView, own: str) -> str:
+def describe_post(post: PostView, own: str) -> str:
     """Describe who did what in a post. `own` is the user's DID, which is shown as `you`."""
     actions = {
         "share": f"shared it with {person(post.subject, own)}",

@@ -23,7 +23,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import BlobName, Endpoint, access
 from quorate.api.error_codes import error_of
 from quorate.api.http_forms import BODY, JobChanges, Parameters, form_of
-from quorate.client.transport.connection import Broken, Connection, HttpAnswer, place_of
+from quorate.client.transport.connection import Broken, Connection, HttpAnswer, parse_address
 from quorate.crypto.signing import Identity
 from quorate.errors import (
     MalformedBytes,
@@ -83,7 +83,7 @@ class ApiClient:
     def __init__(self, address: Path | DoorAddress, key: SignInKey | None = None) -> None:
         self._address = address
         self.url = OWN_SOCKET if isinstance(address, Path) else address.url
-        self._target = address if isinstance(address, Path) else place_of(address)
+        self._target = address if isinstance(address, Path) else parse_address(address)
         if isinstance(self._target, Path):
             check_socket_path(self._target)
         self.signs_in = key is not None
@@ -165,11 +165,11 @@ class ApiClient:
         """Return the Authorization header for the next request, signing in first if necessary."""
         async with self._signing:
             if self._key and not self._authorization:
-                order = self._key.answer(await self._ask_unknown(access.challenge, None))
-                self._authorization = f"Bearer {(await self._ask_unknown(access.sign_in, order)).token}"
+                order = self._key.answer(await self._ask_anonymous(access.challenge, None))
+                self._authorization = f"Bearer {(await self._ask_anonymous(access.sign_in, order)).token}"
             return self._authorization
 
-    async def _ask_unknown(self, endpoint: Endpoint[Q, A], request: Q) -> A:
+    async def _ask_anonymous(self, endpoint: Endpoint[Q, A], request: Q) -> A:
         answer: A = _read(
             endpoint.gives, await self._send(endpoint.method, *request_of(endpoint, request), "", ANSWER_S)
         )

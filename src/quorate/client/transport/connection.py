@@ -43,7 +43,7 @@ class ApiTarget(NamedTuple):
         return f"{'https' if self.tls else 'http'}://{self.name}"
 
 
-def place_of(address: DoorAddress) -> Path | ApiTarget:
+def parse_address(address: DoorAddress) -> Path | ApiTarget:
     """Parse the address of a node's API. Raises InvalidField if it is invalid, or is plain HTTP to another machine."""
     if address.url.startswith("unix:"):
         return Path(address.url.removeprefix("unix:"))
@@ -107,7 +107,7 @@ class Connection:
         """Send a request and return the response. Raises Broken, or TimeoutError after `patience_s` of silence."""
         try:
             async with asyncio.timeout(patience_s) as waiting:
-                await self._say(method, path, body)
+                await self._send_request(method, path, body)
                 status, size, pieces = 0, 0, []
                 async for event in self._events():
                     if isinstance(event, h11.Response):
@@ -130,7 +130,7 @@ class Connection:
     async def stream(self, path: str, patience_s: float) -> AsyncGenerator[int | bytes, None]:
         """Send a GET request, and yield the status and then the body as it arrives. Raises the errors of `ask`."""
         try:
-            await self._say("GET", path, None)
+            await self._send_request("GET", path, None)
             events = self._events()
             while True:
                 async with asyncio.timeout(patience_s):
@@ -144,7 +144,7 @@ class Connection:
         except (h11.ProtocolError, ConnectionError, ssl.SSLError) as error:
             raise Broken(str(error)) from None
 
-    async def _say(self, method: str, path: str, body: bytes | None) -> None:
+    async def _send_request(self, method: str, path: str, body: bytes | None) -> None:
         headers = [("host", self._host)]
         if self.authorization:
             headers.append(("authorization", self.authorization))

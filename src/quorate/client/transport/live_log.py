@@ -18,7 +18,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.privacy.tier import JobKeys
 from quorate.privacy.tiers import tier_of_keys
 
-LOOK_S = 0.5
+POLL_S = 0.5
 
 
 class LiveMember(NamedTuple):
@@ -94,21 +94,21 @@ class LiveReader:
             yield seen
             if seen.ended:
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _text(self, view: LiveView, part: LivePart) -> LiveText | None:
-        data, new = self._opened(view, part.node, part.data), part.end - self._read[part.stream]
+        data, new = self._decrypt(view, part.node, part.data), part.end - self._read[part.stream]
         if not data or new <= 0:
             return None
         self._read[part.stream] = part.end
         return LiveText(part.stream, max(0, new - len(data)), data[-new:])
 
     def _member(self, view: LiveView, member: MemberPulse) -> LiveMember:
-        data = self._opened(view, member.node, member.progress) if member.progress else b""
+        data = self._decrypt(view, member.node, member.progress) if member.progress else b""
         progress = min(int.from_bytes(data), PROGRESS_MAX) / PROGRESS_MAX if data else None
         return LiveMember(member.node, member.stage, member.cpu_ms, progress)
 
-    def _opened(self, view: LiveView, member: str, data: bytes) -> bytes:
+    def _decrypt(self, view: LiveView, member: str, data: bytes) -> bytes:
         """Decrypt a member's report. Return b"" if it is invalid, so that a member cannot make the reader fail."""
         try:
             return self._open(Digest(bytes.fromhex(view.agreement)), NodeId(bytes.fromhex(member)), data)

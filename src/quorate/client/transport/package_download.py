@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.errors import QuorateError
-from quorate.home.paths import DOOR, home_path
+from quorate.home.paths import API_SOCKET, home_path
 from quorate.model.units import HOUR_MS
 
 
@@ -15,7 +15,7 @@ async def from_peers(sha256: bytes, size_bytes: int, target: Path) -> bool:
     from quorate.client.transport.api_client import ApiClient
 
     try:
-        async with ApiClient(Path(home_path(), DOOR)) as api:
+        async with ApiClient(Path(home_path(), API_SOCKET)) as api:
             content = await api.ask(runtime_package, PackageHash(sha256.hex()), HOUR_MS)
     except QuorateError:
         return False

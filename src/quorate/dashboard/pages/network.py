@@ -36,7 +36,10 @@ async def show(request: PageRequest) -> Page:
     if "requester" not in node.roles:
         more = "It accepts no jobs from users, so it has no jobs or prices to show."
         return Page(
-            "node", _trouble(node, ledger) or Headline("good", "Your node is working", more), own, _list_cares(node)
+            "node",
+            _find_problem(node, ledger) or Headline("good", "Your node is working", more),
+            own,
+            _list_cares(node),
         )
     network, listed = await client.network(), await client.providers()
     counts = await client.counts(per="minute", last=MINUTES)
@@ -54,14 +57,14 @@ async def show(request: PageRequest) -> Page:
         "all_equal": _equal_per_mille(counts.total),
         "running": [(job_labels.name(client, job), await client.timeline(job.job)) for job in running],
     }
-    return Page("network", _trouble(node, ledger) or _health(listed, counts.open, network), own | facts, care)
+    return Page("network", _find_problem(node, ledger) or _health(listed, counts.open, network), own | facts, care)
 
 
 def _equal_per_mille(count: PeriodCount) -> int | None:
     return 1000 * count.unanimous // count.voted if count.voted else None
 
 
-def _trouble(node: NodeView, ledger: LedgerView) -> Headline | None:
+def _find_problem(node: NodeView, ledger: LedgerView) -> Headline | None:
     if node.removed:
         return Headline("bad", "Your node is no longer a member", "Ask a governor for a new invitation.")
     if ledger.halted:

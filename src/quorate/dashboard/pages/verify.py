@@ -10,7 +10,7 @@ from quorate.dashboard.page import Headline, Page, PageRequest, sentence
 from quorate.dashboard.results import checked
 from quorate.errors import InvalidField
 from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, is_proof
-from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ProofAtHand, ReceiptCheck, check_json
+from quorate.receipt.verify import JSON_BYTES_MAX, STEPS, ReceiptCheck, SuppliedProof, check_json
 
 NOTHING_YET = Headline(
     "plain", "No receipt has been checked yet", "Choose a file. This device checks it without contacting any node."
@@ -34,7 +34,7 @@ async def check_file(request: PageRequest) -> Page:
             "this file is a proof, not a receipt", field="receipt", fix="run quorate verify FILE --program PROGRAM"
         )
     proofs = [await file.read(PROOF_FILE_BYTES_MAX + 1) for file in request.files("proof")[:1]]
-    return _page(request, await asyncio.to_thread(check_json, data, network=network, proof=ProofAtHand(*proofs)))
+    return _page(request, await asyncio.to_thread(check_json, data, network=network, proof=SuppliedProof(*proofs)))
 
 
 async def check_report(request: PageRequest) -> Page:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import get_args
 
 from quorate.environments.conda.channel import CondaForge
-from quorate.environments.conda.omitted_bounds import DAMAGE, DOWNLOADS_AT_ONCE
+from quorate.environments.conda.omitted_bounds import ARCHIVE_ERRORS, DOWNLOADS_AT_ONCE
 from quorate.environments.conda.question import NamedChannels, UnusableChannel
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.conda_unpack import read_file
@@ -67,7 +67,7 @@ def require_installable(packages: Sequence[CondaPackage], source: str) -> None:
 
     async def inspect(package: CondaPackage) -> None:
         path = await files.fetch(package)
-        with suppress(*DAMAGE):  # preparing the job reports a damaged package
+        with suppress(*ARCHIVE_ERRORS):  # preparing the job reports a damaged package
             if read_file(os.fspath(path), _INSTALL_SCRIPT, 1):
                 scripted.append(package.package)
 

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from quorate.environments.conda.channel import Build, CondaForge
 from quorate.environments.conda.requirement import R_BASE, Requirement
-from quorate.environments.conda.search import SUPPORTED, Search, Wish
+from quorate.environments.conda.search import SUPPORTED, Search, SolverRequest
 
 LATER_VERSIONS_MAX = 6
 ROUNDS_MAX = 4
@@ -103,7 +103,7 @@ class DatedVersions:
             return missing, 1, abs(place - current), place
 
         ranked = sorted(range(len(minors)), key=rank)
-        self._search.grant_what_fits([Wish(name, [f"{name} {minors[place]}.*" for place in ranked])])
+        self._search.grant_what_fits([SolverRequest(name, [f"{name} {minors[place]}.*" for place in ranked])])
 
     def bound_packages(self, interpreter: str, named: Sequence[str]) -> None:
         """Limit the `named` packages to the versions of the date, then their dependencies for the interpreter."""
@@ -145,7 +145,9 @@ class DatedVersions:
             times = release_times(self._channel.builds_of("pandoc"))
             count = sum(time_s <= self._time_s for time_s in times.values())
             versions = list(times)[max(0, count - 1) :][:LATER_VERSIONS_MAX]
-            self._search.grant_what_fits([Wish("pandoc", [f"pandoc <={one}" for one in versions], installs=False)])
+            self._search.grant_what_fits(
+                [SolverRequest("pandoc", [f"pandoc <={one}" for one in versions], installs=False)]
+            )
 
     def _bound(self, times_s: Mapping[str, int]) -> None:
         self._channel.load(times_s)
@@ -158,11 +160,11 @@ class DatedVersions:
         times = release_times(self._channel.builds_of(build.name), by_minor=by_minor)
         return times.get(build.minor if by_minor else build.version, 0) > self._time_s
 
-    def _limit_for(self, name: str, time_s: int) -> Wish:
+    def _limit_for(self, name: str, time_s: int) -> SolverRequest:
         solution = self._search.solution
         earlier, later = self._split_versions(name, solution[solution[name].interpreter], time_s)
         versions = (*earlier[-1:], *later[:LATER_VERSIONS_MAX])
-        return Wish(name, [f"{name} <={version}" for version in versions], installs=False)
+        return SolverRequest(name, [f"{name} <={version}" for version in versions], installs=False)
 
     def _split_versions(self, name: str, interpreter: Build, time_s: int) -> tuple[list[str], list[str]]:
         """Return the package's versions for the interpreter, split into those up to `time_s` and those after it."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
-from quorate.environments.conda.r_description import SourceWish
+from quorate.environments.conda.r_description import SourceRequest
 from quorate.environments.conda.requirement import Requirement
 from quorate.errors import QuorateError
 
@@ -25,9 +25,9 @@ class InterpreterNeeds:
         self.snapshot: datetime | None = None
         """The date whose package versions the project requests. `--as-of` overrides it."""
         self.needs_compilers = False
-        self.sources: dict[str, SourceWish] = {}
+        self.sources: dict[str, SourceRequest] = {}
         """The sources of the packages that the job may build, by conda name. `list_requirements` fills this in."""
-        self.other_sources: list[SourceWish] = []
+        self.other_sources: list[SourceRequest] = []
         """Further sources that the project names. Their packages may be indirect dependencies, or have other names."""
 
     def add_sought(self, packages: Sequence[str]) -> None:

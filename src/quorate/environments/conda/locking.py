@@ -20,7 +20,7 @@ from quorate.environments.conda.needs import CondaLock, CondaNeeds
 from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.python_names import conda_name, pypi_name
 from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
-from quorate.environments.conda.r_description import SourceWish
+from quorate.environments.conda.r_description import SourceRequest
 from quorate.environments.conda.r_pins import without_unused_pins
 from quorate.environments.conda.requirement import (
     PYTHON,
@@ -137,11 +137,11 @@ class _CondaJob:
         pinned -= replaced
         sources = (item for one in needs.interpreters for item in one.sources.items())
         self.sources = {name: source for name, source in sources if name in merged and name not in pinned}
-        self.indirect_sources: dict[str, SourceWish] = {}
+        self.indirect_sources: dict[str, SourceRequest] = {}
         for source in (source for one in needs.interpreters for source in one.other_sources if source.reference):
             self._add_source(source, merged.keys() - pinned)
 
-    def _add_source(self, source: SourceWish, needed: Collection[str]) -> None:
+    def _add_source(self, source: SourceRequest, needed: Collection[str]) -> None:
         """Add a source repository under the name of the package in it, which may differ from the repository's name."""
         from quorate.environments.conda.source_packages import find_package_name  # most jobs build nothing
 

@@ -13,7 +13,7 @@ from quorate.environments.conda.channel import Build
 from quorate.environments.conda.dated_versions import LATER_VERSIONS_MAX
 from quorate.environments.conda.r_description import list_dependencies, read_fields
 from quorate.environments.conda.requirement import R_BASE, Requirement, r_requirement
-from quorate.environments.conda.search import Search, Wish
+from quorate.environments.conda.search import Search, SolverRequest
 from quorate.errors import InvalidField, QuorateError
 from quorate.execute.blocking import run_blocking
 from quorate.execute.native.conda_unpack import read_file
@@ -29,7 +29,7 @@ _RCPP_1_0_7_S = 1_625_700_000
 LIBRARY_BYTES_MAX = 64 * MIB
 _LOADABLE = {"libgfortran >=3.0": "libgfortran 3.*", "icu": "icu 58.*"}
 """Old builds declare that any version of these libraries works, but can load only the version given here."""
-DAMAGE = (OSError, EOFError, ValueError, tarfile.TarError, zipfile.BadZipFile)
+ARCHIVE_ERRORS = (OSError, EOFError, ValueError, tarfile.TarError, zipfile.BadZipFile)
 
 
 class RBounds:
@@ -53,13 +53,16 @@ class RBounds:
     def _repair(self, build: Build, needed: Requirement) -> bool:
         search = self._search
         r_base = search.solution[R_BASE]
-        same_r = Wish(R_BASE, [f"{R_BASE} {r_base.minor}.*"], installs=False)
+        same_r = SolverRequest(R_BASE, [f"{R_BASE} {r_base.minor}.*"], installs=False)
         builds = (one for one in search.channel.builds_of(needed.name) if one.runs_on(r_base))
         for version in [*dict.fromkeys(one.version for one in builds if one.matches(needed.spec))][:LATER_VERSIONS_MAX]:
-            later = [Wish(needed.name, [spec], installs=False) for spec in (needed.spec, f"{needed.name} <={version}")]
+            later = [
+                SolverRequest(needed.name, [spec], installs=False)
+                for spec in (needed.spec, f"{needed.name} <={version}")
+            ]
             if search.grant_all([same_r, *later], unbounded=needed.name):
                 return True
-        return search.grant_all([same_r, Wish(build.name, [f"{build.name} <{build.version}"], installs=False)])
+        return search.grant_all([same_r, SolverRequest(build.name, [f"{build.name} <{build.version}"], installs=False)])
 
     def _list_unmet(self) -> Iterator[tuple[Build, Requirement]]:
         """Yield each build with a bound that it misses. Only builds with outdated dependencies are downloaded."""
@@ -101,18 +104,18 @@ def add_linked_libraries(search: Search, name: str) -> None:
         return
     for later in search.channel.builds_of(name):
         if later.order > build.order and later.runs_on(search.solution[R_BASE]):
-            request = Wish(name, [f"{name} =={later.version}"], installs=False)
+            request = SolverRequest(name, [f"{name} =={later.version}"], installs=False)
             if search.grant_all([request, *_library_requests(search, later)], unbounded=name):
                 return
 
 
-def _library_requests(search: Search, build: Build) -> list[Wish]:
+def _library_requests(search: Search, build: Build) -> list[SolverRequest]:
     specs = {name: _LOADABLE[spec] for name, spec in build.depends if spec in _LOADABLE}
     if "icu" in specs and build.interpreter == R_BASE:  # builds of the same day may link different versions
         library = run_blocking(_read_file(search, build, r"libs/[^/]+\.so", LIBRARY_BYTES_MAX))
         if linked := re.search(rb"libicuuc\.so\.(\d{2})", library):
             specs["icu"] = f"icu {linked[1].decode()}.*"
-    return [Wish(name, [spec], installs=False) for name, spec in specs.items()]
+    return [SolverRequest(name, [spec], installs=False) for name, spec in specs.items()]
 
 
 async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int) -> bytes:
@@ -126,6 +129,6 @@ async def _read_file(search: Search, build: Build, pattern: str, bytes_max: int)
         if not error.is_missing:
             raise
         return b""
-    with suppress(QuorateError, *DAMAGE):
+    with suppress(QuorateError, *ARCHIVE_ERRORS):
         return read_file(os.fspath(path), f"lib/R/library/[^/]+/{pattern}", bytes_max)
     return b""

@@ -8,7 +8,7 @@ from itertools import zip_longest
 
 from quorate.environments.conda.channel import Build
 from quorate.environments.conda.requirement import PYTHON, R_BASE, UNAVAILABLE_FIX, Requirement
-from quorate.environments.conda.search import OLDEST_R, Search, Wish
+from quorate.environments.conda.search import OLDEST_R, Search, SolverRequest
 from quorate.environments.conda.system_packages import is_system_package
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import Fix, MissingPackage
@@ -44,7 +44,7 @@ class PinnedVersions:
         if self._search.grant_all([self._exact_request(one) for one in requirements]):
             return
         if self._nearest:  # add required packages first, so that no pin can exclude one
-            required = [Wish(one.name, [one.name]) for one in requirements if one.need == "required"]
+            required = [SolverRequest(one.name, [one.name]) for one in requirements if one.need == "required"]
             self._grant_or_raise([want for want in required if want.name not in self._buildable])
             self._search.grant_what_fits([want for want in required if self.usable_builds(want.name)])
         self._grant_stage([one for one in requirements if one.name in (PYTHON, R_BASE)])
@@ -66,15 +66,15 @@ class PinnedVersions:
         self._grant_or_raise(firm)
         self._search.grant_what_fits([want for want in wants if want not in firm])
 
-    def _grant_or_raise(self, wants: Sequence[Wish]) -> None:
+    def _grant_or_raise(self, wants: Sequence[SolverRequest]) -> None:
         for want in self._search.grant_each(wants):
             raise self._explain(self._requirements[want.name], ())
 
-    def _exact_request(self, one: Requirement) -> Wish:
+    def _exact_request(self, one: Requirement) -> SolverRequest:
         exists = one.need == "constraint" or any(build.matches(one.spec) for build in self.usable_builds(one.name))
-        return Wish(one.name, [one.spec] if exists else [], one.need != "constraint")
+        return SolverRequest(one.name, [one.spec] if exists else [], one.need != "constraint")
 
-    def _flexible_request(self, one: Requirement) -> Wish:
+    def _flexible_request(self, one: Requirement) -> SolverRequest:
         """Return a request for the pinned version that accepts another build if the named one is unavailable.
 
         With `--nearest-versions`, it also accepts other versions.
@@ -88,7 +88,7 @@ class PinnedVersions:
             specs += [f"{one.name} =={version}" for version in nearest_versions(one, builds)[:ALTERNATIVES_MAX]]
         if self._nearest and builds and not is_system_package(one.name):
             specs.append(one.name)
-        return Wish(one.name, list(dict.fromkeys(specs)), one.need != "constraint")
+        return SolverRequest(one.name, list(dict.fromkeys(specs)), one.need != "constraint")
 
     def _pinned_interpreter(self, name: str) -> Build | None:
         """Return the interpreter for which `name` is a package, if the project has fixed its minor version."""

@@ -29,7 +29,7 @@ _REMOTE = re.compile(
 )
 
 
-class SourceWish(msgspec.Struct, frozen=True):
+class SourceRequest(msgspec.Struct, frozen=True):
     """A request for the source of an R package. The fields are those of a `SourceArchive`, but may be empty.
 
     A CRAN package without a `version` is also searched on Bioconductor, whose release is `release`. `is_binding`
@@ -70,13 +70,13 @@ def list_dependencies(fields: Mapping[str, str], keys: Sequence[str], source: st
     return found
 
 
-def list_remotes(fields: Mapping[str, str]) -> Iterator[SourceWish]:
+def list_remotes(fields: Mapping[str, str]) -> Iterator[SourceRequest]:
     for entry in filter(None, _split_list(fields.get("Remotes", ""))):
         if not entry.startswith(("bioc::", "cran::")):  # those are found by their names
             yield parse_remote(entry)
 
 
-def parse_remote(text: str, kind: str = "github") -> SourceWish:
+def parse_remote(text: str, kind: str = "github") -> SourceRequest:
     """Parse a git reference such as OWNER/REPOSITORY/DIRECTORY@COMMIT into a request with `is_binding` set.
 
     As in renv, a colon may precede the directory. On GitLab the colon is required, because groups may be nested.
@@ -85,7 +85,7 @@ def parse_remote(text: str, kind: str = "github") -> SourceWish:
     origin = (GIT_HOSTS.get(found["host"]) if found["host"] else found["kind"] or kind) if found else None
     if not found or origin not in GIT_HOSTS.values():
         name = re.split("[@#]", text)[0].rstrip("/").rpartition("/")[2].removesuffix(".git")
-        return SourceWish(name, is_binding=True, obstacle=f"{text[:80]!a} names no commit on a supported host")
+        return SourceRequest(name, is_binding=True, obstacle=f"{text[:80]!a} names no commit on a supported host")
     repository = f"{found['owner']}/{found['name']}"
     folder = found["folder"] or ""
     if origin == "gitlab":
@@ -94,7 +94,7 @@ def parse_remote(text: str, kind: str = "github") -> SourceWish:
         folder = f"{found['below']}/{folder}".strip("/")
     repository = repository.removesuffix(".git")
     commit = f"refs/pull/{found['pull']}/head" if found["pull"] else found["commit"] or "HEAD"
-    return SourceWish(
+    return SourceRequest(
         package=found["package"] or (folder or repository).rpartition("/")[2],
         origin=cast(SourceOrigin, origin),
         reference=f"{repository}/{quote(commit, safe='')}",

@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import replace
 
 from quorate.environments.conda.channel import allows_version
-from quorate.environments.conda.r_description import SourceWish, list_dependencies, list_remotes, read_fields
+from quorate.environments.conda.r_description import SourceRequest, list_dependencies, list_remotes, read_fields
 from quorate.environments.conda.summary import format_day
 from quorate.environments.stored_json import store_json
 from quorate.errors import MissingPackage, QuorateError, UserError
@@ -45,7 +45,7 @@ class FoundSource(msgspec.Struct, frozen=True):
 
     archive: SourceArchive
     depends: dict[str, str]
-    remotes: tuple[SourceWish, ...]
+    remotes: tuple[SourceRequest, ...]
     published: str
     detour: str = ""
     has_submodules: bool = False
@@ -64,7 +64,7 @@ class SourceFinder:
         self._indexes: dict[str, dict[str, str]] = {}
         self._unreachable: dict[str, MissingPackage] = {}
 
-    async def find(self, source: SourceWish, bound: str = "") -> FoundSource:
+    async def find(self, source: SourceRequest, bound: str = "") -> FoundSource:
         """Return the source, if possible of a version within the `bound`. Raises MissingPackage with the cause."""
         mirrors = [os.environ.get(name, "") for name in MIRROR_VARIABLES.values()]
         key = hashlib.sha256(msgspec.json.encode((source, bound, self._r_version, self._day, mirrors))).hexdigest()
@@ -88,7 +88,7 @@ class SourceFinder:
             store_json(stored, found)
         return found
 
-    def _list_places(self, source: SourceWish) -> Iterator[SourcePlace]:
+    def _list_places(self, source: SourceRequest) -> Iterator[SourcePlace]:
         """Yield the places that may have a version, in search order: commit, recorded URL, CRAN, Bioconductor."""
         place = SourcePlace("cran", source.package, source.version, "")
         bioconductor = place._replace(origin="bioconductor", reference=source.release or self.release)
@@ -103,7 +103,7 @@ class SourceFinder:
         yield bioconductor
         yield from addresses  # a likely mirror comes last, because other people can only use CRAN itself
 
-    async def _pin_first(self, source: SourceWish) -> FoundSource:
+    async def _pin_first(self, source: SourceRequest) -> FoundSource:
         """Return the source from the first place that has it. If none has, raise the error of the first place."""
         errors: list[MissingPackage] = []
         for place in dict.fromkeys(self._list_places(source)):
@@ -121,7 +121,7 @@ class SourceFinder:
             return found
         raise errors[0]
 
-    async def _prefer_cran(self, found: FoundSource, source: SourceWish) -> FoundSource:
+    async def _prefer_cran(self, found: FoundSource, source: SourceRequest) -> FoundSource:
         """Return CRAN's source if it is the same file, because every machine can download that."""
         with suppress(MissingPackage):
             public = await self._pin(SourcePlace("cran", source.package, source.version, ""), source)
@@ -155,7 +155,7 @@ class SourceFinder:
         versions = re.findall(rf"\b{re.escape(name)}_(\d[\d.-]{{0,40}})\.tar\.gz", listing)
         return sorted(set(versions), key=lambda one: (_split_version(one), one), reverse=True)
 
-    async def _choose_version(self, newest: SourcePlace, source: SourceWish, bound: str) -> FoundSource:
+    async def _choose_version(self, newest: SourcePlace, source: SourceRequest, bound: str) -> FoundSource:
         """Return the newest version as of the day that supports this R, or if none does, one whose build will fail.
 
         If the `bound` allows no version from up to that day, the first later version is taken.
@@ -233,7 +233,7 @@ class SourceFinder:
         )
         raise self._unreachable[address]
 
-    async def _pin(self, place: SourcePlace, source: SourceWish) -> FoundSource:
+    async def _pin(self, place: SourcePlace, source: SourceRequest) -> FoundSource:
         is_recorded = place.origin == "address"
         reference = "" if is_recorded else place.reference  # a URL may be private, so the job's lock omits it
         title = (

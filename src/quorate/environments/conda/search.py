@@ -1,4 +1,5 @@
-"""Builds a solution step by step. A request (`Wish`) is accepted, or "granted", if it fits all earlier ones."""
+"""Builds a solution step by step. A request (`SolverRequest`) is accepted, or "granted", if it fits all earlier
+ones."""
 
 from __future__ import annotations
 
@@ -16,7 +17,7 @@ _ONLY_CPYTHON = 'python_abi[build="^.*_cp[0-9]+m?u?$"]'
 """Excludes PyPy and the builds without a GIL, which are incompatible with a job's wheels."""
 
 
-class Wish(NamedTuple):
+class SolverRequest(NamedTuple):
     """A request for one package. `specs` are the acceptable specifications, the best first.
 
     Without `installs`, the request only constrains the package in case another package depends on it.
@@ -42,7 +43,7 @@ class Search:
         self.supported = SUPPORTED | ({PYTHON: f"python {PYTHON_2_VERSION}.*"} if has_python_2 else {})
         self._constraints = [*self.supported.values(), _ONLY_CPYTHON]
 
-    def grant_all(self, wants: Sequence[Wish], unbounded: str = "") -> bool:
+    def grant_all(self, wants: Sequence[SolverRequest], unbounded: str = "") -> bool:
         """Accept the best specification of every request, or change nothing and return False.
 
         Any upper bound that a date has put on the package `unbounded` is removed.
@@ -62,7 +63,7 @@ class Search:
         self.roots.update(want.name for want in wants if want.installs)
         return True
 
-    def grant_each(self, wants: Sequence[Wish]) -> Iterator[Wish]:
+    def grant_each(self, wants: Sequence[SolverRequest]) -> Iterator[SolverRequest]:
         """Accept the requests in order, and yield those for which no specification fits.
 
         The list is bisected, so finding a few conflicts takes only a few runs of the solver.
@@ -74,11 +75,11 @@ class Search:
             yield from self.grant_each(wants[: len(wants) // 2])
             yield from self.grant_each(wants[len(wants) // 2 :])
 
-    def grant_what_fits(self, wants: Sequence[Wish]) -> list[str]:
+    def grant_what_fits(self, wants: Sequence[SolverRequest]) -> list[str]:
         """Accept each request that fits, and return the package names of the others."""
         impossible = [want.name for want in wants if not want.specs]
         return impossible + [want.name for want in self.grant_each([want for want in wants if want.specs])]
 
-    def _is_met(self, want: Wish) -> bool:
+    def _is_met(self, want: SolverRequest) -> bool:
         build = self.solution.get(want.name)
         return build.matches(want.specs[0]) if build else not want.installs

@@ -13,7 +13,7 @@ from quorate.environments.conda.omitted_bounds import RBounds, add_linked_librar
 from quorate.environments.conda.pinned_versions import PinnedVersions
 from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
 from quorate.environments.conda.requirement import PYTHON, R_BASE, Requirement
-from quorate.environments.conda.search import Search, Wish
+from quorate.environments.conda.search import Search, SolverRequest
 from quorate.environments.conda.summary import format_day
 from quorate.environments.conda.system_packages import is_compiler, is_system_package, without_system_packages
 from quorate.environments.version_options import UnmetPin
@@ -117,16 +117,16 @@ class _Solver:
             bound_by_pins(search, [one.name for one in firm if one.is_exact])
         # Prefer OpenBLAS, because MKL is large and selects its code by the processor's vendor.
         if "mkl" in search.solution and not any("mkl" in one.spec for one in firm):
-            search.grant_what_fits([Wish("libblas", ["libblas * *openblas"], installs=False)])
+            search.grant_what_fits([SolverRequest("libblas", ["libblas * *openblas"], installs=False)])
         for name in sorted(search.solution):
             add_linked_libraries(search, name)
         if self._question.built:
             add_system_libraries(search, self._question.built)
         if self._question.has_tools:  # compiled code links against these
-            search.grant_what_fits([Wish(name, [name]) for name in _RUNTIME_LIBRARIES])
+            search.grant_what_fits([SolverRequest(name, [name]) for name in _RUNTIME_LIBRARIES])
         if "fontconfig" in search.solution and not any(name.startswith("font-") for name in search.solution):
             # Old builds rely on the system's fonts. A job has none, so each letter of a figure would be an empty box.
-            search.grant_what_fits([Wish(_FONTS, [_FONTS])])
+            search.grant_what_fits([SolverRequest(_FONTS, [_FONTS])])
         roots = set(search.roots)
         has_tools = self._question.has_tools or bool(self._question.built)
         if self._question.has_compilers or has_tools:
@@ -236,9 +236,9 @@ class _Solver:
         """
         recorded = _split_minor(next(iter(self._question.recorded_r.values())))
         minors = dict.fromkeys(build.minor for build in self._allowed_builds(R_BASE, pins))
-        wants = [Wish(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
+        wants = [SolverRequest(R_BASE, [f"{R_BASE} {minor}.*"]) for minor in minors if _split_minor(minor) >= recorded]
         optional = (one for one in self._packages_for(R_BASE) if one.need == "optional" and one.if_missing)
-        named = [Wish(one.name, [one.spec]) for one in optional]
+        named = [SolverRequest(one.name, [one.spec]) for one in optional]
         attempts = ([want, *packages] for packages in ([named, []] if named else [[]]) for want in wants)
         return any(map(self._search.grant_all, attempts))
 
@@ -249,7 +249,9 @@ class _Solver:
         names = [name for name in dict.fromkeys((*requested, *sorted(self._search.solution))) if name in preferred]
         self._channel.load(names)
         names = [name for name in names if any(one.version == preferred[name] for one in self._channel.builds_of(name))]
-        self._search.grant_what_fits([Wish(name, [f"{name} =={preferred[name]}"], installs=False) for name in names])
+        self._search.grant_what_fits(
+            [SolverRequest(name, [f"{name} =={preferred[name]}"], installs=False) for name in names]
+        )
 
     def _add_optional(self) -> None:
         """Add the optional packages that fit without forcing old versions on the job.
@@ -261,14 +263,14 @@ class _Solver:
         if R_BASE in search.roots and R_BASE not in self._dated:
             minors = list(release_times(self._channel.builds_of(R_BASE), by_minor=True))
             earlier = minors[max(0, minors.index(search.solution[R_BASE].minor) - 1)]
-            search.grant_all([Wish(R_BASE, [f"{R_BASE} >={earlier}"])])
+            search.grant_all([SolverRequest(R_BASE, [f"{R_BASE} >={earlier}"])])
         if PYTHON in search.roots:
             kept = [one.name for one in self._packages_for(PYTHON) if one.name in search.roots]
-            floors = [Wish(name, [f"{name} >={search.solution[name].version}"]) for name in kept]
-            search.grant_all([Wish(PYTHON, [f"{PYTHON} {search.solution[PYTHON].minor}.*"])])
+            floors = [SolverRequest(name, [f"{name} >={search.solution[name].version}"]) for name in kept]
+            search.grant_all([SolverRequest(PYTHON, [f"{PYTHON} {search.solution[PYTHON].minor}.*"])])
             search.grant_all([] if PYTHON in self._dated else floors)
         search.grant_what_fits(
-            [Wish(one.name, [one.spec]) for one in sorted(optional, key=lambda one: not one.if_missing)]
+            [SolverRequest(one.name, [one.spec]) for one in sorted(optional, key=lambda one: not one.if_missing)]
         )
 
     def _is_candidate(self, one: Requirement) -> bool:
@@ -336,20 +338,20 @@ def _split_minor(minor: str) -> tuple[int, ...]:
 def add_compilers(search: Search) -> None:
     """Add compilers for C, C++ and Fortran. Raises MissingPackage if they do not fit the other packages."""
     _keep_interpreters(search)
-    if not search.grant_all([Wish(name, [name]) for name in _COMPILERS]):
+    if not search.grant_all([SolverRequest(name, [name]) for name in _COMPILERS]):
         message = "conda-forge has no compilers that fit the other packages"
         raise MissingPackage(message, field="dependencies", fix="remove the pins of libgcc and libstdcxx")
     r_base = search.solution.get(R_BASE)
     # From version 14 on, gcc rejects constructs that are common in old C code, such as calls of undeclared functions.
     if not r_base or tuple(map(int, r_base.minor.split("."))) < _R_WITH_C23:
-        search.grant_all([Wish(C_COMPILER, [f"{C_COMPILER} <14"])])
+        search.grant_all([SolverRequest(C_COMPILER, [f"{C_COMPILER} <14"])])
     headers = [name for library, name in _PACKAGE_WITH_HEADERS.items() if library in search.solution]
     python = search.solution.get(PYTHON)
     headers += ["libxcrypt"] if python and python.minor in _PYTHONS_WITH_CRYPT else []
     version = search.solution[C_COMPILER].version
     search.grant_what_fits(
-        [Wish(C_COMPILER, [f"{C_COMPILER} {version.partition('.')[0]}.*"])]
-        + [Wish(name, [name]) for name in dict.fromkeys((*_USUAL_TOOLS, *headers))]
+        [SolverRequest(C_COMPILER, [f"{C_COMPILER} {version.partition('.')[0]}.*"])]
+        + [SolverRequest(name, [name]) for name in dict.fromkeys((*_USUAL_TOOLS, *headers))]
     )
 
 
@@ -360,9 +362,9 @@ def add_system_libraries(search: Search, built: Sequence[str]) -> None:
     search.channel.load(built)
     newest = (builds[-1] for builds in map(search.channel.builds_of, built) if builds)
     names = {name for build in newest for name, _ in build.depends if not name.startswith(("r-", "_"))}
-    search.grant_what_fits([Wish(name, [name]) for name in sorted(names) if not is_compiler(name)])
+    search.grant_what_fits([SolverRequest(name, [name]) for name in sorted(names) if not is_compiler(name)])
 
 
 def _keep_interpreters(search: Search) -> None:
     kept = [name for name in (PYTHON, R_BASE) if name in search.roots]
-    search.grant_all([Wish(name, [f"{name} =={search.solution[name].version}"]) for name in kept])
+    search.grant_all([SolverRequest(name, [f"{name} =={search.solution[name].version}"]) for name in kept])

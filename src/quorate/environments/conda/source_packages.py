@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from quorate.environments.conda.channel import allows_version
 from quorate.environments.conda.question import Answer, Question
-from quorate.environments.conda.r_description import SourceWish
+from quorate.environments.conda.r_description import SourceRequest
 from quorate.environments.conda.r_pins import UnmetInstalled, without_unused_pins
 from quorate.environments.conda.r_repositories import compare_with_cran
 from quorate.environments.conda.r_sources import FoundSource, SourceFinder
@@ -63,7 +63,7 @@ class SourcePackages:
     def __init__(
         self,
         question: Question,
-        wishes: Mapping[str, SourceWish],
+        wishes: Mapping[str, SourceRequest],
         note: Callable[[str], None],
         solve: Callable[[Question], Answer],
     ) -> None:
@@ -220,7 +220,7 @@ class SourcePackages:
             if one.name in self._pins:
                 self._take_pin(one.name)
             known = self._requirements.get(one.name)
-            if package in remotes and self._sources.get(one.name, SourceWish(package)) == SourceWish(package):
+            if package in remotes and self._sources.get(one.name, SourceRequest(package)) == SourceRequest(package):
                 self._sources[one.name] = remotes[package]
                 self._found.pop(one.name, None)
             if one.name == R_BASE or (known and known.version and known.need != "constraint"):
@@ -228,7 +228,7 @@ class SourcePackages:
             self._buildable.add(one.name)
             version = known.version if known and known.version else one.version
             self._requirements[one.name] = replace(known, version=version) if known else one
-            self._sources.setdefault(one.name, SourceWish(package))
+            self._sources.setdefault(one.name, SourceRequest(package))
             if self._requirements[one.name].need != "required":  # an optional package could be dropped
                 self._requirements[one.name] = replace(self._requirements[one.name], need="declared")
 
@@ -365,7 +365,7 @@ class SourcePackages:
             yield VersionNote(f"{public}: {causes[names[0]]}", public, tuple(names[5:]))
 
 
-def find_package_name(source: SourceWish) -> str:
+def find_package_name(source: SourceRequest) -> str:
     """Return the name of the package in a git repository, which may differ from the repository's. Raises a
     UserError."""
     finder = SourceFinder(NativeStore().files, "4.0")  # the version of R matters only for Bioconductor

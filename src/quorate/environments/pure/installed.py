@@ -19,7 +19,7 @@ from quorate.environments.pure.package import COMPILED_FIX, CompiledPackage, Pac
 from quorate.errors import BadScript, MissingPackage, UnreadableFile
 from quorate.execute.runtimes.published import PublishedRuntime
 from quorate.files.script_source import parsed
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 
 _LIBRARY = re.compile(r"\.(so(\.\d+)*|pyd|dylib)$")
 _LEFT_OUT = re.compile(r"(^|/)__pycache__/|\.(pyc|pth|js\.map)$|-info/(INSTALLER|RECORD|REQUESTED|direct_url\.json)$")
@@ -71,7 +71,7 @@ def list_carried_paths(record: Path) -> list[str]:
         places = [site / (top + end) for top in _tops(record, listed) for end in ("", ".py")]
         places += [path for top in _tops(record, listed) for path in site.glob(f"{top}.*so")]
         paths = [path for place in (record, *places) for path in files_below(place)]
-    return [path for path in paths if not _LEFT_OUT.search(path) and not path_fault(f"packages/{path}")]
+    return [path for path in paths if not _LEFT_OUT.search(path) and not path_problem(f"packages/{path}")]
 
 
 def files_below(place: Path) -> Iterator[str]:

@@ -17,7 +17,7 @@ from quorate.environments.projects.address_variables import hide_variables
 from quorate.environments.projects.uv_settings import pip_options, uv_settings
 from quorate.environments.projects.uv_without_builds import join_requirements, run_uv
 from quorate.environments.pure.package import described
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
 
 UNPACKED_BYTES_MAX = 64 * MIB
@@ -76,7 +76,7 @@ def installed_files(members: dict[str, bytes], info: str, folder: Path) -> dict[
     tops = {one.partition("/")[0] for one in about["top_level.txt"].decode().split()}
     files = {path: content for path, content in beside.items() if _top(path) in tops}
     # Backports are refused too, because they would shadow the standard library.
-    if not tops or tops != set(map(_top, files)) or tops & sys.stdlib_module_names or any(map(path_fault, files)):
+    if not tops or tops != set(map(_top, files)) or tops & sys.stdlib_module_names or any(map(path_problem, files)):
         raise ValueError("its modules are not where the metadata says")
     for shared in about.get("namespace_packages.txt", b"").decode().split():
         files.pop(f"{shared.replace('.', '/')}/__init__.py", None)

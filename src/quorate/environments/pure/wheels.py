@@ -36,7 +36,7 @@ from quorate.errors import MissingPackage, WorldError
 from quorate.execute.packages.pip import run_pip
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.user_cache import cache_folder
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 
 PIP_S = 300
 _LIST = ("index", "versions", "-vv", "--ignore-requires-python")
@@ -77,14 +77,14 @@ class Index:
         folder = cache_folder() / "wheels" / blob_digest(f"{name}{question}".encode()).hex()[:32]
         if folder not in self._answers:
             try:
-                answer = self._kept(folder) or fetch(folder)
+                answer = self._load_cached(folder) or fetch(folder)
             except (OSError, subprocess.TimeoutExpired) as error:
                 what = f"{name} could not be fetched: {error}"
                 raise WorldError(what, field="dependencies", fix="try again") from None
             self._answers[folder] = package_in(answer) if isinstance(answer, Path) else answer
         return self._answers[folder]
 
-    def _kept(self, folder: Path) -> Path | NoWheel | None:
+    def _load_cached(self, folder: Path) -> Path | NoWheel | None:
         for wheel in sorted(folder.glob("*.whl")):
             return wheel
         try:
@@ -196,7 +196,7 @@ def package_in(wheel: Path) -> Package:
             raise CompiledPackage(
                 f"{path[:80]!r} in {wheel.name} is compiled", fix=COMPILED_FIX, packages=[package.name]
             )
-        if problem := path_fault(f"packages/{path}"):
+        if problem := path_problem(f"packages/{path}"):
             raise MissingPackage(f"{path[:80]!r} in {wheel.name} {problem}", field="dependencies", fix=COMPILED_FIX)
 
     def read() -> dict[str, bytes]:

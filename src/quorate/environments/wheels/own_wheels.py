@@ -34,7 +34,7 @@ from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ImportantNote
 from quorate.model.job import INPUT_BYTES_MAX
 from quorate.model.program import DEPENDENCIES_MAX
-from quorate.model.runs.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_problem
 
 SHEBANG = b"#!/usr/bin/env python3"
 _FOR_PEOPLE = re.compile(r"(share/(man|doc|jupyter|applications|icons)|etc/jupyter|man)/|(LICEN[CS]E|README)[^/]*$")
@@ -163,7 +163,7 @@ def _read_small_wheel(path: Path) -> dict[str, bytes]:
     try:
         with zipfile.ZipFile(path) as archive:
             entries = [entry for entry in archive.infolist() if not entry.is_dir()]
-            is_plain = not any(path_fault(PACKAGES + one.filename) or one.filename.endswith(".so") for one in entries)
+            is_plain = not any(path_problem(PACKAGES + one.filename) or one.filename.endswith(".so") for one in entries)
             if is_plain and sum(entry.file_size for entry in entries) <= CARRIED_BYTES_MAX:
                 return {entry.filename: archive.open(entry).read(entry.file_size) for entry in entries}
     except _ZIP_ERRORS:
@@ -183,7 +183,7 @@ def _other_members(record: Path | None) -> Iterator[tuple[str, bytes]]:
         if (
             (outside or re.fullmatch(r"[^/]+\.pth", path))
             and os.path.isfile(record.parent / path)
-            and not path_fault(name)
+            and not path_problem(name)
         ):
             try:
                 yield name, (record.parent / path).read_bytes()

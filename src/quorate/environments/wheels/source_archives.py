@@ -31,12 +31,12 @@ from quorate.execute.native import host_requirements
 from quorate.files.replacement import open_replacement
 from quorate.files.user_cache import cache_folder
 from quorate.files.user_notes import ProgressNote
-from quorate.model.runs.workspace import FILES_MAX, path_fault
+from quorate.model.runs.workspace import FILES_MAX, path_problem
 
 SETUPTOOLS = "70.3.0"
 """This version builds wheels without other packages, and still has the commands that old setup scripts extend."""
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: quorate\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
-ARCHIVE_FAULTS = (
+ARCHIVE_ERRORS = (
     ValueError,
     KeyError,
     OSError,
@@ -99,7 +99,7 @@ def make_wheel(archive: Path, build: SourceBuild, catalog: Catalog, note: Callab
         # A build that reads its version from git may get it wrong here, so overwrite it.
         version = f"Version: {build.version}".encode()
         files[metadata] = re.sub(rb"(?m)^Version: [^\r\n]*", version, files[metadata], count=1)
-    except ARCHIVE_FAULTS:
+    except ARCHIVE_ERRORS:
         return None
     path.parent.mkdir(parents=True, exist_ok=True)
     if is_confirmed:
@@ -150,7 +150,7 @@ def needs_of(wheel: Path) -> tuple[str, ...]:
         with zipfile.ZipFile(wheel) as archive:
             (name,) = (name for name in archive.namelist() if re.fullmatch(r"[^/]+\.dist-info/METADATA", name))
             return list_needs(archive.open(name).read(2**20))
-    except ARCHIVE_FAULTS as error:
+    except ARCHIVE_ERRORS as error:
         raise MissingPackage(
             f"the package file {wheel.name} is damaged: {error}", field="dependencies", fix=f"remove {wheel}"
         ) from None
@@ -164,7 +164,7 @@ def list_needs(metadata: bytes) -> tuple[str, ...]:
 
 
 def read_archive(source: Path | IO[bytes]) -> dict[str, bytes]:
-    """Return the regular files of a zip or tar archive. Raises one of `ARCHIVE_FAULTS` if it is too large or
+    """Return the regular files of a zip or tar archive. Raises one of `ARCHIVE_ERRORS` if it is too large or
     damaged."""
     files: dict[str, bytes] = {}
     room_bytes = UNPACKED_BYTES_MAX
@@ -172,7 +172,7 @@ def read_archive(source: Path | IO[bytes]) -> dict[str, bytes]:
         room_bytes -= size_bytes
         if room_bytes < 0 or count >= FILES_MAX:
             raise ValueError("it is too large")
-        if read and not path_fault(name := name.removeprefix("./")):
+        if read and not path_problem(name := name.removeprefix("./")):
             files[name] = read()
     return files
 

@@ -137,7 +137,7 @@ class Uv:
                 return kept
         try:
             with tempfile.TemporaryDirectory(prefix="quorate-") as scratch:
-                self.new[path] = self._ask(question, Path(scratch))
+                self.new[path] = self._resolve(question, Path(scratch))
         except subprocess.TimeoutExpired:
             raise WorldError(
                 "the request to the package index timed out", field="dependencies", fix=INDEX_FIX
@@ -237,7 +237,7 @@ class Uv:
         known = (PYTHON_VERSION, fields, *self.settings_of(question.options))
         return hashlib.sha256(msgspec.json.encode(known)).hexdigest()
 
-    def _ask(self, question: UvQuestion, scratch: Path) -> UvAnswer:
+    def _resolve(self, question: UvQuestion, scratch: Path) -> UvAnswer:
         from quorate.execute.packages.retries import find_busy_address  # slow to import
 
         variables, lines = uv_settings([*self._pip_options, *question.options])

@@ -19,7 +19,7 @@ from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
 from quorate.execute.runtimes.store import RuntimeStore
 
-NEWS_S = 0.2
+POLL_S = 0.2
 
 
 class ActorFacts(msgspec.Struct, frozen=True):
@@ -32,7 +32,7 @@ class ActorFacts(msgspec.Struct, frozen=True):
     unfit: str = ""
 
 
-class RunNews(msgspec.Struct, frozen=True):
+class RunUpdate(msgspec.Struct, frozen=True):
     """An update on a run. If the guest is waiting for data, `wants` is the data set's index and the block number."""
 
     glimpse: Glimpse | None = None
@@ -70,20 +70,20 @@ class SlotActor:
             self._blocks.put_nowait(block)
         run, wants = self._run, self._wants
         either: list[asyncio.Future[Any]] = [run, wants]
-        await asyncio.wait(either, timeout=NEWS_S, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(either, timeout=POLL_S, return_when=asyncio.FIRST_COMPLETED)
         if not run.done() or run.cancelled():
-            return msgpack.encode(RunNews(self._pool.glimpse(self._id), wants.result() if wants.done() else None))
+            return msgpack.encode(RunUpdate(self._pool.glimpse(self._id), wants.result() if wants.done() else None))
         try:
-            return msgpack.encode(RunNews(execution=run.result()))
+            return msgpack.encode(RunUpdate(execution=run.result()))
         except UserError as error:
             refused = RefusedTask(0, type(error).__name__, error.message, error.field, error.limit, error.fix)
-            return msgpack.encode(RunNews(refused=refused))
+            return msgpack.encode(RunUpdate(refused=refused))
 
     async def end(self) -> bytes:
         """Cancel the run, and wait until the guest has exited."""
         self._run.cancel()
         await asyncio.wait([self._run])
-        return msgpack.encode(RunNews())
+        return msgpack.encode(RunUpdate())
 
     async def _block(self, place: int, number: int) -> bytes:
         self._wants.set_result((place, number))

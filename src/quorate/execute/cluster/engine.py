@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from quorate import __version__
 from quorate.errors import InvalidField, MissingExtra, UnsupportedMachine, WorldError
-from quorate.execute.cluster.actor import ActorFacts, RunNews, SlotActor
+from quorate.execute.cluster.actor import ActorFacts, RunUpdate, SlotActor
 from quorate.execute.engine import Batch, Execution, Glimpse, Task
 from quorate.execute.pool import task_frames
 from quorate.execute.pool.placement import PoolSettings
@@ -29,7 +29,7 @@ from quorate.model.runs.trap import RunStatus
 
 log = logging.getLogger("quorate.node")
 
-ANSWER_S = 120.0
+RESPONSE_TIMEOUT_S = 120.0
 """The timeout of a call to an actor, after which the actor is considered lost."""
 CONNECT_S = 10.0
 NEEDS = "this machine must be a node of the cluster; all need this Quorate, and each slot a free CPU and its memory"
@@ -83,7 +83,7 @@ class RayEngine:
         try:
             # In the main thread, Ray would take over SIGTERM.
             await asyncio.to_thread(ray.init, self._address, log_to_driver=False, logging_level=logging.ERROR)
-            found = await asyncio.gather(*map(self._place, self._slots))
+            found = await asyncio.gather(*map(self._start_actor, self._slots))
             runtimes = frozenset.intersection(*(facts.runtimes for facts in found))
             self._facts = replace(found[0], version=__version__, runtimes=runtimes)
             for facts in found:
@@ -137,7 +137,7 @@ class RayEngine:
         try:
             if slot.actor is None:
                 await self._replace(slot)
-            return await self._follow(slot.actor, task)
+            return await self._run_on_actor(slot.actor, task)
         except _Lost as loss:
             log.warning("an actor on Ray is lost: %s", loss)
             self._drop(slot)
@@ -146,33 +146,33 @@ class RayEngine:
             self._glimpses.pop(task.id, None)
             self._free.put_nowait(slot)
 
-    async def _follow(self, actor: Any, task: Task) -> Execution:
+    async def _run_on_actor(self, actor: Any, task: Task) -> Execution:
         sent = msgpack.encode(
             replace(task, blocks=None, saves=None, compiling=None, workspace=task_frames.without_keys(task.workspace))
         )
         try:
-            update = await _call_actor(RunNews, actor.begin, sent, isinstance(task, Batch))
+            update = await _call_actor(RunUpdate, actor.begin, sent, isinstance(task, Batch))
             while update.execution is None:
                 if update.refused is not None:
                     raise task_frames.refusal(update.refused)
                 self._glimpses[task.id] = update.glimpse
                 block = await task.blocks(*update.wants) if update.wants and task.blocks else None
-                update = await _call_actor(RunNews, actor.news, block)
+                update = await _call_actor(RunUpdate, actor.news, block)
         except _Lost:
             raise
         except (Exception, asyncio.CancelledError):
-            await _call_actor(RunNews, actor.end)
+            await _call_actor(RunUpdate, actor.end)
             raise
         return update.execution
 
-    async def _place(self, slot: _RaySlot) -> ActorFacts:
+    async def _start_actor(self, slot: _RaySlot) -> ActorFacts:
         memory_bytes = self._settings.memory_bytes_max
         slot.actor = self._ray.remote(num_cpus=1, memory=memory_bytes)(SlotActor).remote()
         return await _call_actor(ActorFacts, slot.actor.start, memory_bytes, self._settings.contract_engine)
 
     async def _replace(self, slot: _RaySlot) -> None:
         try:
-            self._require_as_offered(await self._place(slot))
+            self._require_as_offered(await self._start_actor(slot))
         except asyncio.CancelledError:
             self._drop(slot)  # the new actor has not been checked yet
             raise
@@ -192,7 +192,7 @@ class RayEngine:
 
 async def _call_actor(kind: type[T], method: Any, *args: object) -> T:
     try:
-        async with asyncio.timeout(ANSWER_S):
+        async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             # Shielded, because Ray reports an error if the future of a response was cancelled.
             return msgpack.decode(await asyncio.shield(method.remote(*args)), type=kind)
     except Exception as error:

@@ -114,7 +114,7 @@ class SavedImage(NamedTuple):
 
 def read_image(archive: bytes | IO[bytes]) -> SavedImage:
     """Parse a saved image. Raise a UserError unless it holds exactly one Linux image for a supported processor."""
-    with damage_named():
+    with wrap_archive_errors():
         files = _list_files(io.BytesIO(archive) if isinstance(archive, bytes) else archive)
         paths = files.only_image()
         config = files.document(paths.config, _ImageConfig)
@@ -221,7 +221,7 @@ def require_entries(count: int) -> None:
 
 
 @contextlib.contextmanager
-def damage_named() -> Iterator[None]:
+def wrap_archive_errors() -> Iterator[None]:
     """Convert the many errors of tarfile, gzip, zstd and JSON into an InvalidField that reports a damaged image."""
     packing = (tarfile.TarError, gzip.BadGzipFile, zlib.error, zstd.ZstdError, EOFError, msgspec.MsgspecError)
     try:

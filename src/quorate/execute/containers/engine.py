@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest, digest, stream_digest
 from quorate.errors import DiskFull, InvalidField, QuorateError, QuotaReached
-from quorate.execute.containers.archive import FIELD, PROCESSORS, damage_named, require_unpacked_bytes
+from quorate.execute.containers.archive import FIELD, PROCESSORS, require_unpacked_bytes, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, WORK
 from quorate.execute.containers.packing import layer_of_programs, oci_archive
 from quorate.execute.containers.task import (
@@ -39,7 +39,7 @@ from quorate.execute.sandbox.command import JailCommand, JailHandles
 from quorate.execute.sandbox.engine import SandboxEngine, log
 from quorate.execute.sandbox.host_requirements import diagnose_jail_support
 from quorate.execute.sandbox.messages import ImageUnpacked, UnpackImage
-from quorate.execute.sandbox.selftest import SHELL, probe_walls
+from quorate.execute.sandbox.selftest import SHELL, probe_isolation
 from quorate.execute.sandbox.supervisors import JailSupervisors
 from quorate.execute.worker_jail import NOBODY, machine_name
 from quorate.files.file_formatting import file_size
@@ -102,7 +102,7 @@ class Containers(SandboxEngine):
         image = await asyncio.to_thread(probe_image)
         probe = ContainerTask(id=b"probe", module=image, digest=blob_digest(image))
         async with self._roots.root_of(probe) as (root, _):
-            self.lack = await probe_walls(self.supervisors, root, is_image=True)
+            self.lack = await probe_isolation(self.supervisors, root, is_image=True)
         if self.lack:
             return
         capabilities = [f"{CONTAINER}:{processor}"]
@@ -158,7 +158,7 @@ def temporary_place() -> tempfile.TemporaryDirectory[str]:
     return tempfile.TemporaryDirectory(prefix="quorate-", dir=parent)
 
 
-async def lack_of_containers() -> str:
+async def diagnose_containers() -> str:
     """Try to run a container, and return the reason why this machine cannot, or "" on success."""
     with temporary_place() as folder:
         containers = Containers(Path(folder) / "containers", 1)
@@ -277,7 +277,7 @@ class ImageRoots:
             return await self._supervisors.ask(draft / ROOT, order, ImageUnpacked)
 
     async def _unpack_large(self, draft: Path, task: ContainerTask) -> ImageUnpacked:
-        with damage_named():
+        with wrap_archive_errors():
             image = msgspec.json.decode(task.module, type=LargeImage)
         size_bytes = task.workspace.data[0].size_bytes
         require_unpacked_bytes(max(size_bytes, image.disk_bytes))

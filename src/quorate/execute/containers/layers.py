@@ -66,7 +66,7 @@ class RootTree:
         self.entry_count = 0
         self.layer_bytes = 0
         in_dev: list[_DevChange] = []
-        with archive.damage_named():
+        with archive.wrap_archive_errors():
             archive.refuse_bomb(image)
             changes = {number: self._read_layer(number, layer, in_dev) for number, layer in image.order_layers()}
         for number in sorted(changes):

@@ -9,7 +9,7 @@ import tarfile
 from pathlib import Path
 
 from quorate.errors import DiskFull
-from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, damage_named, entries
+from quorate.execute.containers.archive import FIELD, PIECE_BYTES, SavedImage, entries, wrap_archive_errors
 from quorate.execute.containers.layers import PRELOAD, LayerFile, RootTree
 from quorate.execute.sandbox.command import GUEST_ID
 from quorate.execute.sandbox.messages import ImageUnpacked
@@ -72,7 +72,7 @@ def _add_account(path: Path, line: str) -> None:
         os.utime(path, (0, 0))
 
 
-@damage_named()
+@wrap_archive_errors()
 def _write(header: tarfile.TarInfo, tar: tarfile.TarFile, path: Path, *links: Path) -> None:
     content = tar.extractfile(header)
     assert content is not None

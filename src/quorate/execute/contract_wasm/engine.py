@@ -167,16 +167,16 @@ class ContractEngine:
             raise HostFault(
                 f"the engine failed: {str(fault)[:200]} (a failure of WebAssembly on this machine, not of the contract)"
             ) from None
-        return self._ended(run, results)
+        return self._success_outcome(run, results)
 
     def _link(self, interface: Interface, program: CompiledProgram) -> WasmContract:
         assert isinstance(program.module, wasmtime.Module)
         linked = self._linker.instantiate_pre(program.module)
         return WasmContract(interface, program.module, linked, program.memory_bytes_min, program.body_bytes_max)
 
-    def _ended(self, run: _Run, results: Any) -> CallEnd:
+    def _success_outcome(self, run: _Run, results: Any) -> CallEnd:
         """Return the outcome of a run that has returned or reported DONE."""
-        answer, journal = self._answer(run), run.session.journal
+        answer, journal = self._read_answer(run), run.session.journal
         try:
             run.session.pay(0)
             if answer.emitted_size:
@@ -212,16 +212,16 @@ class ContractEngine:
 
     def _unreachable_outcome(self, run: _Run) -> CallEnd:
         """Return the outcome of a run that ended at `unreachable`, according to the contract's `ContractAnswer`."""
-        answer = self._answer(run)
+        answer = self._read_answer(run)
         if answer.end == abi.DONE:
-            return self._ended(run, None)
+            return self._success_outcome(run, None)
         if run.paid > run.limit:
             return _trap(run, Trap.OUT_OF_CYCLES)
         if answer.end == 0 and self._engine.memory.refused:
             return _trap(run, Trap.MEMORY_RANGE)
         return _trap(run, abi.NAMED_TRAPS.get(answer.end, Trap.ABORTED), answer.code)
 
-    def _answer(self, run: _Run) -> abi.ContractAnswer:
+    def _read_answer(self, run: _Run) -> abi.ContractAnswer:
         at = run.interface.answer_at
         data = self._engine.memory.read(at, abi.ANSWER_FORM.size) if at is not None else None
         return abi.ContractAnswer(*abi.ANSWER_FORM.unpack(data)) if data is not None else abi.ContractAnswer(0, 0, 0, 0)

@@ -47,10 +47,10 @@ class MachineEngine:
         """Compile the interpreter. Pass the bytes of `mhr.wasm` as `module` if this process may not read files."""
         self._engine = wasmtime.Engine(_config())
         self._module = wasmtime.Module(self._engine, module or MODULE.read_bytes())
-        self._begin()
+        self._instantiate()
 
-    def _begin(self) -> None:
-        self._seen = memoryview(b"")
+    def _instantiate(self) -> None:
+        self._view = memoryview(b"")
         self._store = wasmtime.Store(self._engine)
         exports: Any = wasmtime.Instance(self._store, self._module, []).exports(self._store)
         self._memory, self._entry = exports["memory"], exports["answer"]._func
@@ -60,11 +60,11 @@ class MachineEngine:
     def _refresh_view(self) -> None:
         """Cache a view of the instance's memory, which moves only when `_ensure_memory` grows it. Looking it up at each
         access would take a third of the run time of a small contract."""
-        self._seen = memoryview(self._memory.get_buffer_ptr(self._store)).cast("B")
+        self._view = memoryview(self._memory.get_buffer_ptr(self._store)).cast("B")
 
     @property
     def memory_bytes(self) -> int:
-        return len(self._seen)
+        return len(self._view)
 
     def run(
         self, binary: bytes, call: Call, state: ContractState | None, context: Context, address: bytes | None = None
@@ -75,7 +75,7 @@ class MachineEngine:
         area_bytes = AREA_BYTES_FIRST
         while area_bytes <= AREA_BYTES_MAX:
             try:
-                return decode_answer(self._answer(request, area_bytes))
+                return decode_answer(self._exchange(request, area_bytes))
             except NeedsRoom as needed:
                 area_bytes = max(2 * area_bytes, needed.size)
             finally:
@@ -85,23 +85,23 @@ class MachineEngine:
             "bytecode interpreter"
         )
 
-    def _answer(self, request: bytes, area_bytes: int) -> bytes:
+    def _exchange(self, request: bytes, area_bytes: int) -> bytes:
         sent = bytearray(_HEAD.pack(len(request), area_bytes) + request)
         area_at = self._base + len(sent) + -len(sent) % _ALIGNMENT
         self._ensure_memory(area_at + area_bytes)
-        self._seen[self._base : self._base + len(sent)] = sent
+        self._view[self._base : self._base + len(sent)] = sent
         try:
             at = self._enter()
         except wasmtime.Trap as trap:
-            self._begin()
+            self._instantiate()
             raise EngineFault(f"the bytecode interpreter failed: {str(trap)[:200]}") from None
         end = area_at + area_bytes
         if not area_at <= at <= end - ANSWER_BYTES:
             raise EngineFault("the bytecode interpreter's response is outside of its working area")
-        size = answer_size(bytes(self._seen[at : at + ANSWER_BYTES]))
+        size = answer_size(bytes(self._view[at : at + ANSWER_BYTES]))
         if size > end - at:
             raise EngineFault("the bytecode interpreter's response is larger than its working area")
-        return bytes(self._seen[at : at + size])
+        return bytes(self._view[at : at + size])
 
     def _enter(self) -> int:
         """Call the export `answer` through the C interface, and return its i32 result. Raise Trap or WasmtimeError.
@@ -126,4 +126,4 @@ class MachineEngine:
 
     def _shrink(self) -> None:
         if self.memory_bytes > KEPT_BYTES_MAX:
-            self._begin()
+            self._instantiate()

@@ -18,12 +18,12 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import normalise
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.warm_workers.lane import lane_command, start_in_lane
+from quorate.execute.warm_workers.lane import lane_command, start_in_sandbox
 from quorate.execute.warm_workers.templates import KILLED_FIX, Template
 from quorate.model.runs.trap import RunStatus
 
 SOURCE, MODEL = "/source", "/model"
-NOTED_DIGEST = ".digest"
+DIGEST_FILE = ".digest"
 CONVERT = "import pathlib, pkgutil, sys; pkgutil.resolve_name(sys.argv[1]).convert(*map(pathlib.Path, sys.argv[2:]))"
 CHECK = "import pathlib, sys, quorate_models.tied_weights as tied; tied.check_tied_weights(pathlib.Path(sys.argv[2]))"
 
@@ -43,17 +43,17 @@ async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
         if model.is_added:
             fix = f"check that its weights match its config.json; otherwise {fix}"
         raise BrokenFunction(f"{model.name} could not be converted: {reason}", field="function", fix=fix)
-    note_digest(target)
+    store_digest(target)
 
 
-def note_digest(folder: Path) -> None:
-    (folder / NOTED_DIGEST).write_bytes(_digest_of(folder))
+def store_digest(folder: Path) -> None:
+    (folder / DIGEST_FILE).write_bytes(_digest_of(folder))
 
 
 def is_intact(folder: Path) -> bool:
     """Return whether the converted files match their stored digest. The self-test alone would not read every weight."""
     try:
-        return (folder / NOTED_DIGEST).read_bytes() == _digest_of(folder)
+        return (folder / DIGEST_FILE).read_bytes() == _digest_of(folder)
     except OSError:
         return False
 
@@ -67,14 +67,14 @@ def load_model(template: Template, model: CatalogueModel) -> FunctionLoaded | Lo
         return LoadFailed("has files that have changed since its conversion", add)
     mounts = (JailMount(_in_store(folder), MODEL),)
     command = asyncio.run(lane_command(("-m", PROCESS, model.target, MODEL), model.wheels, mounts, template.held))
-    loaded: FunctionLoaded | LoadFailed = start_in_lane(template, command, FunctionLoaded | LoadFailed)
+    loaded: FunctionLoaded | LoadFailed = start_in_sandbox(template, command, FunctionLoaded | LoadFailed)
     if isinstance(loaded, LoadFailed):
         return LoadFailed(loaded.reason, KILLED_FIX)
     return msgspec.structs.replace(loaded, build=catalogue_build(model), stamps=stamps)
 
 
 def _digest_of(folder: Path) -> bytes:
-    files = {name: path for name, path in files_below(folder).items() if name != NOTED_DIGEST}
+    files = {name: path for name, path in files_below(folder).items() if name != DIGEST_FILE}
     return digest("function build", *named_digests(files))
 
 

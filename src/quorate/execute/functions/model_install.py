@@ -42,7 +42,7 @@ class ModelInstaller:
         """Install the model from the publisher's files in `folder`, or else from the model hub. This blocks, so that
         Ctrl-C can interrupt a download. Raise a UserError or a WorldError."""
         _require_native(self._model)
-        with self._store.cache.typed_faults(), self._lock(), contextlib.ExitStack() as held:
+        with self._store.cache.translate_errors(), self._lock(), contextlib.ExitStack() as held:
             if is_intact(converted_folder(self._model)):
                 self._note("it is on this machine already" + (f", so {folder} is not read" if folder else ""))
                 asyncio.run(self._install_runtime(held))
@@ -133,7 +133,7 @@ def is_outdated(model: CatalogueModel) -> bool:
 def delete_model(model: CatalogueModel) -> int | None:
     """Delete the model's converted files and return their size, or None if a provider still has them loaded."""
     store = NativeStore()
-    with store.cache.typed_faults():
+    with store.cache.translate_errors():
         records = _conversions(store, model)
         is_gone = [store.cache.evict(name) for name in records]
     return sum(record.size_bytes for record in records.values()) if all(is_gone) else None

@@ -27,11 +27,11 @@ from quorate.execute.functions.bundled import add_self_test
 from quorate.execute.functions.task import API, CallFunction, FunctionLoaded, LoadFailed, LoadFunction
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.warm_workers.forking import become_worker, fork_on_demand, has_streams
-from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
+from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, enter_jail, live
 from quorate.model.runs.trap import RunStatus
 
-SAID_MAX = 200
-WALLED = "the program tried to open a file or a socket, or to start a process; its function must do that in load"
+ERROR_CHARS_MAX = 200
+NO_ACCESS = "the program tried to open a file or a socket, or to start a process; its function must do that in load"
 THREADED = "the program tried to start a thread, and the jail allows none; its function must compute in one thread"
 ADDRESS = re.compile(r" at 0x[0-9a-f]+(?=[>,;])")
 NO_MEMORY = re.compile("std::bad_alloc|Failed to allocate memory")
@@ -40,7 +40,7 @@ NO_MEMORY = re.compile("std::bad_alloc|Failed to allocate memory")
 
 def _error_text(error: BaseException) -> str:
     """Return the error's message on one line, without object addresses, because members must agree on the text."""
-    return " ".join(ADDRESS.sub("", str(error))[:SAID_MAX].encode(errors="replace").decode().split())
+    return " ".join(ADDRESS.sub("", str(error))[:ERROR_CHARS_MAX].encode(errors="replace").decode().split())
 
 
 def _package_files(target: str) -> dict[str, Path]:
@@ -132,7 +132,7 @@ def _is_confirmed(function: Any, order: CallFunction) -> bool:
     return False
 
 
-def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
+def _call(function: Any, order: CallFunction) -> WarmWorkerEnded:
     is_confirmed = _is_confirmed(function, order)
     output = order.expected if is_confirmed else function.call(order.data, order.arguments, order.files)
     if not isinstance(output, bytes):
@@ -147,16 +147,16 @@ def _called(function: Any, order: CallFunction) -> WarmWorkerEnded:
     return WarmWorkerEnded(RunStatus.SUCCESS, output, billed_ms=billed_ms, is_confirmed=is_confirmed)
 
 
-def _ended(function: Any, order: CallFunction) -> WarmWorkerEnded:
+def _call_safely(function: Any, order: CallFunction) -> WarmWorkerEnded:
     """Call the function and map its exceptions to a run status. A MemoryError propagates, and ends the process."""
     try:
-        return _called(function, order)
+        return _call(function, order)
     except MemoryError:
         raise
     except RecursionError:
         return WarmWorkerEnded(RunStatus.NATIVE_STACK_OVERFLOW)
     except PermissionError:
-        return _trap(RunStatus.NOT_GIVEN, WALLED)
+        return _trap(RunStatus.NOT_GIVEN, NO_ACCESS)
     except ValueError as error:
         return _trap(RunStatus.NONZERO_EXIT, f"the program cannot use its input: {_error_text(error)}")
     except (Exception, SystemExit) as error:
@@ -177,11 +177,11 @@ def _serve(function: Any, parent: ToParent) -> None:
             message = f"`open_gpu` failed with {type(error).__name__}: {_error_text(error)}"
             return parent.send(frames.Unfit(f"{message}; fix: let the class start CUDA in that method, not in `load`"))
     try:
-        parent.send(frames.WorkerReady(locked_in(setup), "", ""))
+        parent.send(frames.WorkerReady(enter_jail(setup), "", ""))
     except QuorateError as error:
         return parent.send(frames.Unfit(str(error)))
     while True:
-        parent.send(_ended(function, parent.read()))
+        parent.send(_call_safely(function, parent.read()))
 
 
 def main(arguments: list[str]) -> None:

@@ -109,7 +109,7 @@ class FunctionTemplate(Template):
         self._settings.govern(child.process.pid)
         order = LoadFunction(found.target, found.root)
         try:
-            loaded: FunctionLoaded | LoadFailed = child.ask_blocking(order, FunctionLoaded | LoadFailed, LOAD_S)
+            loaded: FunctionLoaded | LoadFailed = child.request_blocking(order, FunctionLoaded | LoadFailed, LOAD_S)
         except OSError as error:
             with contextlib.suppress(TimeoutExpired):
                 child.process.wait(EXIT_S)
@@ -181,7 +181,7 @@ class FunctionWorker(WarmWorker):
 
     def lock_in_with(self, gpu: str) -> None:
         self.setup = msgspec.structs.replace(self.setup, gpu_devices=device_files(gpu) if gpu else ())
-        self.lock_in()
+        self.enter_jail()
         if gpu:
             self.layers = GPU_JAIL
 
@@ -240,7 +240,9 @@ class FunctionWorker(WarmWorker):
             return WarmWorkerEnded(stop.status, cpu_ms=stop.cpu_ms)
 
 
-def probed(name: str, settings: PoolSettings, templates: Templates | None = None, gpu: str = "") -> FunctionLoaded:
+def probe_function(
+    name: str, settings: PoolSettings, templates: Templates | None = None, gpu: str = ""
+) -> FunctionLoaded:
     """Load and self-test a function, and keep it in `templates`. An unchanged template there is reused.
 
     This blocks. Raise NoSuchFunction, BrokenFunction, a WorldError or OSError.

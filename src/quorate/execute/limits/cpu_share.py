@@ -14,7 +14,7 @@ from quorate.execute import linux_calls
 from quorate.execute.limits.token_bucket import TokenBucket
 
 WHOLE_CORE = 1000
-LOOK_S = 0.02
+POLL_S = 0.02
 BURST_S = 0.2
 
 
@@ -84,7 +84,7 @@ class Governor:
 
     def _govern(self) -> None:
         while self._poll():
-            time.sleep(LOOK_S)
+            time.sleep(POLL_S)
 
     def _poll(self) -> bool:
         with self._lock:

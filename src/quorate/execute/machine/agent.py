@@ -45,7 +45,7 @@ class Host:
         order: Order = pickle.loads(self._read(int.from_bytes(self._read(8), "little")))
         return order
 
-    def end_with_it(self) -> None:
+    def exit_with_host(self) -> None:
         """Stop the machine when the host's process ends, which would otherwise leave qemu running."""
 
         def wait() -> None:
@@ -133,7 +133,7 @@ async def _serve(host: Host) -> Execution:
     await engine.supervisors.warm_up()
     host.send(messages.Ready())
     order = host.receive_order()
-    host.end_with_it()
+    host.exit_with_host()
     time.clock_settime(time.CLOCK_REALTIME, order.now_s)
     JailSupervisors.slowdown = order.slowdown
     _mount_disk()

@@ -23,7 +23,7 @@ from quorate.execute.pool.folder_lock import FolderLock
 from quorate.execute.runtimes.folder import find_runtimes_folder
 from quorate.files.file_formatting import printable
 from quorate.files.user_notes import ProgressNote
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
 
 SLOWDOWN = 200
@@ -52,7 +52,7 @@ class MachineScripts:
     async def run(self, task: Task) -> Execution:
         """Run a task whose packages are already in the store. Raise a QuorateError if the machine fails."""
         packages = (*list_root_files(), *lock_of(task.module).packages)
-        with self._files.cache.typed_faults():
+        with self._files.cache.translate_errors():
             self._folder.mkdir(parents=True, exist_ok=True)
             with FolderLock(self._folder) as lock:
                 await self._wait_for(lock)
@@ -110,7 +110,9 @@ class MachineScripts:
                     )
                 case messages.NeedInput(place) if 0 <= place < len(task.local_files):
                     await _send_file(machine, Path(task.local_files[place].source), task.local_files[place].size_bytes)
-                case messages.ResultPiece(path, piece) if not path_fault(path) and len(path) + len(piece) <= room_bytes:
+                case messages.ResultPiece(path, piece) if (
+                    not path_problem(path) and len(path) + len(piece) <= room_bytes
+                ):
                     room_bytes -= len(piece) or len(path)
                     (target := Path(task.result_folder, path)).parent.mkdir(parents=True, exist_ok=True)
                     with target.open("ab") as file:

@@ -13,7 +13,7 @@ from quorate.execute import frames
 from quorate.execute.models.split.worker_messages import SplitOrder
 from quorate.execute.models.task import LoadModel, ModelLoaded, ReadInput, RunModel
 from quorate.execute.parent_channel import ToParent
-from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, live, locked_in
+from quorate.execute.warm_workers.process import WarmWorkerEnded, WarmWorkerSetup, enter_jail, live
 from quorate.model.runs.tensors import Tensors
 from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import decode
@@ -46,7 +46,7 @@ def _serve(parent: ToParent) -> None:
         from quorate.execute.models.onnxruntime_session import VERSION, ModelSession
         from quorate.execute.models.split.worker import Splitter
 
-        parent.send(frames.WorkerReady(locked_in(setup), VERSION, ""))
+        parent.send(frames.WorkerReady(enter_jail(setup), VERSION, ""))
     except (ImportError, QuorateError) as error:
         return parent.send(frames.Unfit(str(error)))
     billed_ns = time.process_time_ns()

@@ -29,25 +29,25 @@ SQUARE = bytes.fromhex(
 """An ONNX model that computes y = MatMul(x, x) for a 2 x 2 matrix."""
 
 
-async def lack_in_turn(settings: PoolSettings, note: Path) -> str:
-    """Run `lack_of_models` under a lock, so that providers that start together test only once."""
+async def diagnose_models_once(settings: PoolSettings, note: Path) -> str:
+    """Run `diagnose_models` under a lock, so that providers that start together test only once."""
     try:
         require_packages()
     except QuorateError as error:
         return str(error)
-    async with selftest_cache.turn_at(note):
-        return await asyncio.to_thread(lack_of_models, settings, note)
+    async with selftest_cache.lock_note(note):
+        return await asyncio.to_thread(diagnose_models, settings, note)
 
 
-def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
+def diagnose_models(settings: PoolSettings, note: Path | None = None) -> str:
     """Return why this machine cannot run models, or "" if it can. This blocks. Without `note`, no cache is used."""
     own = (path for pattern in TESTED_FILES for path in Path(__file__).parents[1].glob(pattern))
     try:
         require_packages()
-        tested = selftest_cache.circumstances(PACKAGES, own, settings.minimum)
+        tested = selftest_cache.environment_fingerprint(PACKAGES, own, settings.minimum)
         if note and selftest_cache.has_passed(note, tested):
             return ""
-        problem = _probed(settings)
+        problem = _run_test(settings)
     except (QuorateError, OSError) as error:
         return str(error)
     if note and not problem:
@@ -55,7 +55,7 @@ def lack_of_models(settings: PoolSettings, note: Path | None = None) -> str:
     return problem
 
 
-def _probed(settings: PoolSettings) -> str:
+def _run_test(settings: PoolSettings) -> str:
     task = ModelTask(id=b"", module=SQUARE, digest=blob_digest(SQUARE), stdin=_matrix("x", 1, 2, 3, 4), limits=Limits())
     worker = ModelWorker(WorkerKey(b"", task.digest, task.limits.memory_bytes), settings)
     try:

@@ -33,7 +33,7 @@ class ModelWorker(WarmWorker):
     def loaded(self, model: bytes) -> ModelOutline:
         """Load the model if necessary, and return its outline. Raise UnsupportedMachine or the errors of `ask`."""
         if self.outline is None:
-            self.lock_in()
+            self.enter_jail()
             self.outline = self.ask(LoadModel(model), ModelLoaded, LOAD_S).outline
             self.is_loaded = True
         return self.outline

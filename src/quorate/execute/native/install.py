@@ -60,7 +60,7 @@ async def install_root(
     a WorldError on failure.
     """
     _require_machine()
-    with contextlib.ExitStack() as held, store.cache.typed_faults():
+    with contextlib.ExitStack() as held, store.cache.translate_errors():
         await install_backend(store.folder, functools.partial(_unpack_backend, store.files), note, held, elsewhere)
         is_damaged = await in_thread(lambda: has_lost_files(store.cache, store.root.name, TREE, PLAIN))
         if is_damaged:
@@ -90,7 +90,7 @@ async def add_native(
     from quorate.execute.native.selftest import self_test
 
     _require_machine()
-    with store.cache.typed_faults():
+    with store.cache.translate_errors():
         if source is not None:
             await copy_root_packages(store, source)
         await discard_damaged_backend(store.cache)
@@ -125,7 +125,7 @@ def _discard_damaged_packages(store: NativeStore) -> int:
 def remove_native(store: NativeStore) -> bool:
     """Remove the runtime, and return whether any of it existed. Running scripts keep their files."""
     of_other_runtimes = {entry_name(sha256) for known in published() for sha256 in known.file_hashes}
-    with store.cache.typed_faults():
+    with store.cache.translate_errors():
         names = store.cache.records().keys() - of_other_runtimes
         for name in sorted(names, key=lambda name: name != store.root.name):
             store.cache.discard(name)

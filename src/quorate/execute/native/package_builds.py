@@ -142,7 +142,7 @@ class PackageBuilder:
             return CacheRecord()
 
         while not (package := recipe.find_result(self._files)):
-            with contextlib.ExitStack() as held, self._cache.typed_faults():
+            with contextlib.ExitStack() as held, self._cache.translate_errors():
                 self._cache.discard(recipe.entry_name)  # the entry may remain after its package file was deleted
                 await self._cache.make(recipe.entry_name, held, fill)
         return package

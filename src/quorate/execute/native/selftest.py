@@ -11,9 +11,9 @@ from quorate.execute.native.program import NO_PACKAGES
 from quorate.execute.native.store import NativeStore
 from quorate.execute.sandbox.backend import choose_own_backend, list_backend_files
 from quorate.execute.sandbox.command import JailCommand
-from quorate.execute.sandbox.selftest import probe_traced_walls, probe_walls
+from quorate.execute.sandbox.selftest import probe_isolation, probe_traced_isolation
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.selftest_cache import circumstances, has_passed, note_pass, pass_note
+from quorate.execute.selftest_cache import environment_fingerprint, has_passed, note_pass, pass_note
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
@@ -67,7 +67,7 @@ async def self_test_once(store: NativeStore) -> str:
         return LOST_FILES
     backend = choose_own_backend().describe()
     note = pass_note("native")
-    tested = circumstances(
+    tested = environment_fingerprint(
         (), list_backend_files(store.folder), backend, store.root, *(edition.entry() for edition in EDITIONS)
     )
     if has_passed(note, tested):
@@ -82,7 +82,7 @@ async def self_test_once(store: NativeStore) -> str:
 async def _run_checks(store: NativeStore, supervisors: JailSupervisors) -> str:
     if await store.is_damaged():
         return LOST_FILES
-    if not supervisors.is_traced and (error := await probe_walls(supervisors, store.folder)):
+    if not supervisors.is_traced and (error := await probe_isolation(supervisors, store.folder)):
         return error
     script = PREAMBLE + "".join(f"print({expression})\n" for expression, _ in CHECKS.values())
     async with store.environment(NO_PACKAGES, supervisors) as mounts:
@@ -93,7 +93,7 @@ async def _run_checks(store: NativeStore, supervisors: JailSupervisors) -> str:
             mounts=mounts,
             links=LINKS,
         )
-        if supervisors.is_traced and (error := await probe_traced_walls(supervisors, store.folder, command)):
+        if supervisors.is_traced and (error := await probe_traced_isolation(supervisors, store.folder, command)):
             return error
         for edition in EDITIONS:
             done = await supervisors.run(store.folder, pinned(command, b"self-test", edition.number))

@@ -47,7 +47,7 @@ from quorate.model.runs.run_settings import (
 )
 from quorate.model.runs.step_array import ARRAY_FILE, ELEMENTS_FOLDER, ELEMENTS_MAX, StepArray, decode_array
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_fault, require_paths
+from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem, require_paths
 from quorate.model.serialization.codec import decode, encode
 
 STEP_INTERVAL_MS = 60_000
@@ -313,7 +313,7 @@ class StepChain:
     def _list_changed(self, done: Execution, name: str) -> set[str]:
         """Return the paths recorded under `name`. The job controls its record, so invalid paths are dropped."""
         job = JobFolders(self._settings.folder, self._settings.home)
-        return {path for path in map(job.path_of, filter(None, list_recorded(done, name))) if not path_fault(path)}
+        return {path for path in map(job.path_of, filter(None, list_recorded(done, name))) if not path_problem(path)}
 
     def _has_room(self) -> bool:
         """Return whether the results so far fit the job's limits, moving some from memory to disk if necessary."""

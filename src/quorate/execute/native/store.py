@@ -78,7 +78,7 @@ class NativeStore:
         def check() -> bool:
             return has_backend_lost_files(self.cache) or has_lost_files(self.cache, self.root.name, TREE, PLAIN)
 
-        with self.cache.typed_faults():
+        with self.cache.translate_errors():
             return self.root.exists() and await in_thread(check)
 
     def is_being_repaired(self) -> bool:
@@ -103,7 +103,7 @@ class NativeStore:
 
         Raises a WorldError, and deletes nothing, if the packages that restore them cannot be downloaded.
         """
-        with contextlib.ExitStack() as held, self.cache.typed_faults():
+        with contextlib.ExitStack() as held, self.cache.translate_errors():
             paths = self._find_overwritten_files(self.name_entry(lock))
             if not paths:
                 return False
@@ -148,7 +148,7 @@ class NativeStore:
             lock = EnvironmentLock(conda=(), wheels=lock.wheels)
         name = self.name_entry(lock)
         with contextlib.ExitStack() as held:
-            with self.cache.typed_faults():
+            with self.cache.translate_errors():
                 if not self.cache.hold_unchecked(self.root.name, held):
                     fix = "quorate runtime add native"
                     raise UnsupportedMachine("the runtime native is not installed", field="runtime", fix=fix)

@@ -74,7 +74,7 @@ class FolderCache:
     async def draft(self, name: str) -> AsyncIterator[Path]:
         """Yield an empty, exclusively locked directory. An OSError is converted to a WorldError."""
         path = self.folder / f"{name}{mark_of_machine(self.folder)}{DRAFT}"
-        with self.typed_faults():
+        with self.translate_errors():
             lock = await self._create_draft(path)
             try:
                 path.chmod(0o755)
@@ -118,7 +118,7 @@ class FolderCache:
         return {name: record for _, name, record in sorted(found)}
 
     @contextlib.contextmanager
-    def typed_faults(self) -> Iterator[None]:
+    def translate_errors(self) -> Iterator[None]:
         try:
             yield
         except OSError as error:

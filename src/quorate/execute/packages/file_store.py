@@ -79,7 +79,7 @@ class PackageFiles:
         with contextlib.ExitStack() as held:
             if error := await self._download(package, held, is_repeat=True):
                 return error
-            with self.cache.typed_faults():
+            with self.cache.translate_errors():
                 self.path(package.sha256).with_name(PUBLIC).write_text(_name_with_channel(package))
         return ""
 
@@ -95,7 +95,7 @@ class PackageFiles:
 
     async def add_content(self, package: PinnedPackage, content: bytes) -> None:
         """Store a file from a bundle. It is stored only by its hash, and is neither public nor confirmed."""
-        with self.cache.typed_faults(), tempfile.NamedTemporaryFile() as copy:
+        with self.cache.translate_errors(), tempfile.NamedTemporaryFile() as copy:
             copy.write(content)
             copy.flush()
             await self.add(package, Path(copy.name))
@@ -168,7 +168,7 @@ class PackageFiles:
             return is_received and await self._store(package, draft / CONTENT, held, is_public=False)
 
     async def _hold_intact(self, package: PinnedFile, held: contextlib.ExitStack) -> bool:
-        with self.cache.typed_faults():
+        with self.cache.translate_errors():
             if not self.cache.hold(entry_name(package.sha256), held):
                 return False
             if await in_thread(lambda: _has_hash(self.path(package.sha256), package.sha256)):
@@ -192,7 +192,7 @@ class PackageFiles:
         await self.cache.reserve(draft, CacheRecord(size_bytes, is_permanent=self._is_permanent), package.file_name)
 
     def _make_fetch_error(self, package: PinnedPackage, reason: str) -> NotFetched:
-        message = f"{package.file_name} was not fetched: {describe_fault(package, reason)}"
+        message = f"{package.file_name} was not fetched: {describe_download_error(package, reason)}"
         fix = "try again, lock the packages again, or have the operator check `pip config list`"
         if isinstance(package, CondaPackage) and package.is_debian:
             fix = debian.MIRROR_FIX
@@ -224,7 +224,7 @@ class PackageFiles:
         return error
 
 
-def describe_fault(package: PinnedPackage, error: str) -> str:
+def describe_download_error(package: PinnedPackage, error: str) -> str:
     """Reword a download error for the user. Servers of source archives sometimes replace a file under its name."""
     from quorate.execute.packages.source_archives import NOT_FOUND
 

@@ -61,7 +61,7 @@ class PartyEnded(Frame, frozen=True):
     aborted: AbortReason | None = None
 
 
-AskParty: TypeAlias = Callable[[RunParty | PartyRound], Awaitable[PartyRound | PartyEnded]]
+CallParty: TypeAlias = Callable[[RunParty | PartyRound], Awaitable[PartyRound | PartyEnded]]
 """A function that sends a message to a worker and returns its response. Raises WorldError if the worker is gone."""
 
 
@@ -70,6 +70,6 @@ class PartyWorkers(Protocol):
 
     lack: str
 
-    def worker(self, task: PartyTask) -> AbstractAsyncContextManager[AskParty]: ...
+    def worker(self, task: PartyTask) -> AbstractAsyncContextManager[CallParty]: ...
 
     async def close(self) -> None: ...

@@ -12,7 +12,7 @@ from typing import Any
 from quorate.errors import WorldError
 from quorate.execute import frames, worker_jail
 from quorate.execute.child_process import PYTHON, ChildProcess
-from quorate.execute.parties.task import AskParty, PartyEnded, PartyRound, PartySetup, PartyTask
+from quorate.execute.parties.task import CallParty, PartyEnded, PartyRound, PartySetup, PartyTask
 from quorate.execute.pool.placement import PoolSettings
 from quorate.model.units import MIB
 
@@ -58,7 +58,7 @@ class JailedParties:
         self._idle: dict[_Worker, asyncio.TimerHandle] = {}
 
     @contextlib.asynccontextmanager
-    async def worker(self, task: PartyTask) -> AsyncIterator[AskParty]:
+    async def worker(self, task: PartyTask) -> AsyncIterator[CallParty]:
         compiled = task.sent_bytes >= COMPILED_FROM_BYTES
         try:
             worker = self._take_idle(compiled, task.requester) or _Worker(self._settings, compiled, task.requester)

@@ -95,7 +95,7 @@ class Child:
         self.runs_sent = 0
         self.requester = b""  # empty while the worker is unused
         self.timer: asyncio.TimerHandle | None = None
-        self.timer_due = 0.0
+        self.timer_deadline = 0.0
         self.gone = asyncio.Event()
         self._on_frame, self._on_gone = on_frame, on_gone
         self._loop = asyncio.get_running_loop()
@@ -108,7 +108,7 @@ class Child:
         self.exit_status = 0
         self._pidfd = linux_calls.watch_child(self.pid)
         self._loop.add_reader(self.channel.socket.fileno(), self._read)
-        self._loop.add_reader(self._pidfd, self._ended)
+        self._loop.add_reader(self._pidfd, self._on_exit)
 
     def glimpse(self) -> Glimpse:
         """Return the progress and output of the guest that is currently running."""
@@ -143,12 +143,12 @@ class Child:
         except OSError:
             data = b""
         if data:
-            self._take(data)
+            self._handle_data(data)
         else:
             self._loop.remove_reader(self.channel.socket.fileno())
         return bool(data)
 
-    def _take(self, data: bytes) -> None:
+    def _handle_data(self, data: bytes) -> None:
         if self.verdict is not None:
             return  # The process is being killed, so its responses are ignored.
         try:
@@ -159,7 +159,7 @@ class Child:
         except MalformedBytes:
             self.kill(RunStatus.WORKER_DEATH)
 
-    def _ended(self) -> None:
+    def _on_exit(self) -> None:
         """Handle the exit of the process: read its remaining messages, reap it, and call `on_gone`."""
         self._loop.remove_reader(self._pidfd)
         os.close(self._pidfd)

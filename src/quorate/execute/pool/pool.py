@@ -335,7 +335,7 @@ class WorkerPool:
         elif isinstance(frame, frames.Unfit) and not child.ever_ready:
             child.fault = UnsupportedMachine(frame.message, field="worker")
             child.kill(RunStatus.WORKER_DEATH)
-        elif isinstance(frame, frames.AskBlock):
+        elif isinstance(frame, frames.BlockRequest):
             feed(child, frame)
         elif isinstance(frame, frames.Saved):
             task_frames.keep_save(child, frame)
@@ -520,10 +520,10 @@ class WorkerClocks:
         if deadline is None or child.verdict is not None:
             return
         if child.timer is not None:
-            if child.timer_due <= deadline:
+            if child.timer_deadline <= deadline:
                 return
             child.timer.cancel()
-        child.timer_due = deadline  # uvloop's handle has no deadline if that has already passed
+        child.timer_deadline = deadline  # uvloop's handle has no deadline if that has already passed
         child.timer = asyncio.get_running_loop().call_at(deadline, self._on_deadline, child)
 
     def _on_deadline(self, child: Child) -> None:

@@ -95,7 +95,7 @@ class Preparations:
         ready = (
             self._ready.pop(key)
             if key in self._ready
-            else (module.digest, await self._shared(module, key, allowance, is_sealed))
+            else (module.digest, await self._prepare_once(module, key, allowance, is_sealed))
         )
         self._ready[key] = ready  # reinsert it as the newest
         if is_sealed:
@@ -121,7 +121,9 @@ class Preparations:
     def close(self) -> None:
         self._ready.clear()
 
-    async def _shared(self, module: Module, key: Digest, allowance: Allowance | None, is_sealed: bool) -> PreparedFiles:
+    async def _prepare_once(
+        self, module: Module, key: Digest, allowance: Allowance | None, is_sealed: bool
+    ) -> PreparedFiles:
         request = key, allowance  # per allowance, so that one organisation's quota error cannot reach another
         if request not in self._under_way:
             self._under_way[request] = asyncio.create_task(self._prepare(module, key, allowance, is_sealed))
@@ -162,16 +164,16 @@ class Preparations:
     async def _load_or_compile(
         self, store: ArtefactStore, module: Module, key: Digest, allowance: Allowance | None
     ) -> PreparedFiles:
-        files = await asyncio.to_thread(self._kept, store, key)
+        files = await asyncio.to_thread(self._load_stored, store, key)
         if files is None:
             async with turn_of(allowance), self._turn:
                 await self._compile_in_turn(store, module, key, allowance)
-            files = await asyncio.to_thread(self._kept, store, key)
+            files = await asyncio.to_thread(self._load_stored, store, key)
         if files is None:
             raise CompileFailed("the machine code was removed or changed right after it was compiled")
         return files
 
-    def _kept(self, store: ArtefactStore, key: Digest) -> PreparedFiles | None:
+    def _load_stored(self, store: ArtefactStore, key: Digest) -> PreparedFiles | None:
         """Return the stored machine code, or None. Re-raises the stored error of an earlier compilation."""
         if record := store.read(key, self._failure_kind):
             failure = msgspec.msgpack.decode(record, type=frames.RefusedTask | LastingFailure)

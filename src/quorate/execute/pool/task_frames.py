@@ -132,7 +132,7 @@ def refusal(frame: frames.RefusedTask) -> errors.QuorateError:
     return kind(frame.message, field=frame.field, limit=frame.limit, fix=frame.fix)
 
 
-def feed(child: Child, request: frames.AskBlock) -> None:
+def feed(child: Child, request: frames.BlockRequest) -> None:
     """Start sending a worker the data set block that it requested. The worker has no key and cannot open files.
 
     A worker may request only blocks of its current task, one at a time. Otherwise it is killed, which also ends a run
@@ -149,7 +149,7 @@ def feed(child: Child, request: frames.AskBlock) -> None:
         )
 
 
-def _block_exists(booking: Booking, request: frames.AskBlock) -> bool:
+def _block_exists(booking: Booking, request: frames.BlockRequest) -> bool:
     return 0 <= request.place < len(booking.data_blocks) and 0 <= request.block < booking.data_blocks[request.place]
 
 

@@ -109,13 +109,13 @@ class Installer:
     async def image(self, store: ArtefactStore) -> bytes:
         """Compute the memory image: the runtime's memory after its prelude (start-up imports) has run."""
         task = replace(script_task(self._known, b""), entry=PRELUDE_ENTRY, workspace=NO_WORKSPACE)
-        packed = await self._output(task, store, {name: part for name, part in self._parts.items() if name != IMAGE})
+        packed = await self._run_task(task, store, {name: part for name, part in self._parts.items() if name != IMAGE})
         return zlib.decompressobj().decompress(packed, LIMITS.memory_bytes)
 
     @contextlib.asynccontextmanager
     async def _lock_runtime(self) -> AsyncIterator[None]:
         """Hold the runtime's lock file, and convert any OSError to a WorldError."""
-        with FolderCache(self._runtimes.folder).typed_faults():
+        with FolderCache(self._runtimes.folder).translate_errors():
             self._runtimes.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             with (self._runtimes.folder / f"{self._known.name}.lock").open("w") as lock:
                 if not _try_lock(lock.fileno()):
@@ -233,14 +233,14 @@ class Installer:
     async def _self_test(self, store: ArtefactStore) -> None:
         mark = mark_of(self._known.runtime)
         try:
-            if await self._output(script_task(self._known, SELF_TEST), store, self._parts) != SELF_TEST_OUTPUT:
+            if await self._run_task(script_task(self._known, SELF_TEST), store, self._parts) != SELF_TEST_OUTPUT:
                 raise self._self_test_error("its results differ from the published ones")
         except UnsupportedMachine:
             store.remove(*mark)
             raise
         _save(store, mark, PASSED)
 
-    async def _output(self, task: Task, store: ArtefactStore, parts: dict[str, ArtefactName]) -> bytes:
+    async def _run_task(self, task: Task, store: ArtefactStore, parts: dict[str, ArtefactName]) -> bytes:
         pool = WorkerPool(SETTINGS, installed=lambda digest: opened(store, parts))
         await pool.start()
         try:

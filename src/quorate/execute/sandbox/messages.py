@@ -43,7 +43,7 @@ class ImageUnpacked(Frame, frozen=True):
     takes_preload: bool
 
 
-class JailNews(Frame, frozen=True):
+class JailProgress(Frame, frozen=True):
     """A progress report. `was_held` is true if CPU throttling has noticeably slowed the run."""
 
     glimpse: Glimpse
@@ -63,4 +63,4 @@ class SupervisorBroke(Frame, frozen=True):
 
 
 ToSupervisor: TypeAlias = UnpackImage | RunCommand
-FromSupervisor: TypeAlias = ImageUnpacked | JailNews | CommandEnded | RefusedTask | SupervisorBroke
+FromSupervisor: TypeAlias = ImageUnpacked | JailProgress | CommandEnded | RefusedTask | SupervisorBroke

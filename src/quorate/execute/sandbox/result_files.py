@@ -13,7 +13,7 @@ from quorate.execute.sandbox import scratch
 from quorate.execute.sandbox.command import JailCommand
 from quorate.execute.sandbox.result_scan import store_large_files
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS_FILE, select_large_paths
-from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_fault
+from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
 """Later file times were set through the determinism shim. This is half of SHIFT_S in `determinism/c/status.c`."""
@@ -82,7 +82,7 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
             continue
         if stat.S_ISCHR(status.st_mode):  # an overlay's whiteout, which marks a removed file
             continue
-        if path_fault(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
+        if path_problem(path) or not (moved or stat.S_ISREG(status.st_mode)) or _is_reserved(command, path):
             left_out.append(path)
         elif moved or _is_written(command, status) or _differs(work / path, status, before.get(path)):
             sources[path] = moved or work / path
@@ -119,7 +119,7 @@ def _list_entries(work: Path, prefix: str) -> Iterator[tuple[str, os.DirEntry[st
     """Yield the path and the entry of everything below `work / prefix`, without following links."""
     for entry in list(os.scandir(work / prefix)):
         path = prefix + entry.name
-        if entry.is_dir(follow_symlinks=False) and not path_fault(path):
+        if entry.is_dir(follow_symlinks=False) and not path_problem(path):
             yield from _list_entries(work, path + "/")
         else:
             yield path, entry

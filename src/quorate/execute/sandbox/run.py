@@ -23,7 +23,7 @@ from quorate.execute.sandbox import bubblewrap, disk_tree, result_files, scratch
 from quorate.execute.sandbox.backend import MACHINE, VARIABLE
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM
 from quorate.execute.sandbox.command import JailCommand, JailHandles
-from quorate.execute.sandbox.messages import JailNews, RunCommand
+from quorate.execute.sandbox.messages import JailProgress, RunCommand
 from quorate.execute.sandbox.observer import Observer
 from quorate.execute.sandbox.result_scan import build_disk_full_error
 from quorate.execute.sandbox.usage import JailUsage, TracedUsage, count_started_threads, list_processes
@@ -33,7 +33,7 @@ from quorate.model.runs.live_log import PROGRESS_MAX, TAIL_BYTES
 from quorate.model.runs.trap import RunStatus
 
 POLL_S = 0.05
-NEWS_S = 0.5
+REPORT_S = 0.5
 PROGRESS_BYTES = 32
 NOT_STARTED_CODE = 127
 """The exit code of a command that could not be started, as in a shell."""
@@ -57,7 +57,7 @@ UNCHANGEABLE_IMAGE = (
     b"quorate: the program failed after it tried to write to a read-only path; fix: write results to "
     b"/work or by a relative path, and temporary files to /tmp\n"
 )
-DEFIANCE_MS = 1_000
+EVASION_MS = 1_000
 """A paused program can resume itself with a timer. It is killed once it has computed this long during one pause."""
 HELD_ONE_IN = 10
 PASSES = 4
@@ -92,7 +92,7 @@ class JailShare:
             self._pauses_in_a_row += 1
             if self._pauses_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
                 self._stopped_at_ms = cpu_ms
-            self.is_defied = cpu_ms > self._stopped_at_ms + DEFIANCE_MS
+            self.is_defied = cpu_ms > self._stopped_at_ms + EVASION_MS
             signal_all(signal.SIGSTOP)
         elif self._pauses_in_a_row:
             self._pauses_in_a_row = 0
@@ -110,7 +110,7 @@ def signal_all(number: signal.Signals) -> None:
                 os.kill(pid, number)
 
 
-def run(order: RunCommand, report: Callable[[JailNews], None], descriptors: Sequence[int] = ()) -> Execution:
+def run(order: RunCommand, report: Callable[[JailProgress], None], descriptors: Sequence[int] = ()) -> Execution:
     """Run the command in `order` in a sandbox, and return how it ended, with its output and the resources that it used.
 
     This runs in the supervisor process. `report` receives progress. `descriptors` are the file descriptors for large
@@ -228,7 +228,7 @@ class _Jail:
         for stream in self._streams:
             os.set_blocking(stream, False)
 
-    def watch(self, report: Callable[[JailNews], None], observer: Observer | None = None) -> None:
+    def watch(self, report: Callable[[JailProgress], None], observer: Observer | None = None) -> None:
         """Read the streams and report progress until the command exits or exceeds a limit."""
         ended = [] if scratch.is_traced else [linux_calls.pidfd_open(self._process.pid)]
         poll_at = report_at = time.monotonic() + POLL_S
@@ -252,8 +252,8 @@ class _Jail:
                 poll_at = time.monotonic() + POLL_S
             if time.monotonic() >= report_at:
                 seen = Glimpse(self.usage.cpu_ms, self._read_progress(), self._output.tail(), self._log.tail())
-                report(JailNews(seen._replace(memory_bytes=self.usage.memory_bytes), self._share.was_held))
-                report_at = time.monotonic() + NEWS_S
+                report(JailProgress(seen._replace(memory_bytes=self.usage.memory_bytes), self._share.was_held))
+                report_at = time.monotonic() + REPORT_S
 
     def end(self) -> None:
         """Kill what is still running, and read the remaining output. New processes die with the jail's first one."""

@@ -64,8 +64,8 @@ print(*(name for name in found if found[name]))
 """
 
 
-async def probe_traced_walls(supervisors: JailSupervisors, base: Path, python: JailCommand) -> str:
-    """Like `probe_walls`, but for the tracer back end. `python` is a command that starts Python.
+async def probe_traced_isolation(supervisors: JailSupervisors, base: Path, python: JailCommand) -> str:
+    """Like `probe_isolation`, but for the tracer back end. `python` is a command that starts Python.
 
     Landlock cannot be observed from inside. It is listed if the kernel has it, as the tracer then requires it to work.
     """
@@ -80,7 +80,7 @@ async def probe_traced_walls(supervisors: JailSupervisors, base: Path, python: J
     return ""
 
 
-async def probe_walls(supervisors: JailSupervisors, base: Path, *, is_image: bool = False) -> str:
+async def probe_isolation(supervisors: JailSupervisors, base: Path, *, is_image: bool = False) -> str:
     """Test the sandbox by running a shell in it, and return which protections are missing, or an empty string.
 
     The protections that it observes are stored in `supervisors.layers`. If `is_image` is true, the directory `base` is

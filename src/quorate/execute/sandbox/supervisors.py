@@ -26,10 +26,10 @@ from quorate.execute.sandbox.command import NO_HANDLES, JailCommand, JailHandles
 from quorate.model.runs.trap import RunStatus
 
 COMMAND = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.jail_supervisor")
-LEAVING_S = 5.0
+EXIT_TIMEOUT_S = 5.0
 
 Expected = TypeVar("Expected", bound=frames.Frame)
-NewsHandler = Callable[[messages.JailNews], None]
+ProgressHandler = Callable[[messages.JailProgress], None]
 
 
 class JailSupervisors:
@@ -113,7 +113,7 @@ class JailSupervisors:
         """
         was_held = False
 
-        def on_news(report: messages.JailNews) -> None:
+        def on_news(report: messages.JailProgress) -> None:
             """Forward a progress report, and remember whether the CPU limit has slowed the run."""
             nonlocal was_held
             was_held = report.was_held
@@ -133,7 +133,7 @@ class JailSupervisors:
         base: Path,
         order: messages.ToSupervisor,
         form: type[Expected],
-        on_news: NewsHandler = lambda report: None,
+        on_news: ProgressHandler = lambda report: None,
         group: Path | None = None,
     ) -> Expected:
         """Start a supervisor process to run a sandbox or unpack an image, as `order` requests, and return its response.
@@ -146,7 +146,7 @@ class JailSupervisors:
             try:
                 _send_handles(channel.socket, order)
                 channel.send(order)  # a failing supervisor reports its error without reading this
-                while isinstance(response := await channel.receive(messages.FromSupervisor), messages.JailNews):
+                while isinstance(response := await channel.receive(messages.FromSupervisor), messages.JailProgress):
                     on_news(response)
             except ConnectionError as error:
                 raise WorldError(f"the jail's supervisor process did not respond: {error}") from None
@@ -196,12 +196,12 @@ def _send_handles(line: socket.socket, order: messages.ToSupervisor) -> None:
 
 
 async def _close_and_wait(line: socket.socket) -> None:
-    """Stop a sandbox by shutting down `line`, the socket to its supervisor, and wait up to `LEAVING_S` seconds.
+    """Stop a sandbox by shutting down `line`, the socket to its supervisor, and wait up to `EXIT_TIMEOUT_S` seconds.
 
     The other end is held by the process that outlives the jail, so end of file means that the whole jail is gone.
     """
     with contextlib.suppress(OSError):
         line.shutdown(socket.SHUT_WR)
-        async with asyncio.timeout(LEAVING_S):
+        async with asyncio.timeout(EXIT_TIMEOUT_S):
             while await asyncio.get_running_loop().sock_recv(line, frames.READ_BYTES):
                 pass

@@ -44,7 +44,7 @@ POLL_S = 0.2
 POLLS_PER_QUERY = 10
 POLL_S_MAX = 3
 """The longest poll interval. With it, Slurm's controller is queried only twice a minute."""
-NEWS_S = 30
+REPORT_S = 30
 _NEVER_STARTED = "left the queue before it started, as a cancelled one does"
 LATE_FILE_S = 90
 """How long to wait for a result file. An NFS client may cache for a minute that a file was missing."""
@@ -234,7 +234,7 @@ class SlurmScripts(NativeScripts):
         return states
 
     def _report(self, line: str) -> None:
-        if line and line != self._last_report[0] and time.monotonic() > self._last_report[1] + NEWS_S:
+        if line and line != self._last_report[0] and time.monotonic() > self._last_report[1] + REPORT_S:
             self._last_report = (line, time.monotonic())
             self._cluster.progress("slurm", line)
 

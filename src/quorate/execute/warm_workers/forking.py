@@ -14,7 +14,7 @@ from pathlib import Path
 
 from quorate.execute import frames, linux_calls, worker_jail
 
-IN_LANE = "QUORATE_IN_LANE"
+IN_NATIVE_SANDBOX = "QUORATE_IN_LANE"
 PID_BYTES = 4
 _MOVE_TO_ADDRESS = 3
 """MREMAP_MAYMOVE and MREMAP_FIXED."""
@@ -26,7 +26,7 @@ def fork_on_demand(ready: frames.Frame) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # so the kernel reaps the forks
     files = _prepare()
     # `_Fork` skips the determinism shim's fork handlers, which would make random numbers depend on earlier forks.
-    fork = ctypes.PyDLL(None)["_Fork"] if IN_LANE in os.environ else os.fork
+    fork = ctypes.PyDLL(None)["_Fork"] if IN_NATIVE_SANDBOX in os.environ else os.fork
     template, control = os.getpid(), _announce(ready)
     while descriptors := socket.recv_fds(control, 1, 1)[1]:
         if not fork():

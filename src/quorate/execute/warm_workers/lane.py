@@ -24,7 +24,7 @@ from quorate.execute.sandbox.backend import find_backend
 from quorate.execute.sandbox.command import JailCommand, JailMount
 from quorate.execute.sandbox.messages import RunCommand
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.warm_workers.forking import IN_LANE
+from quorate.execute.warm_workers.forking import IN_NATIVE_SANDBOX
 from quorate.execute.warm_workers.templates import KILLED_FIX, ONE_THREAD, Template
 from quorate.model.locks.wheel_lock import WheelLock
 
@@ -41,13 +41,13 @@ SOURCES = (
 """The modules to put into the sandbox. A worker's imports need the wheels of msgspec, blake3 and cbor2."""
 
 
-def start_in_lane(template: Template, jailed: JailCommand, answers: Any) -> Any:
+def start_in_sandbox(template: Template, jailed: JailCommand, answers: Any) -> Any:
     """Start a template in the sandbox, and return its first message. Raises UnsupportedMachine or OSError."""
     base = NativeStore().folder
     order = RunCommand(jailed, find_backend(base), WHOLE_CORE)
     child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))
     try:
-        response = child.ask_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)
+        response = child.request_blocking(order, answers | frames.Unfit, LIMITS.run_ms / 1000)
     except (ConnectionError, TimeoutError):
         response = frames.Unfit("its process did not respond")
     if isinstance(response, frames.Unfit):
@@ -67,7 +67,7 @@ async def lane_command(
     with JailSupervisors() as supervisors:
         async with store.environment(lock, supervisors) as (root,):
             store.cache.hold(Path(root.source).parts[0], held)
-    variables = ONE_THREAD | {"PYTHONPATH": ARCHIVE, IN_LANE: "1"}
+    variables = ONE_THREAD | {"PYTHONPATH": ARCHIVE, IN_NATIVE_SANDBOX: "1"}
     jailed = JailCommand(
         argv=(command.PYTHON, *arguments),
         limits=LIMITS,

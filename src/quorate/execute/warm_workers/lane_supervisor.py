@@ -13,7 +13,7 @@ from quorate.execute.sandbox.messages import RunCommand
 from quorate.model.units import MIB
 
 SCRATCH_BYTES = 64 * MIB
-SAID_BYTES = 200
+LAST_LINE_BYTES = 200
 
 
 def _run(order: RunCommand) -> str:
@@ -23,7 +23,7 @@ def _run(order: RunCommand) -> str:
     scratch.fill(order.command, SCRATCH_BYTES)
     process = LongLivedJail(order.backend, order.command, os.dup(0)).process
     last_line = process.communicate()[1].strip().rpartition(b"\n")[2]
-    return last_line[:SAID_BYTES].decode(errors="replace") or f"it ended with status {process.returncode}"
+    return last_line[:LAST_LINE_BYTES].decode(errors="replace") or f"it ended with status {process.returncode}"
 
 
 def main() -> None:

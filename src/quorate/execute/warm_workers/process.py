@@ -49,7 +49,7 @@ class OutOfMemory(frames.Frame, frozen=True):
     """A worker's last message if memory runs out. An exit status would only reach a fork's template."""
 
 
-def locked_in(setup: WarmWorkerSetup) -> tuple[str, ...]:
+def enter_jail(setup: WarmWorkerSetup) -> tuple[str, ...]:
     worker_jail.die_first_without_memory()
     libraries_bytes = KIB * int(re.findall(r"VmData:\s+(\d+)", Path("/proc/self/status").read_text())[0])
     data_bytes = libraries_bytes + setup.memory_bytes

@@ -165,7 +165,7 @@ class WarmWorker(ABC):
             return 0
         return KIB * sum(map(int, re.findall(rb"\nVmHWM:\s+(\d+)", status)))
 
-    def lock_in(self) -> None:
+    def enter_jail(self) -> None:
         """Make the worker enter its jail, and check its protections. Raises UnsupportedMachine or as `ask` does."""
         ready = self.ask(self.setup, frames.WorkerReady | frames.Unfit, LOAD_S)
         if isinstance(ready, frames.Unfit):
@@ -179,7 +179,7 @@ class WarmWorker(ABC):
         assert self._child is not None
         self._request_cpu_s = self._read_cpu_s()
         try:
-            response = self._child.ask_blocking(order, answers | frames.RefusedTask | OutOfMemory, seconds)
+            response = self._child.request_blocking(order, answers | frames.RefusedTask | OutOfMemory, seconds)
         except TimeoutError:
             raise self._stopped(self._settings.late) from None
         except OSError:

@@ -45,7 +45,7 @@ MARGIN_MS = 250
 FORCE_AFTER_MS = 30_000
 """The grace period that a provider adds to the job's timeouts while it waits for the requester's next message."""
 REVEALING = ("reveal", "close")
-CLOSE_FAULTS = ("close_malformed", "close_conflict", "audit_seed_wrong", "commit_mismatch", "bad_signature")
+CLOSE_ERRORS = ("close_malformed", "close_conflict", "audit_seed_wrong", "commit_mismatch", "bad_signature")
 """The ledger's refusal codes which mean that the requester's node gave this provider an invalid RoundClose."""
 
 
@@ -54,10 +54,10 @@ def next_tick_ms(state: LeaseState) -> Millis:
 
     The time is in Unix milliseconds on the node's clock.
     """
-    return state.force_due_ms or compute_patience_end(state)
+    return state.force_due_ms or compute_wait_deadline(state)
 
 
-def compute_patience_end(state: LeaseState) -> Millis:
+def compute_wait_deadline(state: LeaseState) -> Millis:
     """Return when a provider stops waiting for the job's requester, and asks the ledger for its payment instead.
 
     A provider that has only committed (sent a hash of its result) waits for the others in its round. One that has
@@ -209,12 +209,12 @@ def on_transaction_refused(state: LeaseState, event: TransactionRefused, now: Mi
     if event.noun == "force_reveal" and event.status == "too_early":
         return _schedule(state, "reveal", now + RETRY_MS), ()
     if event.noun == "close_forced" and event.status == "too_early":
-        return _schedule(state, "", max(compute_patience_end(state), now + RETRY_MS)), ()
+        return _schedule(state, "", max(compute_wait_deadline(state), now + RETRY_MS)), ()
     if event.noun == "force_round" and event.status == "already_committed":
         # The windows are over, and the ledger has everything that this member can show.
         return _schedule(state, "close", state.terms.settle_by_ms + MARGIN_MS), ()
     # A bad RoundClose from the requester's node must not cost this member its pay, so it commits without it.
-    if event.noun == "force_commit" and event.status in CLOSE_FAULTS and state.close is not None:
+    if event.noun == "force_commit" and event.status in CLOSE_ERRORS and state.close is not None:
         return state, (_build_force_commit(state, with_close=False),)
     if event.noun != "force_round" or state.forced in REVEALING:
         return state, ()

@@ -37,16 +37,16 @@ from quorate.jobs.requester.state import (
 from quorate.jobs.requester.statements import build_assignment, build_cancel_order, collect_reveals, is_valid_reveal
 from quorate.jobs.requester.timeouts import (
     PROBE_MS,
-    PROBES_WITHOUT_WORDS,
     QUIET_MS,
     RETURN_MS,
     RUN_GRACE_MS,
     SILENCE_MS,
+    SKIPPED_RESENDS,
     STOP_PROBE_MS,
     compute_commit_deadline,
-    compute_patience_end,
     compute_reveal_deadline,
     compute_reveal_grace_ms,
+    compute_wait_deadline,
     is_wait_ending,
 )
 from quorate.market.slot_waits import TRANSFER_MS, is_patient_vote, keeps_waiting_members
@@ -320,7 +320,7 @@ def _close_without_late_members(state: JobState, heard: Mapping[NodeId, Millis],
     """
     late = [slot for slot in state.current.live if slot.commit is None]
     silent = [slot for slot in late if now >= slot.last_heard(heard) + QUIET_MS]
-    if now < compute_patience_end(state) and silent != late:
+    if now < compute_wait_deadline(state) and silent != late:
         return state, ()
     effects = list(_request_roll_call(state) if silent else ())
     for slot in late:
@@ -619,7 +619,7 @@ def _resend_unanswered(state: JobState, heard: Mapping[NodeId, Millis], now: Mil
         if now < slot.probed_ms + PROBE_MS:
             continue
         retry = _build_retry(state, slot)
-        may_skip = (now - slot.assigned_ms) // PROBE_MS % (PROBES_WITHOUT_WORDS + 1)
+        may_skip = (now - slot.assigned_ms) // PROBE_MS % (SKIPPED_RESENDS + 1)
         if may_skip and _is_at_work(state, slot, heard, now):
             current = with_slot(current, msgspec.structs.replace(slot, probed_ms=now))
         elif retry:
@@ -700,7 +700,7 @@ def next_tick_ms(state: JobState) -> Millis:
     every_ms = STOP_PROBE_MS if state.stage == "stopping" else PROBE_MS
     due_ms = min((slot.probed_ms + every_ms for slot in slots if is_awaited(state, slot)), default=1 << 62)
     if state.stage == "round":
-        due_ms = min(due_ms, compute_patience_end(state))
+        due_ms = min(due_ms, compute_wait_deadline(state))
     if state.stage == "opening":
         due_ms = min(due_ms, compute_reveal_deadline(state))
         due_ms = min(due_ms, state.decided_ms + compute_reveal_grace_ms(state)) if state.decided_ms else due_ms

@@ -16,7 +16,7 @@ from quorate.verify.methods import method_of
 
 PROBE_MS = 2_000
 """How often an unanswered message is sent again."""
-PROBES_WITHOUT_WORDS = 4
+SKIPPED_RESENDS = 4
 """While a member that has acknowledged the job is working, the node skips this many resends between two real ones, and
 only checks the timeouts. A member that comes back online gets the message again at once."""
 SILENCE_MS = 5_000
@@ -159,7 +159,7 @@ def compute_reveal_deadline(state: JobState) -> int:
     return state.current.closed_ms + max(OPEN_MS, state.terms.timeouts.verify_ms * 3 // 4 if is_patient else 0)
 
 
-def compute_patience_end(state: JobState) -> Millis:
+def compute_wait_deadline(state: JobState) -> Millis:
     """Return when the job's round continues without the providers that have not committed to a result.
 
     Once enough providers have committed, the others get as much time again as the round has taken, so that a machine

@@ -95,7 +95,7 @@ def _suggest_fix(name: str) -> str:
     return "compute with ints and bytes" if hasattr(builtins, name) else "define it, or import its library from mhr"
 
 
-def _count(scope: NameScope, node: ast.Call, *expected: int) -> None:
+def _require_arity(scope: NameScope, node: ast.Call, *expected: int) -> None:
     called = ast.unparse(node.func)
     if node.keywords:
         raise scope.error(node, f"{called} takes no keyword in a contract", "omit the keyword, or write a loop")
@@ -160,7 +160,7 @@ def _test_view(scope: NameScope) -> None:
 
 
 def _length(scope: NameScope, node: ast.Call) -> Pushed:
-    _count(scope, node, 1)
+    _require_arity(scope, node, 1)
     value = expressions.wanted(scope, node.args[0], Kind.BYTES, "what `len` measures")
     if value.size >= 0:
         scope.code.pop(2)
@@ -171,14 +171,14 @@ def _length(scope: NameScope, node: ast.Call) -> Pushed:
 
 
 def _absolute(scope: NameScope, node: ast.Call) -> Pushed:
-    _count(scope, node, 1)
+    _require_arity(scope, node, 1)
     expressions.wanted(scope, node.args[0], Kind.INT, "the argument")
     scope.code.op(Op.ABS)
     return Pushed(Kind.INT)
 
 
 def _extreme(scope: NameScope, node: ast.Call) -> Pushed:
-    _count(scope, node, *range(2, 9))
+    _require_arity(scope, node, *range(2, 9))
     for position, argument in enumerate(node.args):
         expressions.wanted(scope, argument, Kind.INT, "an argument")
         if position:
@@ -187,13 +187,13 @@ def _extreme(scope: NameScope, node: ast.Call) -> Pushed:
 
 
 def _to_int(scope: NameScope, node: ast.Call) -> Pushed:
-    _count(scope, node, 1)
+    _require_arity(scope, node, 1)
     expressions.wanted(scope, node.args[0], Kind.INT, "the argument")
     return Pushed(Kind.INT)
 
 
 def _to_bool(scope: NameScope, node: ast.Call) -> Pushed:
-    _count(scope, node, 1)
+    _require_arity(scope, node, 1)
     conditions.truth(scope, node.args[0])
     scope.code.push(0)
     scope.code.op(Op.NEQ)

@@ -90,7 +90,7 @@ class NameScope:
         """The name whose values are dropped: `_`, unless the function reads it like a normal variable."""
         self.tables: dict[str, Table] = {}
         self._find_tables()
-        self._learn()
+        self._find_naturals()
 
     def _find_tables(self) -> None:
         """Record the local names that are assigned once, to a constant tuple."""
@@ -141,7 +141,7 @@ class NameScope:
     def is_too_large(self, node: ast.expr) -> bool:
         return is_too_large(node, self._lookup)
 
-    def _learn(self) -> None:
+    def _find_naturals(self) -> None:
         signature = self.function.signature
         pairs = zip(signature.names, signature.parameters, strict=True)
         checked = {name for name, kind in pairs if kind.natural}

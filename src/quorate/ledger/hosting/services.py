@@ -17,7 +17,7 @@ import msgspec
 from quorate.crypto.digests import digest
 from quorate.hosting.head_chain import build_first_head, compute_milestone
 from quorate.hosting.money import can_work, update_idle_time
-from quorate.hosting.view_change import compute_takeover, is_valid_vow
+from quorate.hosting.view_change import compute_takeover, is_valid_view_change_vote
 from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.accounts import check_expiry
 from quorate.ledger.hosting.service_hosts import (
@@ -151,7 +151,7 @@ def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     row = require_live_service(state, call.value.service)
     record = row.record
     refuse_if(any(vote.vow.term != record.term for vote in votes), Status.TERM_OVER, f"it is term {record.term}")
-    refuse_if(not all(is_valid_vow(record, vote) for vote in votes), Status.BAD_SIGNATURE, "vows")
+    refuse_if(not all(is_valid_view_change_vote(record, vote) for vote in votes), Status.BAD_SIGNATURE, "vows")
     takeover = compute_takeover(record, votes)
     if takeover is None:
         raise Refusal(Status.UNDECIDED, f"{record.needed} vows must count")

@@ -17,7 +17,7 @@ from quorate.ledger.account_history import build_movement, record_movement
 from quorate.ledger.accounts import check_expiry
 from quorate.ledger.membership.member_changes import list_open_proposals, set_governors, update_proposal
 from quorate.ledger.membership.registry import end_membership, require_removable
-from quorate.ledger.rate_limits import APPROVALS, DESKS, Quota, consume_quota
+from quorate.ledger.rate_limits import APPROVALS, ENDPOINT_CHANGES, Quota, consume_quota
 from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, credit_account
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
@@ -100,7 +100,9 @@ def set_admission_endpoint(state: State, call: Incoming[NameDesk]) -> Done:
     own = Governor(account=call.signer, authority_pem=call.value.authority_pem, address=call.value.address)
     refuse_if(not (own.address.isascii() and own.address.isprintable()), Status.MALFORMED, "address")
     members = tuple(own if governor.account == own.account else governor for governor in state.governors.members)
-    return set_governors(Done(_authorise_governor(state, call, DESKS)), replace(state.governors, members=members))
+    return set_governors(
+        Done(_authorise_governor(state, call, ENDPOINT_CHANGES)), replace(state.governors, members=members)
+    )
 
 
 def _authorise_governor(state: State, call: Incoming[Any], quota: Quota | None) -> State:

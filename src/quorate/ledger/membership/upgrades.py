@@ -13,7 +13,7 @@ from quorate.ledger.rule import Done, Incoming
 from quorate.ledger.state import State, replace, withdraw_offers
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
 from quorate.model.networks.upgrade import REPORT_AGE_MS_MAX, ReleaseReport, Upgrade, Upgraded
-from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.protocols import NEWEST, require_supported_protocol
 from quorate.model.serialization.codec import decode, type_tag
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Millis
@@ -46,7 +46,7 @@ def upgrade_protocol(state: State, call: Incoming[Upgrade]) -> Done:
     else:
         refuse_if(protocol > NEWEST, Status.NOT_READY, "sequencer")
     check_signatures(call.value.reports, call.verify)
-    require_spoken(protocol)
+    require_supported_protocol(protocol)
     for key in call.value.absent:
         if (account := state.accounts.get(key)) and account.offers:
             state = withdraw_offers(state, key, max(state.offers[offer].issued_ms for offer in account.offers))

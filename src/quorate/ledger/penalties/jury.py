@@ -25,7 +25,7 @@ from quorate.ledger.contract_panels import is_absent
 from quorate.ledger.rule import BlockContext
 from quorate.ledger.state import RETAIN_MS, CaseRecord, Escrow, State, Undrawn, credit_account, replace
 from quorate.ledger.status_codes import Refusal, Status, refuse_if
-from quorate.market.juries import copy_fault, jury_proof, pledge_micro, without_wishes
+from quorate.market.juries import find_copy_mismatch, jury_proof, pledge_micro, without_demands
 from quorate.market.offer_fit import misfit
 from quorate.market.outlier_filter import dear_above
 from quorate.market.pricing import price_at_most
@@ -112,7 +112,7 @@ def build_case(state: State, now: int, key: JobId) -> JuryCase:
     if proof is None:
         raise Refusal(Status.JURY_TOO_SMALL, f"a jury has {limit} members at most, and would not outnumber the cohort")
     worked = tuple(dict.fromkeys(event.account for event in escrow.settlement.reputation))
-    offers = _list_possible_jurors(state, now, escrow, without_wishes(job.core), worked)
+    offers = _list_possible_jurors(state, now, escrow, without_demands(job.core), worked)
     few = f"a jury of {proof.replicas} needs as many operators that had no part in the job, {len(offers)} offer this"
     refuse_if(len(offers) < proof.replicas, Status.JURY_TOO_SMALL, few)
     case = Case(
@@ -211,7 +211,7 @@ def _find_fitting_offer(state: State, now: int, provider: NodeId, core: JobCore,
 def require_jurors(state: State, core: JobCore, terms: Agreement) -> None:
     """Raise Refusal unless enough operators offer to run this job, and enough others to form a jury for it."""
     replicas = terms.proof.replicas
-    plain = without_wishes(core)
+    plain = without_demands(core)
     proof = jury_proof(state.genesis, replicas=replicas, agreed=replicas)
     fix = "; fix: fewer replicas, or no bond"
     if proof is None:
@@ -234,7 +234,7 @@ def check_dispute(state: State, now: int, job: Job, agreement: Agreement, roster
     jury_case = build_case(state, now, dispute.job)
     refuse_if(dispute != jury_case.case.dispute, Status.DISPUTE_MISMATCH, "disputes")
     refuse_if(agreement.proof != jury_case.case.proof, Status.DISPUTE_MISMATCH, "proof")
-    mismatch = copy_fault(job, jury_case.job)
+    mismatch = find_copy_mismatch(job, jury_case.job)
     refuse_if(bool(mismatch), Status.DISPUTE_MISMATCH, mismatch)
     named = agreement.roster != dispute.agreement or roster is not None
     refuse_if(named, Status.ROSTER_MISMATCH, "the ledger draws a jury")

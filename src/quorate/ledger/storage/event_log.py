@@ -131,7 +131,7 @@ class Journal:
                 number = self._archived[level] // TILE_NODES + start // _TILE_BYTES
                 yield Tile(level, number, bytes(nodes[start : start + _TILE_BYTES]))
 
-    def put_away(self, size: int) -> None:
+    def evict_tiles(self, size: int) -> None:
         """Evict from memory the tiles that were full when the log had `size` events. They must already be on disk."""
         for level, nodes in enumerate(self._levels):
             full = (size >> level) // TILE_NODES * TILE_NODES

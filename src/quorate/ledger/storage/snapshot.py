@@ -26,7 +26,7 @@ from quorate.ledger.state import Escrow, RosterRecord, State, Undrawn, replace
 from quorate.ledger.storage.archive import Archive
 from quorate.ledger.storage.event_log import Journal
 from quorate.model.network import Genesis
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import KIB, Count, Digest, Hash, Node
 
@@ -164,7 +164,7 @@ def unpack_snapshot(content: bytes, genesis: Genesis, archive: Archive) -> tuple
     state = replace(
         genesis_state(genesis, archive), **{name: _decode_field(name, data) for name, data in fields.items()}
     )
-    require_spoken(state.protocol)
+    require_supported_protocol(state.protocol)
     return archive.over(state, state.height + 1), Journal.resumed(archive.tile, state.events, edge)
 
 

@@ -79,7 +79,7 @@ def at_any_price(request: MatchRequest) -> MatchRequest:
     return request._replace(job=replace(request.job, core=core))
 
 
-def foreseen(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
+def estimate_terms(request: MatchRequest, listings: Sequence[Listing], scores: Scores) -> Match | NoMatch:
     """Return the expected terms for a quote. A job's own price limit caps them, whatever the listed prices are."""
     core = request.job.core
     limit = core.buy.price_micro if core.buy else 0

@@ -80,27 +80,29 @@ class Invited(msgspec.Struct, frozen=True):
     bidders: tuple[Bidder, ...]
 
 
-class Seated(msgspec.Struct, frozen=True):
+class JobJoined(msgspec.Struct, frozen=True):
     """Another job has joined this request for offers."""
 
     job: JobId
 
 
-class Spoken(msgspec.Struct, frozen=True):
+class ProviderResponded(msgspec.Struct, frozen=True):
     """A provider's message has arrived. If it contains an offer, the offer's signature is already verified."""
 
     sender: NodeId
     value: Bid | AskReply
 
 
-class Struck(msgspec.Struct, frozen=True):
+class OfferRejected(msgspec.Struct, frozen=True):
     """The ledger has rejected this provider's offer."""
 
     provider: NodeId
     why: str
 
 
-AskEvent: TypeAlias = Invited | Seated | Spoken | Struck | Literal["tick", "restarted", "abandoned"]
+AskEvent: TypeAlias = (
+    Invited | JobJoined | ProviderResponded | OfferRejected | Literal["tick", "restarted", "abandoned"]
+)
 AskStep: TypeAlias = tuple[AskState, tuple[Send, ...]]
 
 
@@ -120,11 +122,11 @@ def step(state: AskState, event: AskEvent, now: Millis) -> AskStep:
         return state, ()
     if isinstance(event, Invited):
         return _on_invited(state, event.bidders)
-    if isinstance(event, Seated):
+    if isinstance(event, JobJoined):
         return _with(state, jobs=(*state.jobs, event.job)), ()
-    if isinstance(event, Struck):
+    if isinstance(event, OfferRejected):
         return _update_bidder(state, event.provider, loss="ledger", why=event.why), ()
-    if isinstance(event, Spoken):
+    if isinstance(event, ProviderResponded):
         state, closing = _advance_stage(state, now)
         state, messages = _advance_stage(_on_response(state, event, now), now)
         return state, (*closing, *messages)
@@ -175,7 +177,7 @@ def _on_invited(state: AskState, bidders: tuple[Bidder, ...]) -> AskStep:
     return _with(state, bidders=(*state.bidders, *new)), tuple(Send(one.provider, state.ask) for one in new)
 
 
-def _on_response(state: AskState, event: Spoken, now: Millis) -> AskState:
+def _on_response(state: AskState, event: ProviderResponded, now: Millis) -> AskState:
     """Record a provider's bid, offer or refusal. Only its first message of each kind counts."""
     bidder, value = next((one for one in state.bidders if one.provider == event.sender), None), event.value
     if bidder is None or bidder.offer or state.stage == "answered":

@@ -45,7 +45,7 @@ PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_uni
 """The resources of a job that requests none."""
 
 
-def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
+def require_enough_bandwidth(resources: Resources, size_bytes: int, transfer_ms: int) -> None:
     """Raise ContradictoryOptions if the job's bandwidth is too low to transfer `size_bytes` to a member in time."""
     rate_per_s, rate_min = resources.bandwidth_bytes_per_s, -(-1000 * size_bytes // transfer_ms)
     if 0 < rate_per_s < rate_min:
@@ -57,7 +57,7 @@ def require_time_to_travel(resources: Resources, size_bytes: int, transfer_ms: i
         )
 
 
-def asked(amounts: Mapping[str, int | None]) -> Resources:
+def build_resources(amounts: Mapping[str, int | None]) -> Resources:
     """Build `Resources` from a user's options, in which None means that a resource is not requested. Raise InvalidField
     for an invalid amount. That includes zero, because a user who does not want a resource omits it."""
     given = {name: amount for name, amount in amounts.items() if amount is not None}

@@ -6,7 +6,7 @@ from typing import Annotated
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.model.runs.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_problem
 
 ARRAY_FILE = PACKAGES + "elements.json"
 """An optional file of a job with separate steps. It is JSON, so that readers of a bundle can inspect it."""
@@ -30,7 +30,7 @@ class StepArray(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_de
             raise InvalidField(message, field=field, limit=f"1 to {ELEMENTS_MAX:,}", fix="let each element do more")
         seen = set()
         for value, folder in zip(self.values, self.folders, strict=True):
-            if folder in seen or path_fault(folder) or "\0" in value:
+            if folder in seen or path_problem(folder) or "\0" in value:
                 message = f"{value[:80]!r} cannot have a directory of its own in {ELEMENTS_FOLDER}/"
                 raise InvalidField(message, field=field, fix="name each seed once, and give each file its own name")
             seen.add(folder)

@@ -48,7 +48,7 @@ def files_bytes(files: Sequence[RunFile]) -> int:
     return sum(len(file.path.encode()) + len(file.content) for file in files)
 
 
-def path_fault(path: str) -> str:
+def path_problem(path: str) -> str:
     """Return the reason why `path` is invalid for a file in the working directory, or an empty string."""
     try:
         encoded = path.encode()
@@ -71,7 +71,7 @@ def path_fault(path: str) -> str:
 def require_paths(paths: Sequence[str], field: str = "files") -> None:
     """Raise InvalidField unless the paths are valid, sorted and unique, and none is a parent directory of another."""
     for path in paths:
-        if problem := path_fault(path):
+        if problem := path_problem(path):
             raise InvalidField(f"the path {path[:80]!r} {problem}", field=field, fix="rename the file")
     for before, after in pairwise(paths):
         if before >= after:

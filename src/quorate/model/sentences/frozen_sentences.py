@@ -239,7 +239,7 @@ _ACTIVATIONS = (
 )
 _BYTECODE = "Members may have run different engines. Bytecode has the same result on each, unless one has a fault."
 
-OF_DIALS = {
+OPTION_SENTENCES = {
     "tier.none.who_sees": (
         "provider sees input and output: the job is public, and anyone who is given its input or result may read it"
     ),

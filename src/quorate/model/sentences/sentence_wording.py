@@ -1,6 +1,6 @@
 """The two wordings of a sentence: `CARRIED` is frozen, stored and compared, and `SHOWN` is displayed to people."""
 
-from quorate.model.sentences.frozen_sentences import OF_DIALS, SENTENCES
+from quorate.model.sentences.frozen_sentences import OPTION_SENTENCES, SENTENCES
 
 _CONTAINER = (
     "The program is a container. It runs on the provider's own kernel, and the kernel is the security boundary: a bug "
@@ -132,5 +132,5 @@ class Wording(dict[str, str]):
         return tuple(self[name].splitlines()) if name in self else own
 
 
-CARRIED = Wording(SENTENCES | OF_DIALS)
+CARRIED = Wording(SENTENCES | OPTION_SENTENCES)
 SHOWN = Wording(SENTENCES | REWORDED | {f"kind.{kind}.engine": text for kind, text in WITHOUT_ENGINE.items()})

@@ -140,17 +140,17 @@ def _decode_canonical(data: bytes, kind: type[V]) -> V:
             evidence=data[:256],
         )
     if len(data) > ITEMS_MAX or type(data) is not bytes:  # only long data can have too many items
-        return judged(data, kind)
+        return decode_slowly(data, kind)
     try:
         value, end = map_reader(kind, VERSION)(data, 0)
     except OTHERWISE:
-        return judged(data, kind)
-    return value if end == len(data) else judged(data, kind)
+        return decode_slowly(data, kind)
+    return value if end == len(data) else decode_slowly(data, kind)
 
 
-def judged(data: bytes, kind: type[V]) -> V:
+def decode_slowly(data: bytes, kind: type[V]) -> V:
     """Decode with `cbor2`. This slow path handles data that the fast reader did not accept, and reports the error."""
-    plain = _loaded(data)
+    plain = _load_cbor(data)
     version = plain.pop("v", None) if isinstance(plain, dict) else None
     if type(version) is not int or version != VERSION:
         raise MalformedBytes(
@@ -163,7 +163,7 @@ def judged(data: bytes, kind: type[V]) -> V:
         value = msgspec.convert(plain, kind, strict=True, builtin_types=(bytes,))
     except (msgspec.ValidationError, RecursionError, InvalidField) as error:
         _require_canonical(data)
-        raise misfit(error, kind.__name__, type_tag(kind), data) from None
+        raise build_validation_error(error, kind.__name__, type_tag(kind), data) from None
     if _encoder(kind)(value) != data:
         _require_canonical(data)
         if len(data) > DIAGNOSED_BYTES_MAX:
@@ -197,7 +197,7 @@ def _find_written_default(plain: Any, proper: Any) -> str:
 
 def entry_in(data: bytes, key: str) -> object:
     """Return the entry `key` of an encoded map, or None. Raise MalformedBytes only for invalid CBOR."""
-    plain = _loaded(data)
+    plain = _load_cbor(data)
     return plain.get(key) if isinstance(plain, dict) else None
 
 
@@ -249,7 +249,7 @@ def _require_few_items(data: bytes) -> None:
         )
 
 
-def _loaded(data: bytes) -> Any:
+def _load_cbor(data: bytes) -> Any:
     if len(data) > DIAGNOSED_BYTES_MAX:
         _require_few_items(data)
     try:
@@ -270,7 +270,7 @@ def _require_canonical(data: bytes) -> None:
     if len(data) > DIAGNOSED_BYTES_MAX:
         return
     try:
-        again = cbor2.dumps(_loaded(data), canonical=True)
+        again = cbor2.dumps(_load_cbor(data), canonical=True)
     except (cbor2.CBORError, ValueError, TypeError, RecursionError, OverflowError) as error:
         raise MalformedBytes(
             f"the data is not encodable as canonical CBOR: {error}", field="encoding", evidence=data[:256]
@@ -282,7 +282,7 @@ def _require_canonical(data: bytes) -> None:
         )
 
 
-def misfit(error: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
+def build_validation_error(error: Exception, name: str, whole: str, data: bytes = b"") -> MalformedBytes:
     """Convert a validation error for the type `name` into MalformedBytes, naming the wrong field, or else `whole`."""
     if isinstance(error, InvalidField):
         message, field, limit = error.message, error.field, error.limit

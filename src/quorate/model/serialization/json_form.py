@@ -16,7 +16,7 @@ from msgspec import inspect
 
 from quorate.errors import InvalidField, MalformedBytes
 from quorate.model.serialization.cbor_layout import bounds_of, optional_part
-from quorate.model.serialization.codec import DEPTH_MAX, ITEMS_MAX, Value, encode, misfit
+from quorate.model.serialization.codec import DEPTH_MAX, ITEMS_MAX, Value, build_validation_error, encode
 from quorate.model.units import AMOUNT_MAX
 
 EXACT_MAX = 2**53 - 1
@@ -72,7 +72,7 @@ def from_plain(plain: Any, kind: Any) -> Any:
     try:
         item = msgspec.convert(_converter_for(kind, True)(plain), kind, builtin_types=(bytes,))
     except (msgspec.ValidationError, InvalidField) as cause:
-        error = misfit(cause, kind.__name__, "body")
+        error = build_validation_error(cause, kind.__name__, "body")
         error.fix = "see /docs for the expected format"
         raise error from None
     if isinstance(item, Value):

@@ -25,11 +25,11 @@ from quorate.node.node import Node
 BUCKETS_MAX = 10_000
 WITHOUT_TENANT = Quotas(streams=2_000)
 """The rate and stream limits of the owner's tokens, and the rate limit of anonymous callers at one address."""
-OF_A_TICKET = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
+TICKET_QUOTAS = Quotas(jobs_open=16, upload_day_bytes=256 * MIB, streams=8)
 OF_ALL_TICKETS = Quotas()
 """The quotas of all ticket holders together. Each also has its own, but one credit can create any number of holders."""
 
-OF_A_BATCH = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
+BATCH_ENDPOINTS = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
 """The owner's endpoints for starting a node and running jobs. They gain nothing if the node's loop yields more
 often."""
 
@@ -88,13 +88,13 @@ class Authenticator:
         return self.quotas_in(caller.space) if caller.space else WITHOUT_TENANT
 
     def quotas_in(self, space: bytes) -> Quotas:
-        return tenant.quotas if (tenant := self.tenants.get(space)) else OF_A_TICKET
+        return tenant.quotas if (tenant := self.tenants.get(space)) else TICKET_QUOTAS
 
     # Rate limits and logging
 
     def charge(self, caller: Caller, endpoint: str, weight: int) -> None:
         """Charge `weight` to the caller's rate limit, or raise TooFast. Refusals are logged at most once a second."""
-        if caller is not OWNER or endpoint not in OF_A_BATCH:
+        if caller is not OWNER or endpoint not in BATCH_ENDPOINTS:
             self._pacing.watched()
         if caller is OWNER:
             return

@@ -43,7 +43,7 @@ class GrantBook:
         self.account_of = node.envelope_codec.directory.account_of
         self._index(unpack(row, _SavedGrant) for _, row in node.ports.store.scan(_GRANT))
         for one in self._all.values() if registry.is_restored else ():
-            self._end(one)
+            self._revoke(one)
 
     def _index(self, saved: Iterable[_SavedGrant]) -> None:
         now_ms = self._registry.now_ms()
@@ -137,7 +137,7 @@ class GrantBook:
 
     async def remove(self, caller: Caller, beginning: str) -> GrantView:
         given = (one for one in self._all.values() if caller.sees(one.grant.owner))
-        self._end(one := _find_by_prefix(given, beginning, "a grant that your tenant gave"))
+        self._revoke(one := _find_by_prefix(given, beginning, "a grant that your tenant gave"))
         await self._registry.saved()
         return _view(one)
 
@@ -145,10 +145,10 @@ class GrantBook:
         """Remove all grants that the account has given, and forget its public key for receiving grants."""
         for one in self._all.values():
             if one.grant.owner == account:
-                self._end(one)
+                self._revoke(one)
         self._rows.put(_GRANTEE, account, None)
 
-    def _end(self, one: _SavedGrant) -> None:
+    def _revoke(self, one: _SavedGrant) -> None:
         one.removed = True
         one.grant = replace(one.grant, sealed=b"")
         self._rows.put(_ORDER, one.id, None)

@@ -28,7 +28,7 @@ class PostBook:
         self.jobs = jobs
 
     def thread(self, caller: Caller, job: bytes) -> JobThread:
-        posts = tuple(self._standing(job).values())
+        posts = tuple(self._load_visible_posts(job).values())
         return JobThread(posts, tuple(sorted(self._people(caller))[:COLLEAGUES_MAX]))
 
     async def add(self, caller: Caller, signed: SignedPost) -> None:
@@ -45,7 +45,7 @@ class PostBook:
             self._validate_post(caller, post)
             self._rows.put(_POST, key, pack(signed))
             for job in post.jobs:
-                self._rows.put(_THREAD, job, b"".join([*self._standing(job), key]))
+                self._rows.put(_THREAD, job, b"".join([*self._load_visible_posts(job), key]))
             expiry = self._node.expiry_index
             expiry.use([(_POST, key), *((_THREAD, job) for job in post.jobs)], expiry.usual_days)
         await self._registry.saved()
@@ -76,7 +76,7 @@ class PostBook:
         for job, sender in zip(post.jobs, senders, strict=True):
             # Reserve a quarter of the posts for the job's submitter, so that colleagues cannot block its shares.
             posts_max = POSTS_MAX if post.author == sender else POSTS_MAX * 3 // 4
-            if len(self._standing(job)) >= posts_max:
+            if len(self._load_visible_posts(job)) >= posts_max:
                 limit = f"{posts_max} shares, comments and copies"
                 raise AboveCap(
                     "this job has too many shares, comments and copies to add another",
@@ -85,7 +85,7 @@ class PostBook:
                     fix="continue the discussion on a newer job",
                 )
 
-    def _standing(self, job: bytes) -> dict[bytes, SignedPost]:
+    def _load_visible_posts(self, job: bytes) -> dict[bytes, SignedPost]:
         """Return the job's posts by digest, without shares whose grant has ended."""
         index = self._rows.load(_THREAD, job) or b""
         keys = (index[start : start + DIGEST_BYTES] for start in range(0, len(index), DIGEST_BYTES))

@@ -38,7 +38,7 @@ class Registry:
         self._identities = defaultdict[bytes, set[NodeId]](set)
         self._spaces: dict[NodeId, bytes] = {}
         for _, row in node.ports.store.scan("tenant"):
-            self._learn(unpack(row, Tenant))
+            self._index_tenant(unpack(row, Tenant))
         for _, row in node.ports.store.scan("token"):
             self._accept(unpack(row, SavedToken))
         self.is_restored = self._rows.load(OLD_ACCESS.kind, OLD_ACCESS.key) is not None
@@ -79,13 +79,13 @@ class Registry:
     def put(self, tenant: Tenant) -> None:
         """Store a tenant. Users whose role has changed lose their sessions and the tokens that they created."""
         before = self.gate.tenants.get(tenant.space, tenant).people
-        self._learn(tenant)
+        self._index_tenant(tenant)
         self._rows.put("tenant", tenant.space, pack(tenant))
         if changed := {account.hex() for account, role in before.items() if tenant.people[account] != role}:
             self.gate.end(lambda known: known.caller.holder in changed)
             self.end_tokens(lambda token: token.maker in changed)
 
-    def _learn(self, tenant: Tenant) -> None:
+    def _index_tenant(self, tenant: Tenant) -> None:
         self.gate.tenants[tenant.space] = tenant
         self._identities[tenant.space].update(tenant.people)
         self._spaces |= dict.fromkeys(tenant.people, tenant.space)

@@ -22,7 +22,7 @@ from quorate.model.units import DAY_MS
 from quorate.node.admission.client import first_answer
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.admission.trusted_authorities import TrustedAuthorities
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")
@@ -88,7 +88,7 @@ class Renewal:
         """Renew the certificate when needed, while the node is a member. Failures are logged and retried."""
         trusted, pause_s = self._trusted, 1  # short at first, because the authority may be starting too
         self._node.spawn(trusted.keep_following())
-        self._node.spawn(trusted.keep_asking())
+        self._node.spawn(trusted.poll_while_cut_off())
         self._node.spawn(trusted.catch_up())
         while not self._node.members.is_removed:
             trusted.changed.clear()
@@ -104,7 +104,7 @@ class Renewal:
                     )
                 except Exception as error:
                     self._node.fault_log.note(self._node.node_id, error)
-            await set_within(trusted.changed, 1000 * pause_s)
+            await wait_for_event(trusted.changed, 1000 * pause_s)
             pause_s = min(2 * pause_s, LOOK_S)
             if trusted.changed.is_set():
                 await asyncio.sleep(SETTLE_S)

@@ -31,7 +31,7 @@ from quorate.sockets.https_proxy import Proxy, connect, connect_either, find_pro
 
 AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 """Sends a request to the admission endpoint and returns its response. Raises WorldError if a retry may succeed."""
-CallDesk: TypeAlias = Callable[[str, bytes | None, bytes], Awaitable[bytes]]
+CallEndpoint: TypeAlias = Callable[[str, bytes | None, bytes], Awaitable[bytes]]
 """A function with the signature of `call_authority`."""
 
 HYBRID_ALPN = "quorate-admission-xwing"

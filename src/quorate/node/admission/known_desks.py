@@ -40,7 +40,7 @@ class KnownDesks:
     def governs(self) -> bool:
         return any(one.account == self._node.node_id for one in self.present().governors)
 
-    def told_by(self, own: Governor) -> Desks:
+    def list_with_own(self, own: Governor) -> Desks:
         present = self.present()
         listed = (*present.governors, own) if self.governs else present.governors
         return Desks(present.known, tuple(one for one in dict.fromkeys(listed) if one.authority_pem))

@@ -68,7 +68,7 @@ class AdmissionListener:
             while True:
                 with contextlib.suppress(OSError):  # the client has left, or file descriptors ran out
                     connection, peer = await asyncio.get_running_loop().sock_accept(self._socket)
-                    self._take(connection, _origin(peer[0]))
+                    self._accept(connection, _origin(peer[0]))
                 await asyncio.sleep(ACCEPT_PAUSE_S)
         finally:
             self._socket.close()
@@ -78,7 +78,7 @@ class AdmissionListener:
                 caller.cancel()
             await asyncio.gather(*self._callers, return_exceptions=True)
 
-    def _take(self, connection: socket.socket, origin: bytes) -> None:
+    def _accept(self, connection: socket.socket, origin: bytes) -> None:
         """Serve a connection. When full, drop the busiest origin's oldest one, so idle clients cannot block others."""
         if len(self._callers) >= self._bounds.connections:
             ((busiest, _),) = Counter(self._callers.values()).most_common(1)

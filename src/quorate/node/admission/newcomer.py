@@ -15,14 +15,14 @@ from quorate.model.network_membership import check_name
 from quorate.model.networks.admission import DeskTerms, Welcome
 from quorate.model.networks.desks import Desks
 from quorate.model.nodes.addresses import parse_endpoint
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import decode, entry_in
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
 from quorate.node.admission.client import CONNECT_S, AskAuthority, call_authority
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import (
-    ASK_FOR_ONE,
+    NEW_INVITATION_FIX,
     NEWCOMER_SKEW_MS_MAX,
     Newcomer,
     check_clock,
@@ -83,7 +83,7 @@ async def join_through(
         raise WrongNetwork(
             "the admission endpoint responded for a different network than the invitation names",
             field="authority",
-            fix=ASK_FOR_ONE,
+            fix=NEW_INVITATION_FIX,
         )
     check_own_certificate(welcome.certificate_pem, welcome.authority_pem, node, newcomer.tls_key, now())
     check_name(welcome.name, "name")
@@ -98,7 +98,7 @@ def _read_terms(data: bytes) -> DeskTerms:
     """Decode the terms. The version is checked first, because another version may have other fields."""
     version = entry_in(data, "version")
     if isinstance(version, int):
-        require_spoken(version)
+        require_supported_protocol(version)
     return read_answer(data, DeskTerms)
 
 

@@ -46,7 +46,7 @@ _PUBLIC_ERRORS: tuple[type[errors.QuorateError], ...] = (
 """The errors whose text may be sent to a non-member. Other errors may contain paths on the governor's machine."""
 NEWCOMER_SKEW_MS_MAX = 60_000
 """Well below the skew allowed between members: two newcomers may be off in opposite directions, and clocks drift."""
-ASK_FOR_ONE = "ask a governor for a new invitation: quorate network invite"
+NEW_INVITATION_FIX = "ask a governor for a new invitation: quorate network invite"
 
 
 class Newcomer(NamedTuple):
@@ -169,4 +169,4 @@ def check_uninvited(role: str, puzzle_bits: int) -> None:
     """Raises InvitationRefused unless a solved puzzle is enough for this role."""
     if not puzzle_bits or role == "validator":
         message = f"the invitation has no secret, and this network admits no {role} without one"
-        raise InvitationRefused(message, field="invitation", fix=f"paste the whole line, or {ASK_FOR_ONE}")
+        raise InvitationRefused(message, field="invitation", fix=f"paste the whole line, or {NEW_INVITATION_FIX}")

@@ -21,7 +21,7 @@ from quorate.crypto.tls_certificates import is_usual_authority
 from quorate.errors import NotAMember, QuorateError
 from quorate.model.networks.desks import Desks
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
-from quorate.node.admission.client import CONNECT_S, CallDesk
+from quorate.node.admission.client import CONNECT_S, CallEndpoint
 from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
@@ -54,7 +54,7 @@ class TrustedAuthorities:
     (`issuers`). The issuer of the current certificate, `own_issuer`, stays trusted until a renewal succeeds. Otherwise
     a broken new admission endpoint would stop the network, and nobody could repair it."""
 
-    def __init__(self, node: Node, files: TrustFiles, call: CallDesk) -> None:
+    def __init__(self, node: Node, files: TrustFiles, call: CallEndpoint) -> None:
         self._node, self._files, self.call = node, files, call
         self._known = node.part(KnownDesks)
         founder = Governor(node.genesis.joining.authority, files.authority_pem, files.address)
@@ -132,7 +132,7 @@ class TrustedAuthorities:
                     self._known.saved, self._reported = self._known.of_ledger(), ()
             await asyncio.sleep(FOLLOW_S)
 
-    async def keep_asking(self) -> None:
+    async def poll_while_cut_off(self) -> None:
         pause_s, cut_off_ms = ASK_S_MIN, self._node.now()
         while not self._node.members.is_removed:
             await asyncio.sleep(pause_s)

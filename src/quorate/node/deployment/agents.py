@@ -30,7 +30,7 @@ def agent_folder(home: Path, name: str) -> Path:
 
 
 @contextlib.contextmanager
-def in_charge_of(folder: Path, *, waits: bool = True) -> Iterator[None]:
+def lock_agent(folder: Path, *, waits: bool = True) -> Iterator[None]:
     """Hold the lock for starting or stopping an agent. With `waits=False`, raise OSError if it is already held."""
     import fcntl  # imported late, because clients also import this module on systems without fcntl
 
@@ -59,7 +59,7 @@ def stop_agents(home: Path, name: str = "") -> list[str]:
     """Stop and disable the named agent. Without a name, stop all agents until the deployment starts again."""
     with contextlib.ExitStack() as held:
         if name and (folder := agent_folder(home, name)).is_dir():
-            held.enter_context(in_charge_of(folder))
+            held.enter_context(lock_agent(folder))
             held.callback((folder / RECORD).unlink, missing_ok=True)
         stop(running := running_agents(home, name))
     return [process.name for process in running]
@@ -69,7 +69,7 @@ def revive_agents(home: Path) -> list[str]:
     """Restart the enabled agents that are not running, except those that exited with an error other than NoNetwork."""
     revived = []
     for path in (home / AGENTS).glob(f"*/{RECORD}") if has_listener(str(home)) else ():
-        with contextlib.suppress(OSError), in_charge_of(folder := path.parent, waits=False):
+        with contextlib.suppress(OSError), lock_agent(folder := path.parent, waits=False):
             error = last_error(folder)
             if any(not is_alive(one) for one in recorded(folder)) and (not error or error.kind == NoNetwork.__name__):
                 revived.append(spawn_agent(folder).name)

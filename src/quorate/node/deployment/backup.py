@@ -43,14 +43,14 @@ from quorate.model.serialization.codec import decode
 from quorate.model.validators import Handover
 from quorate.node.deployment.backup_files import KEPT, is_database, kept_files
 from quorate.node.deployment.configs import save_config
-from quorate.node.deployment.control import alone, is_up
+from quorate.node.deployment.control import is_up, lock_home
 from quorate.node.deployment.duplicate_check import identity_under, require_stopped
 from quorate.node.deployment.migration import convert
 from quorate.node.deployment.sealed_key import NODE_KEY
 from quorate.node.deployment.staged_restore import stage
 from quorate.node.deployment.validator_keys import engine_for
 from quorate.node.drain_state import BACKUP_MARKS
-from quorate.node.listen_addresses import in_a_row, require_free
+from quorate.node.listen_addresses import consecutive_addresses, require_free
 from quorate.node.peers.quorum_reads import HANDOVER
 from quorate.node.wiring import backup_tools
 
@@ -209,7 +209,11 @@ def staging_home(home: Path, source: Path) -> Iterator[tuple[IO[bytes], Path]]:
     """Yield the opened `source` and an empty directory, whose content moves into `home` if the block succeeds."""
     is_new = not home.exists()
     try:
-        with alone(home), source.open("rb") as file, tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name:
+        with (
+            lock_home(home),
+            source.open("rb") as file,
+            tempfile.TemporaryDirectory(prefix=".restore-", dir=home) as name,
+        ):
             yield file, Path(name)
             _move_in(Path(name), home)
     except OSError as error:
@@ -342,7 +346,7 @@ def _adapt_configs(folder: Path, listen: str | None) -> None:
                 else "this node only makes outgoing connections, so it has no address to listen on"
             )
             raise InvalidField(why, field="listen", fix="omit --listen")
-        engine = config.engine_listen and str(in_a_row(listen, 2)[1])
+        engine = config.engine_listen and str(consecutive_addresses(listen, 2)[1])
         config = replace(config, listen=listen, listen_is_chosen=False, engine_listen=engine)
         save_config(config)
     fix = "give this machine the old node's address" if is_governor else "restore with --listen HOST:PORT"

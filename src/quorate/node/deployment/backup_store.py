@@ -19,7 +19,7 @@ from quorate.model.units import MIB
 from quorate.node.node import Node
 
 BACKUPS_MAX = 10
-ANSWER_S = 0.1
+STOP_DELAY_S = 0.1
 """The delay before the node stops for a restore, so that its response can still be sent."""
 
 
@@ -48,7 +48,7 @@ class BackupStore:
         """Stage the named backup and restart the node. Return a new backup of the current state, for undoing this."""
         path, loop = self._find_backup(name), asyncio.get_running_loop()
         self._require_idle()
-        stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, ANSWER_S, self._stop)
+        stop_soon = partial(loop.call_soon_threadsafe, loop.call_later, STOP_DELAY_S, self._stop)
         return await asyncio.to_thread(self._run_locked, partial(self._restore, path, stop_soon))
 
     def _require_idle(self) -> None:

@@ -49,7 +49,7 @@ class Switches(NamedTuple):
 
 
 AS_BEFORE = Switches()
-OF_THE_NODE = ("door", "runs_jobs", "device_class")
+NODE_ONLY_SWITCHES = ("door", "runs_jobs", "device_class")
 """These switches apply only to the `node` process."""
 
 
@@ -83,13 +83,13 @@ def checked_switches(home: Path, requested: Switches, *, was_up: bool) -> Switch
         _check_caps(home, requested.caps, was_up=was_up)
     if requested.door and not was_up:
         check_listener(requested.door)
-    for field in OF_THE_NODE if was_up else ():
+    for field in NODE_ONLY_SWITCHES if was_up else ():
         if getattr(requested, field) not in (None, getattr(load_config(home / "node" / "config.json"), field)):
             fix, word = f"run {stop_command(home)}, then run the same command again", field.replace("_", "-")
             raise NetworkRunning(
                 f"the network under {home} is already running without this setting", field=word, fix=fix
             )
-    return requested._replace(keep_days=_keep_days(home, requested.keep_days, was_up=was_up))
+    return requested._replace(keep_days=_resolve_keep_days(home, requested.keep_days, was_up=was_up))
 
 
 def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
@@ -103,7 +103,7 @@ def _check_caps(home: Path, caps: NodeCaps, *, was_up: bool) -> None:
         )
 
 
-def _keep_days(home: Path, requested: int | None, *, was_up: bool) -> int:
+def _resolve_keep_days(home: Path, requested: int | None, *, was_up: bool) -> int:
     """Return the requested retention in days, or else the previous one, so that omitting the option deletes nothing."""
     if requested is not None and not 0 <= requested <= KEEP_DAYS_MAX:
         limit = f"0 to {KEEP_DAYS_MAX} days"
@@ -137,7 +137,7 @@ def configure(home: Path, switches: Switches) -> list[NodeConfig]:
     operator left them. Raise PortTaken if a port that the operator chose is in use."""
     changed = {name: value for name, value in switches._asdict().items() if value is not None}
     caps = changed.pop("caps")
-    own = {name: changed.pop(name) for name in OF_THE_NODE if name in changed}
+    own = {name: changed.pop(name) for name in NODE_ONLY_SWITCHES if name in changed}
     if is_local(str(home)):
         placed = _load_local_configs(home)
     else:

@@ -35,7 +35,7 @@ from quorate.errors import (
 )
 from quorate.home.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.home.home_format import CARRIED, FIRST, SECOND, TODAY, format_of
-from quorate.home.paths import DOOR, FORMAT_FILE, WARM, is_local, start_command, stop_command
+from quorate.home.paths import API_SOCKET, FORMAT_FILE, WARM, is_local, start_command, stop_command
 from quorate.home.processes import (
     RECORD,
     SUPERVISOR,
@@ -62,10 +62,10 @@ from quorate.node.deployment.migration import CarryOver, Migrated, migrate, remo
 from quorate.node.deployment.saved_environment import build_environment
 from quorate.node.deployment.shared_home import require_not_running_elsewhere
 
-ENDS_MAX = 3
+EXITS_MAX = 3
 CLOCKS_S = 10.0
 START_TIMEOUT_S = 50.0
-SEAT_S = 300.0
+VALIDATOR_START_S = 300.0
 """How long to wait for a new validator, which must load a snapshot and catch up before it can vote."""
 ANSWER_S = 20.0
 """The timeout of a status request. It is long because a provider loads its HTTP server at the first request."""
@@ -104,10 +104,10 @@ def uninterrupted() -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def alone(home: Path) -> Iterator[None]:
+def lock_home(home: Path) -> Iterator[None]:
     """Lock `home`, creating it if needed, so that only one command at a time creates or starts a deployment. Raise
     NetworkRunning if another machine or container is running the deployment."""
-    check_socket_path(home / DOOR)
+    check_socket_path(home / API_SOCKET)
     while True:
         with disk_errors(home):
             home.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -131,7 +131,7 @@ def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None]
     network, has an offer from each provider. On failure or interruption, stop the processes that this call started."""
     load_genesis(home)
     with contextlib.ExitStack() as undo:
-        with alone(home):
+        with lock_home(home):
             was_up = is_up(home)
             prepare(home, switches, say)
             if not was_up:
@@ -147,7 +147,7 @@ def start(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None]
 def serve_here(home: Path, switches: Switches = AS_BEFORE, say: Callable[[str], None] = _discard) -> NoReturn:
     """Replace this process with the deployment's supervisor, which stops the deployment when it is terminated."""
     load_genesis(home)
-    with alone(home):
+    with lock_home(home):
         if is_up(home):
             raise NetworkRunning(
                 f"the node under {home} is running", field="QUORATE_HOME", fix=f"run {stop_command(home)}"
@@ -192,7 +192,7 @@ def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
             field="QUORATE_HOME",
             fix="pass the old home directory with --home",
         )
-    with alone(home):
+    with lock_home(home):
         was = format_of(home)
         if was.number < TODAY.number and (is_up(home) or running_agents(home)):
             fix = f"run {'quorate localnet down' if was == FIRST else stop_command(home)}, then quorate node migrate"
@@ -201,23 +201,25 @@ def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
 
 
 def _await_start(home: Path, *, patient: bool) -> None:
-    """Wait until the deployment is ready. Raise if a process exits once or, with `patient`, `ENDS_MAX` times."""
+    """Wait until the deployment is ready. Raise if a process exits once or, with `patient`, `EXITS_MAX` times."""
     ends_before = {process.name: process.ends for process in recorded(home)}
     providers = {name for name in process_names(home) if name.startswith("provider-")}
     deadline, view = time.monotonic() + START_TIMEOUT_S, None
     while time.monotonic() < deadline:
         for process in recorded(home):
-            keeps_ending = process.ends - ends_before.get(process.name, 0) >= ENDS_MAX
+            keeps_ending = process.ends - ends_before.get(process.name, 0) >= EXITS_MAX
             if process.last_end and (keeps_ending or not patient):
                 raise _failed_start(home, process.name, process.last_end)
         view = node_view(home)
-        if providers and clock_trouble(view):
+        if providers and find_clock_error(view):
             return  # no offer will arrive, and `ledger confirm-clock` needs the processes running
         # Offers survive a restart, but only connected providers are drawn. One of the peers is the sequencer.
         if view and min(view.offers, max(0, view.peers - 1)) >= len(providers.difference(view.removed_founders)):
             return
         time.sleep(0.05)
-    if any(_asked(home / name / "door.sock", "/v1/node").get("service", "serving") != "serving" for name in providers):
+    if any(
+        _get_json(home / name / "door.sock", "/v1/node").get("service", "serving") != "serving" for name in providers
+    ):
         return  # a drained or recovering provider posts no offer
     awaited = f"all {len(providers)} providers to connect and post their offers" if view else "the node to respond"
     raise WorldError(
@@ -243,7 +245,7 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
     began, reported = time.monotonic(), ""
     while True:
         view, waited_s = node_view(home), time.monotonic() - began
-        error = trouble_of(home, view, is_starting=True)
+        error = diagnose_deployment(home, view, is_starting=True)
         # Running members confirm the ledger's clock within seconds, so a clock error gets a shorter wait.
         until_s = min(patience_s, CLOCKS_S) if isinstance(error, ClockSkew) else patience_s
         if error and (isinstance(error, NotAMember | OtherVersion) or waited_s > until_s):
@@ -259,13 +261,13 @@ def await_service(home: Path, progress: Callable[[str], None], patience_s: float
         time.sleep(0.05)
 
 
-def clock_trouble(view: NodeView | None) -> QuorateError | None:
+def find_clock_error(view: NodeView | None) -> QuorateError | None:
     """Return an error if the ledger is refusing work because of its clock, or else None."""
     cause = view.waits_for.removeprefix("the ledger: ") if view else ""
     return build_unavailable_error(cause) if is_about_clock(cause) else None
 
 
-def trouble_of(home: Path, view: NodeView | None, *, is_starting: bool = False) -> QuorateError | None:
+def diagnose_deployment(home: Path, view: NodeView | None, *, is_starting: bool = False) -> QuorateError | None:
     """Return the error for the most serious problem of a started deployment, or None if it is healthy or only drained.
 
     `view` is the response of its node. With `is_starting`, problems that waiting does not solve are ignored. A node of
@@ -288,7 +290,7 @@ def trouble_of(home: Path, view: NodeView | None, *, is_starting: bool = False) 
         return None
     if view.waits_for == NO_STAKE:
         return WorldError(f"the node is running, but is waiting for {NO_STAKE}", field="node")
-    if skew := clock_trouble(view):
+    if skew := find_clock_error(view):
         return skew
     addresses = ", ".join(load_config(home / "node" / "config.json").connect)
     fix = (
@@ -311,7 +313,7 @@ def is_up(home: Path) -> bool:
 
 def has_open_jobs(home: Path) -> bool:
     """Return whether any process under `home` reports jobs in progress."""
-    return any(_asked(home / process.name / "door.sock", "/v1/node").get("jobs_open") for process in recorded(home))
+    return any(_get_json(home / process.name / "door.sock", "/v1/node").get("jobs_open") for process in recorded(home))
 
 
 def supervise(home: Path) -> None:
@@ -348,17 +350,17 @@ def end_supervisor(home: Path) -> None:
 
 def overview(api_socket: Path) -> dict[str, Any]:
     """Return the network status that the requester's node reports, or an empty dict if it does not respond."""
-    found = _asked(api_socket, "/v1/network")
+    found = _get_json(api_socket, "/v1/network")
     return msgspec.structs.asdict(from_plain(found, NetworkView)) if found else {}
 
 
 def node_view(home: Path) -> NodeView | None:
     """Return the status of the deployment's node, or None if it does not respond."""
-    found = _asked(home / DOOR, "/v1/node", ANSWER_S)
+    found = _get_json(home / API_SOCKET, "/v1/node", ANSWER_S)
     return from_plain(found, NodeView) if found else None
 
 
-def _asked(api_socket: Path, path: str, timeout_s: float = 2) -> dict[str, Any]:
+def _get_json(api_socket: Path, path: str, timeout_s: float = 2) -> dict[str, Any]:
     import http.client
 
     with contextlib.suppress(OSError, ValueError, http.client.HTTPException), socket.socket(socket.AF_UNIX) as plain:
@@ -403,7 +405,7 @@ def down(home: Path, *, purge: bool = False) -> list[str]:
     running = [process for process in recorded(home) if is_alive(process)]
     stop(running)
     (home / RECORD).unlink(missing_ok=True)
-    (home / DOOR).unlink(missing_ok=True)
+    (home / API_SOCKET).unlink(missing_ok=True)
     _end_warm(home)
     if purge and has_deployment(home):
         remove_deployment(home)

@@ -25,12 +25,12 @@ from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.known_desks import ask_for_desks, no_desks_yet
 from quorate.node.deployment.configs import process_names, save_config
-from quorate.node.deployment.control import alone, disk_errors
+from quorate.node.deployment.control import disk_errors, lock_home
 from quorate.node.deployment.duplicate_check import identity_under
 from quorate.node.listen_addresses import require_free
 
 
-def own_desk(home: Path) -> Invitation:
+def load_own_endpoint(home: Path) -> Invitation:
     """Return the address and certificate fingerprint of this machine's endpoint, as an invitation without a secret."""
     config = _node_config(home)
     if "authority" not in config.roles:
@@ -50,7 +50,7 @@ def check_desk(home: Path, address: str, listen: str) -> None:
     if not config.listen or (hubs and not config.hub):
         fix = f"use a machine that has joined with {'--hub' if hubs else '--listen'}"
         raise PolicyRefused("new members would not be able to connect to this node", field="listen", fix=fix)
-    if parse_endpoint(address or own_desk(home).address, "address").is_wildcard:
+    if parse_endpoint(address or load_own_endpoint(home).address, "address").is_wildcard:
         raise InvalidField(
             f"{address} is a wildcard address, which other machines cannot connect to",
             field="address",
@@ -64,7 +64,7 @@ def check_desk(home: Path, address: str, listen: str) -> None:
 
 def set_desk(home: Path, address: str, listen: str, *, new_key: bool) -> None:
     """Configure the endpoint of a stopped home that has passed `check_desk`. Repeating it after a crash is safe."""
-    with alone(home), disk_errors(home):
+    with lock_home(home), disk_errors(home):
         if new_key or "authority" not in _node_config(home).roles:
             _replace_key(home)
         for config in _configs(home):
@@ -84,7 +84,7 @@ def _replace_key(home: Path) -> None:
     replace_file(home / "authority.pem", authority.certificate_pem)
 
 
-def desks_at(home: Path, endpoint: Invitation) -> DesksAnswer:
+def fetch_governors_at(home: Path, endpoint: Invitation) -> DesksAnswer:
     """Fetch the governors and peer addresses from an endpoint that the owner trusts. No secret is sent."""
     _node_config(home)
     call = partial(call_authority, endpoint.address, endpoint.fingerprint)
@@ -93,8 +93,8 @@ def desks_at(home: Path, endpoint: Invitation) -> DesksAnswer:
 
 
 def adopt_desks(home: Path, response: DesksAnswer) -> None:
-    """Save the result of `desks_at` in the configuration of each process. The deployment must be stopped."""
-    with alone(home), disk_errors(home):
+    """Save the result of `fetch_governors_at` in the configuration of each process. The deployment must be stopped."""
+    with lock_home(home), disk_errors(home):
         for config in _configs(home):
             save_desks(config.folder, response.desks)
             save_config(replace(config, connect=tuple(dict.fromkeys((*config.connect, *response.connect)))))

@@ -22,19 +22,19 @@ from quorate.node.admission.desk_files import load_desks
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.deployment.control import is_up
 
-LOOK_S = 0.5
-LOOKS_MAX = 40
+POLL_S = 0.5
+POLLS_MAX = 40
 """The number of polls. The connections of a machine that lost power stay open until their leases expire."""
 
 
 async def await_absence(call: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:
     """Poll an admission endpoint until it sees no node with this identity (docs/adr/networks.md). Raise NetworkRunning
     if the node stays connected, and NoNetwork if the endpoint does not respond."""
-    for _ in range(LOOKS_MAX):
+    for _ in range(POLLS_MAX):
         request = PresenceRequest(network=network, bundle=identity.bundle, now_ms=now())
         if not read_answer(await call(signed_request(request, [identity])), PresenceAnswer).is_present:
             return
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
     raise still_running("and is connected to a governor")
 
 

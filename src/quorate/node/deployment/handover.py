@@ -12,9 +12,9 @@ from quorate.home.config import HANDOVER_CONSENT, NodeConfig, load_config, load_
 from quorate.home.paths import is_local
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.deployment.configs import save_config
-from quorate.node.deployment.control import alone, disk_errors
-from quorate.node.deployment.validator_keys import engine_for, make_seat_keys
-from quorate.node.listen_addresses import in_a_row, require_free
+from quorate.node.deployment.control import disk_errors, lock_home
+from quorate.node.deployment.validator_keys import engine_for, make_validator_keys
+from quorate.node.listen_addresses import consecutive_addresses, require_free
 
 
 def prepare_handover(home: Path, listen: str) -> None:
@@ -32,16 +32,16 @@ def prepare_handover(home: Path, listen: str) -> None:
         if listen:
             raise InvalidField("this machine does not run the sequencer", field="listen", fix="omit --listen")
         return
-    with alone(home), disk_errors(home):
+    with lock_home(home), disk_errors(home):
         config = replace(load_config(path), home=str(home))
         program = engine_for(None)
         address = str(parse_endpoint(listen, "listen")) if listen else config.engine_listen
         if config.one_port:  # the sequencer listens on loopback, which other validators cannot reach
-            address = address or str(in_a_row(config.desk_listen or config.desk, 4)[3])
-        address = address or str(in_a_row(config.listen, 3)[2])
+            address = address or str(consecutive_addresses(config.desk_listen or config.desk, 4)[3])
+        address = address or str(consecutive_addresses(config.listen, 3)[2])
         require_free(address, "choose another address with --listen")
         if not config.engine_listen:
-            make_seat_keys(config.folder, None, founds=True)
+            make_validator_keys(config.folder, None, founds=True)
         save_config(replace(config, engine_listen=address, engine_program=program))
 
 

@@ -32,13 +32,13 @@ from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
 from quorate.node.chosen_address import choose_first_address
 from quorate.node.deployment.configs import first_config, save_config
-from quorate.node.deployment.control import alone, disk_errors, remove_deployment
+from quorate.node.deployment.control import disk_errors, lock_home, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.member_keys import newcomer_in
 from quorate.node.deployment.new_network import keys_without_network, require_no_network
 from quorate.node.deployment.shared_home import require_not_running_elsewhere
-from quorate.node.deployment.validator_keys import engine_for, make_seat_keys, require_same_kind
-from quorate.node.listen_addresses import LOOPBACK, host_towards, in_a_row, kept_or_free, require_free
+from quorate.node.deployment.validator_keys import engine_for, make_validator_keys, require_same_kind
+from quorate.node.listen_addresses import LOOPBACK, consecutive_addresses, host_towards, kept_or_free, require_free
 
 AGAIN = "join again with the same invitation,"
 
@@ -61,13 +61,13 @@ def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
     require_no_network(home)
     _check_machine(settings)
     settings.extras.caps.check(home, int(settings.role == "provider"))
-    with alone(home):
+    with lock_home(home):
         require_no_network(home)
         is_first_try, had_user = not (home / "node").exists(), (home / "client").exists()
         if (home / "authority.key").exists() or (is_first_try and had_user):
             raise keys_without_network(home)
         try:
-            welcome = asyncio.run(newcomer.join(invitation, _with_keys(home, settings)))
+            welcome = asyncio.run(newcomer.join(invitation, _create_newcomer(home, settings)))
         except (UserError, ClockSkew) as refusal:
             # Keep the keys of an earlier attempt, because they may already be registered.
             if is_first_try and not isinstance(refusal, AlreadyJoined):
@@ -120,7 +120,9 @@ def _check_machine(settings: JoinSettings) -> None:
     if settings.role == "validator":
         engine_for(settings.consensus_key)
         if settings.listen:
-            require_free(str(in_a_row(settings.listen, 2)[1]), "choose another --listen with 2 free ports in a row")
+            require_free(
+                str(consecutive_addresses(settings.listen, 2)[1]), "choose another --listen with 2 free ports in a row"
+            )
     settings.extras.check(settings.role)
     if settings.role == "provider" and not settings.extras.ray and not machine_report()["can_execute"]:
         fix = "run quorate doctor to see what is missing, or join with --role requester, which needs no jail"
@@ -142,7 +144,7 @@ def _check_terms(settings: JoinSettings, terms: DeskTerms) -> None:
         require_same_kind(terms.vote_key_bytes, settings.consensus_key, AGAIN)
 
 
-def _with_keys(home: Path, settings: JoinSettings) -> Newcomer:
+def _create_newcomer(home: Path, settings: JoinSettings) -> Newcomer:
     keys = newcomer_in(home / "node", settings.role, buys=settings.buys)
     host = "-".join(re.findall("[a-z0-9]+", socket.gethostname().partition(".")[0].lower()))[:48] or settings.role
     name = settings.name or f"{host}-{keys.identity.node_id.hex()[:6]}"
@@ -166,8 +168,8 @@ def _member_config(home: Path, invitation: Invitation, settings: JoinSettings, w
 def _validator_config(home: Path, invitation: Invitation, settings: JoinSettings, welcome: Welcome) -> NodeConfig:
     """Create a validator's keys and return its configuration. If the network has hubs, `--listen` makes it a hub."""
     genesis = read_genesis(welcome.genesis)
-    make_seat_keys(home / "node", settings.consensus_key, founds=False)
+    make_validator_keys(home / "node", settings.consensus_key, founds=False)
     config = _member_config(home, invitation, settings._replace(hub=genesis.hubs and bool(settings.listen)), welcome)
     host = host_towards(config.desk) or LOOPBACK
-    listen = str(in_a_row(settings.listen, 2)[1]) if settings.listen else kept_or_free(host, [""])[0]
+    listen = str(consecutive_addresses(settings.listen, 2)[1]) if settings.listen else kept_or_free(host, [""])[0]
     return replace(config, engine_listen=listen, engine_program=engine_for(settings.consensus_key))

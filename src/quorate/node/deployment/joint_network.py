@@ -33,10 +33,10 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
 from quorate.node.admission.desk_files import ROOTS, save_desks
 from quorate.node.deployment import new_network
 from quorate.node.deployment.configs import save_config
-from quorate.node.deployment.control import alone, disk_errors
+from quorate.node.deployment.control import disk_errors, lock_home
 from quorate.node.deployment.member_keys import worker_keys_in
-from quorate.node.deployment.validator_keys import make_seat_keys
-from quorate.node.listen_addresses import in_a_row
+from quorate.node.deployment.validator_keys import make_validator_keys
+from quorate.node.listen_addresses import consecutive_addresses
 
 CARD = "node/founding.card"
 AGAIN = "to start over with a new card, run quorate node stop --purge"
@@ -70,8 +70,8 @@ def make_card(
     if is_provider and not machine_report()["can_execute"]:
         fix = "run quorate doctor to see what is missing, or omit --provider"
         raise UnsupportedMachine("jobs cannot run in a jail on this machine", field="provider", fix=fix)
-    public, configs = new_network.placed(home, listen, public_host, RULES)
-    with alone(home):
+    public, configs = new_network.plan_founder_configs(home, listen, public_host, RULES)
+    with lock_home(home):
         if (home / CARD).exists():
             card, was_provider = read_card_file(home / CARD)
             if (card.operator, card.address, was_provider) != (operator, str(public[0]), is_provider):
@@ -86,7 +86,7 @@ def make_card(
                 save_config(replace(config, roles=("provider", *config.roles)) if sells else config)
             if is_provider:
                 worker_keys_in(home / "node")
-            authority, identities = new_network.certified(home, PROCESSES, _now_ms(), os.urandom(8).hex())
+            authority, identities = new_network.create_certificates(home, PROCESSES, _now_ms(), os.urandom(8).hex())
             card = FoundingCard(
                 operator=operator,
                 address=str(public[0]),
@@ -94,7 +94,7 @@ def make_card(
                 node=identities["node"].bundle,
                 user=ensure_user_identity(home / "client").bundle,
                 validator=identities["validator"].bundle,
-                seat=make_seat_keys(home / "validator", None, founds=True),
+                seat=make_validator_keys(home / "validator", None, founds=True),
                 created_ms=_now_ms(),
             )
             replace_file(home / CARD, CardFile(card, is_provider).to_bytes())
@@ -108,7 +108,7 @@ def read_card_file(path: Path) -> CardFile:
     try:
         card = decode(data.removeprefix(PROVIDER_MARK), FoundingCard)
         _check_operator(card.operator)
-        endpoint = in_a_row(card.address, 4)[0]
+        endpoint = consecutive_addresses(card.address, 4)[0]
         check_point(card.seat.draw, "draw")
         for bundle in (card.node, card.user, card.validator):
             check_bundle(bundle)
@@ -133,7 +133,7 @@ def found_together(
     """Write and return the network's genesis, without starting the node. Until the first start, another call replaces
     the genesis. `providers` names the founders whose nodes also run jobs."""
     given = [CardFile(card, card.operator in providers) for card in cards]
-    with alone(home), disk_errors(home):
+    with lock_home(home), disk_errors(home):
         if any(home.glob("*/store.db")) or not (home / CARD).exists():
             new_network.require_no_network(home)
         if not (home / CARD).exists() or (own := read_card_file(home / CARD)) not in given:
@@ -145,7 +145,7 @@ def found_together(
             )
         cards = sorted(cards, key=lambda card: card.operator)
         genesis = joint_genesis(cards, threshold, providers)
-        others = [str(one) for card in cards if card != own.card for one in in_a_row(card.address, 3)[1:]]
+        others = [str(one) for card in cards if card != own.card for one in consecutive_addresses(card.address, 3)[1:]]
         governors = Desks(0, tuple(Governor(node_id(card.node), card.authority_pem, card.address) for card in cards))
         for name in PROCESSES:
             config = replace(load_config(home / name / "config.json"), home=str(home))
@@ -168,7 +168,7 @@ def joint_genesis(cards: Sequence[FoundingCard], threshold: int | None, provider
         )
     accounts = [account for card in cards for account in _accounts(card, is_provider=card.operator in providers)]
     _require_distinct("name", [account.name for account in accounts])
-    _require_distinct("address", [one for card in cards for one in in_a_row(card.address, 4)])
+    _require_distinct("address", [one for card in cards for one in consecutive_addresses(card.address, 4)])
     _require_distinct("key", [key for card in cards for key in (card.seat.vote, card.seat.draw, card.seat.evm)])
     _require_distinct("certificate", [card.authority_pem for card in cards])
     if len({len(card.seat.vote) for card in cards}) > 1:

@@ -14,11 +14,11 @@ from quorate.crypto.digests import value_digest
 from quorate.errors import NetworkRunning, PolicyRefused
 from quorate.home.config import check_socket_path, load_genesis
 from quorate.home.home_format import require_usable
-from quorate.home.paths import DOOR, is_of_tenant, spans_machines
+from quorate.home.paths import API_SOCKET, is_of_tenant, spans_machines
 from quorate.home.processes import Process, recorded
 from quorate.model.units import Digest
 from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, process_names
-from quorate.node.deployment.control import alone, clock_trouble, disk_errors, is_up, node_view, start
+from quorate.node.deployment.control import disk_errors, find_clock_error, is_up, lock_home, node_view, start
 from quorate.node.deployment.new_network import FOUNDING, Founding, create_whole
 
 NODES = 4
@@ -43,7 +43,7 @@ def up(
 ) -> LocalNet:
     """Start the network under `home`, creating its keys and genesis if needed, and return once every provider has an
     offer. A running network is left unchanged; `nodes` must then be None or its number of providers."""
-    check_socket_path(home / DOOR)
+    check_socket_path(home / API_SOCKET)
     require_usable(home)
     require_local(home, "quorate node start")
     with disk_errors(home):
@@ -51,7 +51,7 @@ def up(
     if is_up(home):
         _check_provider_count(home, nodes)
     else:
-        with alone(home):
+        with lock_home(home):
             if not (home / "network.cbor").exists():
                 switches.caps.check(home, nodes or NODES)
                 progress("creating the network's keys and rules")
@@ -59,9 +59,9 @@ def up(
                 create_whole(home, ["sequencer", "node", *providers], founding)
         progress(f"starting {len(process_names(home))} processes")
     was_up = start(home, switches, progress)
-    if skew := clock_trouble(node_view(home)):
+    if skew := find_clock_error(node_view(home)):
         raise skew
-    return LocalNet(value_digest(load_genesis(home)), recorded(home), home / DOOR, was_up)
+    return LocalNet(value_digest(load_genesis(home)), recorded(home), home / API_SOCKET, was_up)
 
 
 def require_no_tenant(home: Path) -> None:

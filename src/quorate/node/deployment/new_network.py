@@ -45,10 +45,10 @@ from quorate.model.units import MIB, MicroCredits, Millis, NodeId
 from quorate.model.validators import SeatKeys
 from quorate.node.admission.requests import Newcomer, read_request
 from quorate.node.deployment.configs import LEDGER_FOLDERS, first_config, linked, save_config
-from quorate.node.deployment.control import alone, disk_errors, remove_deployment
+from quorate.node.deployment.control import disk_errors, lock_home, remove_deployment
 from quorate.node.deployment.external_services import NO_EXTRAS, Extras
 from quorate.node.deployment.member_keys import newcomer_in, tls_key_in
-from quorate.node.listen_addresses import LOOPBACK, in_a_row, kept_or_free, require_free
+from quorate.node.listen_addresses import LOOPBACK, consecutive_addresses, kept_or_free, require_free
 from quorate.node.roles.authority import rules
 
 CREDITS_MICRO = 10**12
@@ -94,17 +94,19 @@ def found(home: Path, listen: str, public_host: str = "", founding: Founding = F
     """Create a network that other machines can join, without starting it. The admission endpoint is at `listen`, and
     the processes use the following ports. Return these addresses, with `public_host` as their host if it is given."""
     require_no_network(home)
-    public, configs = placed(home, listen, public_host, founding)
-    with alone(home):
+    public, configs = plan_founder_configs(home, listen, public_host, founding)
+    with lock_home(home):
         require_no_network(home)
         create_whole(home, [config.name for config in configs], founding, configs)
     return public
 
 
-def placed(home: Path, listen: str, public_host: str, founding: Founding) -> tuple[list[NodeAddress], list[NodeConfig]]:
+def plan_founder_configs(
+    home: Path, listen: str, public_host: str, founding: Founding
+) -> tuple[list[NodeAddress], list[NodeConfig]]:
     """Return a founder's public addresses and the configurations of its processes, without writing anything."""
     names = ["validator" if founding.validators else "sequencer", "node"]
-    own = in_a_row(listen, 1 + len(names) + founding.validators)
+    own = consecutive_addresses(listen, 1 + len(names) + founding.validators)
     mesh = own[1 : 1 + len(names)]
     if founding.one_port:
         own = [address for address in own if address not in mesh]
@@ -186,26 +188,26 @@ def create(home: Path, names: list[str], founding: Founding = FOUNDING) -> Genes
     clients = ["client", *(f"client-{number}" for number in range(2, founding.users + 1))]
     operators = iter(founding.operators)
     own = [name for name in names if not name.startswith("provider")]
-    authority, identities = certified(home, own, now, f"quorate {home.name}")
+    authority, identities = create_certificates(home, own, now, f"quorate {home.name}")
     identities = {name: ensure_user_identity(home / name) for name in clients} | identities
     genesis = _genesis(home.name, identities, now, founding)
     for name in names:
         if name not in own:
-            genesis, certificate_pem = admitted(
+            genesis, certificate_pem = admit_local_provider(
                 genesis, authority, newcomer_in(home / name, "provider"), next(operators, "")
             )
             (home / name / "tls.pem").write_bytes(certificate_pem)
     if founding.validators:
-        from quorate.node.deployment.validator_keys import make_seat_keys  # slow import; validators only
+        from quorate.node.deployment.validator_keys import make_validator_keys  # slow import; validators only
 
-        keys = make_seat_keys(home / "validator", founding.consensus_key, founds=True)
+        keys = make_validator_keys(home / "validator", founding.consensus_key, founds=True)
         genesis = _with_validator(genesis, keys)
     write_format(home)
     replace_file(home / "network.cbor", encode(genesis))
     return genesis
 
 
-def certified(home: Path, own: list[str], now: Millis, issuer: str) -> tuple[Authority, dict[str, Identity]]:
+def create_certificates(home: Path, own: list[str], now: Millis, issuer: str) -> tuple[Authority, dict[str, Identity]]:
     """Create a founder's certificate authority, and the keys and certificates of its `own` processes."""
     lifetime = Lifetime(now, CERTIFICATE_MS)
     authority = Authority.create(issuer, Lifetime(now, AUTHORITY_MS), os.urandom)
@@ -299,7 +301,9 @@ def bare_genesis(name: str, founder: NodeId, now: Millis, founding: Founding) ->
     )
 
 
-def admitted(genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = "") -> tuple[Genesis, bytes]:
+def admit_local_provider(
+    genesis: Genesis, authority: Authority, newcomer: Newcomer, operator: str = ""
+) -> tuple[Genesis, bytes]:
     """Admit a local provider by the admission endpoint's rules, before any process runs (docs/adr/networks.md). Return
     the extended genesis and the provider's certificate. Raise the same errors as a join.
 

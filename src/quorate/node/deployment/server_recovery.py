@@ -29,7 +29,7 @@ from quorate.node.deployment.backup_files import KEPT
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import has_deployment
 from quorate.node.deployment.duplicate_check import identity_under, require_stopped
-from quorate.node.deployment.new_network import Founding, placed
+from quorate.node.deployment.new_network import Founding, plan_founder_configs
 from quorate.node.ledger_copies.format import Mark, rebuild_store
 from quorate.node.peers.membership import CHANGE
 from quorate.node.peers.quorum_reads import HANDOVER
@@ -137,7 +137,7 @@ def _copy_contacts(folder: Path, member: Path) -> None:
 
 def _set_addresses(folder: Path, listen: str, public_host: str) -> None:
     """Set the processes' new addresses. Disable the API's TCP listener, which used the old machine's address."""
-    for new in placed(folder, listen, public_host, Founding())[1]:
+    for new in plan_founder_configs(folder, listen, public_host, Founding())[1]:
         moved = {name: getattr(new, name) for name in ("home", "name", "listen", "connect", "desk", "desk_listen")}
         save_config(replace(load_config(new.folder / "config.json"), door=TcpListener(), **moved))
 

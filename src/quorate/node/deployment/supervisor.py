@@ -45,17 +45,17 @@ from quorate.home.processes import (
 )
 from quorate.node.deployment.agents import revive_agents, running_agents
 
-LOOK_S = 0.2
-AGENTS_LOOK_S = 5.0
+POLL_S = 0.2
+AGENTS_POLL_S = 5.0
 PAUSE_S_MIN = 0.5
 PAUSE_S_MAX = 60.0
-WELL_S = 60.0
+STABLE_S = 60.0
 """A process that has run for at least this long counts as stable, and is restarted after the shortest pause."""
 
 
 def next_pause_s(before_s: float, ran_s: float) -> float:
     """Return the delay before restarting a process that ran for `ran_s`. The previous delay was `before_s`."""
-    return PAUSE_S_MIN if ran_s >= WELL_S or not before_s else min(2 * before_s, PAUSE_S_MAX)
+    return PAUSE_S_MIN if ran_s >= STABLE_S or not before_s else min(2 * before_s, PAUSE_S_MAX)
 
 
 class Watched:
@@ -118,7 +118,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
     next_agent_check = 0.0
     while not signals and (home / RECORD).exists():
         if time.monotonic() >= next_agent_check:
-            next_agent_check = time.monotonic() + AGENTS_LOOK_S
+            next_agent_check = time.monotonic() + AGENTS_POLL_S
             for name in revive_agents(home):
                 _log(f"agent {name} was restarted")
             _rotate_logs(home, watched, logs)
@@ -133,7 +133,7 @@ def watch(home: Path, *, foreground: bool = False) -> None:
         if foreground:
             _print_logs(logs)
             _reap_orphans({one.process.pid for one in watched if not one.is_waiting})
-        time.sleep(LOOK_S)
+        time.sleep(POLL_S)
     if foreground:
         stop([*running_agents(home), *(one.process for one in watched), *warm_processes(home)])
         (home / RECORD).unlink(missing_ok=True)
@@ -197,14 +197,14 @@ def _log(line: str) -> None:
     print(time.strftime("%Y-%m-%d %H:%M:%S"), line, flush=True)
 
 
-def obey_signals() -> None:
+def reset_signals() -> None:
     """Reset the signals that the starting shell may ignore (nohup, background jobs), because children inherit this."""
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
         signal.signal(number, signal.SIG_DFL)
 
 
 def main() -> None:
-    obey_signals()
+    reset_signals()
     home = Path(sys.argv[1])
     with contextlib.ExitStack() as held:
         # The lock shows other machines that share the home directory that the node is running (`shared_home.py`).

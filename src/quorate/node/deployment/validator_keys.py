@@ -61,7 +61,7 @@ def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None
         )
 
 
-def make_seat_keys(folder: Path, key_file: Path | None, *, founds: bool) -> SeatKeys:
+def make_validator_keys(folder: Path, key_file: Path | None, *, founds: bool) -> SeatKeys:
     """Create the keys of a validator that has never run, reusing any from an earlier attempt. Return the public
     keys."""
     files = EngineFiles(folder)

@@ -13,7 +13,7 @@ from quorate.ledger.channels import channel_id
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
 from quorate.market import channel
-from quorate.market.channel import AGAIN_MS, ChannelState
+from quorate.market.channel import RETRY_MS, ChannelState
 from quorate.model.payments.channel import CHANNELS_MAX, ChannelList, ChannelOpened, ChannelView, OpenChannel
 from quorate.model.payments.money import Holdings, MoneyOrder
 from quorate.model.transaction import Answer
@@ -25,8 +25,8 @@ from quorate.node.node import Node
 from quorate.node.roles.provider.role import Provider
 from quorate.node.roles.requester.role import Requester
 
-LOOK_S = 0.05
-WAIT_S = 2 * AGAIN_MS / 1000
+POLL_S = 0.05
+WAIT_S = 2 * RETRY_MS / 1000
 """Long enough for a payer to time out waiting for its payee, and then for the ledger to respond."""
 CLOSING_S = 30.0
 """The wait for a channel to close. After an outage, each side needs some seconds to reconnect to the ledger."""
@@ -160,10 +160,10 @@ class ChannelHandler:
     async def _wait_until(
         self, side: ChannelSide, key: Digest, is_reached: Callable[[ChannelState], bool], wait_s: float = WAIT_S
     ) -> ChannelState:
-        for _ in range(int(wait_s / LOOK_S)):
+        for _ in range(int(wait_s / POLL_S)):
             if (state := side.machines.get(key)) and is_reached(state):
                 break
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         state = await in_turn(self._node.put, lambda turn: side.machines.get(key))
         assert state is not None
         return state

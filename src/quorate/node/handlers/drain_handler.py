@@ -18,8 +18,8 @@ from quorate.node.handlers.channel_handler import ChannelHandler
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 
-LOOK_S = 0.25
-LOOKS_MAX = 60
+POLL_S = 0.25
+POLLS_MAX = 60
 
 
 class DrainHandler:
@@ -116,10 +116,10 @@ class DrainHandler:
     async def _drain_and_wait(self) -> Obligations:
         if self._service.wish == "serving":
             await self._service.change("drained")
-        for _ in range(LOOKS_MAX):
+        for _ in range(POLLS_MAX):
             if not (found := await self._service.obligations()).offered_ms:
                 return found
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         raise NoNetwork(
             "the ledger has not withdrawn the offer yet by which this provider sells its capacity",
             field="ledger",
@@ -128,10 +128,10 @@ class DrainHandler:
 
     async def _await_replica_handover(self) -> None:
         """Wait until other providers take over this node's service replicas. Its bonds stay locked until then."""
-        for _ in range(LOOKS_MAX):
+        for _ in range(POLLS_MAX):
             if not (services := (await self._service.obligations()).seats):
                 return
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         why = f"this node is drained, but no other provider has taken over its replica of {', '.join(services[:4])}"
         raise JobsUnderWay(why, field="node", fix="leave when another operator has joined, or the service has ended")
 
@@ -154,9 +154,9 @@ class DrainHandler:
     async def _end_membership(self) -> None:
         node = self._node
         remove = Remove(network=node.network, account=node.node_id)
-        for _ in range(LOOKS_MAX):
+        for _ in range(POLLS_MAX):
             node.send(node.ports.chain.address, remove)
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             if node.members.is_removed:
                 return
         fix = "check with quorate network members on another machine"

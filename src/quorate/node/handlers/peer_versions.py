@@ -13,16 +13,16 @@ from quorate.ledger.status_codes import Status
 from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.networks.governance import Motion
 from quorate.model.networks.upgrade import AskRelease, ReleaseReport, Upgrade
-from quorate.model.protocols import NEWEST, require_spoken
+from quorate.model.protocols import NEWEST, require_supported_protocol
 from quorate.model.responses.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder, UpgradeView
 from quorate.model.serialization.codec import decode
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
-from quorate.node.governance_handler import Governance, require_carried
+from quorate.node.governance_handler import Governance, require_approved
 from quorate.node.handlers.problem_reports import collect_problem_codes
 from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.peers.membership import KnownMember
 from quorate.node.peers.peer_requests import PeerRequests
@@ -62,11 +62,11 @@ class Releases:
         self._node = node
         self._requests = PeerRequests[Signed](node)
         self._upgraded = asyncio.Event()
-        node.read(AskRelease, self._asked)
+        node.read(AskRelease, self._on_request)
         node.read(ReleaseReport, self._on_report)
         node.members.on_upgraded.append(lambda turn: turn.after.append(self._on_upgrade_saved))
 
-    def _asked(self, message: Message, turn: Turn) -> None:
+    def _on_request(self, message: Message, turn: Turn) -> None:
         node = self._node
         report = ReleaseReport(node.network, __version__, NEWEST, node.ports.clock.now_ms())
         turn.send(message.sender, report, after_save=False)
@@ -81,7 +81,7 @@ class Releases:
         self._node.spawn(self._stop_if_too_old())
 
     async def _stop_if_too_old(self) -> None:
-        require_spoken(self._node.members.protocol)
+        require_supported_protocol(self._node.members.protocol)
 
     async def _poll(self) -> list[_Polled]:
         node, request = self._node, AskRelease(self._node.network)
@@ -122,7 +122,7 @@ class Releases:
             skipped = [one for one in polled if order.skip_absent and _may_be_skipped(one)]
             _require_ready([one for one in polled if one not in skipped], wanted, before)
             if node.members.governors.threshold > 1:
-                require_carried(await node.part(Governance).propose(Motion(upgrade=wanted)))
+                require_approved(await node.part(Governance).propose(Motion(upgrade=wanted)))
             await self._post(wanted, polled)
         return UpgradeView(wanted, node.members.upgrades[wanted], before, tuple(one.member.name for one in skipped))
 
@@ -147,7 +147,7 @@ class Releases:
             fix = "see quorate ledger status, and compare the clocks; then try again"
             raise PolicyRefused(why or "the ledger cannot read the reports of its validators", field="ledger", fix=fix)
         if response is not None and node.members.protocol < protocol:
-            await set_within(self._upgraded, 1000 * ANSWER_S)
+            await wait_for_event(self._upgraded, 1000 * ANSWER_S)
         if node.members.protocol < protocol:
             fix = "do not downgrade any machine, and run the command again"
             raise NoNetwork("the ledger did not respond; the upgrade may still take effect", field="ledger", fix=fix)

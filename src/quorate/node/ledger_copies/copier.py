@@ -36,7 +36,7 @@ from quorate.node.ledger_copies.journal import JournaledStore
 from quorate.node.ledger_copies.keeper import Keeper
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 from quorate.ports import Row
@@ -53,7 +53,7 @@ REST_MS_MAX = 600_000
 """The limits of the exponential backoff during which no response waits for a member that was too slow."""
 SURVEY_MS = 5_000
 """How long a recovered sequencer waits for members to connect and report a newer copy."""
-LOOK_MS = 200
+POLL_MS = 200
 REQUEST_S = 10
 KEEPER_POLL_MS = 10_000
 MEMBER_POLL_MS = 60_000
@@ -135,7 +135,7 @@ class Copier:
         """Track connecting members and choose keepers, until the node stops or this sequencer is replaced."""
         node = self._node
         while not rules_among([node.members.protocol]).copies_ledger:
-            await asyncio.sleep(LOOK_MS / 1000)
+            await asyncio.sleep(POLL_MS / 1000)
         self._store.is_recording = True
         if not self._store.position:  # a copy can only resume from a journaled save
             await node.disk.save({SETTINGS: pack(self._settings)}, ())
@@ -157,7 +157,7 @@ class Copier:
                 self._status = status
                 log.info("ledger: %s", "; fix: ".join(filter(None, status)))
                 _wake(self._links.values())
-            await asyncio.sleep(LOOK_MS / 1000)
+            await asyncio.sleep(POLL_MS / 1000)
         log.error("another machine has continued this network, so this sequencer makes no more blocks")
         await self._save_settings()
         self.on_replaced()
@@ -205,7 +205,7 @@ class Copier:
 
     async def _await_progress(self) -> None:
         self._progress.clear()
-        await set_within(self._progress, LOOK_MS)
+        await wait_for_event(self._progress, POLL_MS)
 
     async def _save_settings(self) -> None:
         async with self._saving:
@@ -364,7 +364,7 @@ class Copier:
                     self._back_off(link.member)
                 await asyncio.sleep(1)
             else:
-                await set_within(link.wake, KEEPER_POLL_MS if link.is_chosen else MEMBER_POLL_MS)
+                await wait_for_event(link.wake, KEEPER_POLL_MS if link.is_chosen else MEMBER_POLL_MS)
                 # Renew the notice with the current position, so that any member can reveal a copy that lacks blocks.
                 if not link.wake.is_set() and link.polled_position != self._store.position:
                     link.polled_position = self._store.position

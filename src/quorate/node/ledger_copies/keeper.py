@@ -15,7 +15,7 @@ from quorate.model.units import Millis
 from quorate.node.ledger_copies.format import HEAD, PIECE, Head, load_head
 from quorate.node.ledger_copies.journal import number_key
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.rows import beginnings, keys_after, pack
+from quorate.node.loop.rows import key_prefixes, keys_after, pack
 from quorate.node.node import Node
 
 REMOVALS_AT_ONCE = 128
@@ -93,7 +93,7 @@ class Keeper:
         if self._node.validator_history.has_validators:
             self._set_head(Head(), turn)
         needed = (self._head.complete, self._head.growing)
-        old = next((name for name in beginnings(store, PIECE, len(NO_ID)) if name not in needed), b"")
+        old = next((name for name in key_prefixes(store, PIECE, len(NO_ID)) if name not in needed), b"")
         if old:
             keys = takewhile(lambda key: key.startswith(old), keys_after(store, PIECE, old))
             for key in islice(keys, REMOVALS_AT_ONCE):

@@ -30,12 +30,12 @@ from quorate.model.users.key_recovery import (
     NameRecovery,
     ReplaceKeys,
 )
-from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 
-LOOK_S = 0.05
+POLL_S = 0.05
 _RETRY = "check quorate node status, then try again"
 
 
@@ -91,7 +91,7 @@ class KeyHandler:
         request = AskKeys(node.network, account, node.ports.entropy.draw(DIGEST_BYTES))
         response = await self._ledger_client.query(self._requests, request, request.nonce)
         if response is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         if response.bundle is None:
             fix = "use the full id that quorate key list shows to the account's owner"
             raise errors.UnknownAccount(f"there is no account {account.hex()} on this ledger", field="account", fix=fix)
@@ -100,24 +100,24 @@ class KeyHandler:
     async def _post(self, order: MoneyOrder) -> None:
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         if answer.status != Status.OK:
             raise _refusal(answer.status, answer.detail)
 
     async def _await_proof(self, account: NodeId, bundle: KeyBundle) -> KeysProof:
         """Wait for the event that installed `bundle`, which may arrive after the response, and return its proof."""
-        for _ in range(int(ANSWER_S / LOOK_S)):
+        for _ in range(int(ANSWER_S / POLL_S)):
             for event in self._node.members.replacements(account):
                 if event.bundle == bundle:
                     return await self._fetch_proof(event)
-            await asyncio.sleep(LOOK_S)
-        raise ledger_silent(_RETRY)
+            await asyncio.sleep(POLL_S)
+        raise ledger_timeout_error(_RETRY)
 
     async def _fetch_proof(self, event: KeysReplaced) -> KeysProof:
         if event.number not in self._proofs:
             request = AskChange(event.network, event.number)
             if (proof := await self._ledger_client.query(self._proof_requests, request, encode(event))) is None:
-                raise ledger_silent(_RETRY)
+                raise ledger_timeout_error(_RETRY)
             self._proofs[event.number] = proof
         return self._proofs[event.number]
 

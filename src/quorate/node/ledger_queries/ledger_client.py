@@ -34,7 +34,7 @@ class LedgerClient:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._answers = PeerRequests[Answer](node)
-        node.read(Answer, self._answered)
+        node.read(Answer, self._on_response)
         self._requests = PeerRequests[AccountNews](node)
         self._requests.listen(AccountNews, lambda response: response.nonce)
 
@@ -110,7 +110,7 @@ class LedgerClient:
             return
         answer = await self.post(order)
         if answer is None:
-            raise ledger_silent("try again")
+            raise ledger_timeout_error("try again")
         if answer.status not in (Status.OK, Status.ALREADY_REGISTERED):
             raise build_refusal_error(answer.status, answer.detail, "account")
 
@@ -150,13 +150,13 @@ class LedgerClient:
         chain = self._node.ports.chain
         return await via.ask_ledger(chain, Outgoing(chain.address, value, signed=signed), key, ANSWER_S)
 
-    def _answered(self, message: Message, turn: Turn) -> None:
+    def _on_response(self, message: Message, turn: Turn) -> None:
         if self._answers.is_waiting:
             answer = decode(message.body, Answer)
             self._answers.answered(message.sender, answer.account + answer.transaction, answer)
 
 
-def ledger_silent(fix: str = "check quorate node status") -> errors.NoNetwork:
+def ledger_timeout_error(fix: str = "check quorate node status") -> errors.NoNetwork:
     return errors.NoNetwork("the ledger does not respond", field="ledger", fix=fix)
 
 

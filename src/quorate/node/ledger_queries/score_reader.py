@@ -14,7 +14,7 @@ from quorate.model.serialization.codec import decode, type_tag_in
 from quorate.model.settlement import Settlement
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -49,7 +49,7 @@ class ScoreReader:
                     return ScoreFeed(changes, response.next, response.is_whole, scores)
         finally:
             del self._pages[request.nonce]
-        raise ledger_silent()
+        raise ledger_timeout_error()
 
     def _changes(self, place: int, data: bytes) -> Iterator[ScoreChange]:
         event = decode(data, SCORING[type_tag_in(data)])

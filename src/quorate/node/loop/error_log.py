@@ -21,7 +21,7 @@ KINDS_MAX = 1_000
 """If more kinds of errors than this are tracked, the rate limits are reset."""
 
 
-class FaultLog:
+class ErrorLog:
     """A rate-limited error log. `refused` counts expected errors (QuorateError), and `faults` counts bugs."""
 
     def __init__(self, now: Callable[[], Millis]) -> None:

@@ -24,7 +24,7 @@ BATCH_MS = 200
 LINGER_MS = 20
 """After a turn that changed `BATCH_MACHINES_MIN` state machines, the node pauses between turns for `BATCH_MS`."""
 WATCHED_MS = 60_000
-ROUNDS_OF_A_READ = 3
+LOOPS_PER_REQUEST = 3
 """The iterations of the event loop that are needed to receive a request, handle it, and send the response."""
 
 
@@ -54,7 +54,7 @@ class Pacing:
                 began = self._now()
 
     async def give_way(self) -> None:
-        for _ in range(ROUNDS_OF_A_READ if self.gives_way else 0):
+        for _ in range(LOOPS_PER_REQUEST if self.gives_way else 0):
             await asyncio.sleep(0)
 
     def _is_due(self, began: Millis) -> bool:

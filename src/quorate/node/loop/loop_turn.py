@@ -14,7 +14,7 @@ from quorate.model.serialization.codec import Value
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.transaction import Answer
 from quorate.model.units import Digest, Millis, NodeId
-from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.error_log import ErrorLog, ends_node
 from quorate.node.loop.timers import TimerKey
 
 K = TypeVar("K")
@@ -132,7 +132,7 @@ class Turn:
 Work: TypeAlias = Callable[[Turn], Iterator[None] | None]
 
 
-def attempted(fault_log: FaultLog, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
+def attempt_work(fault_log: ErrorLog, source: bytes, work: Work, turn: Turn) -> Iterator[bool]:
     """Run `work` as a part of `turn`, and yield True after each step. On an error, undo its changes, log the error and
     yield False. `source` is the id of the peer or job to which the work belongs."""
     part = Turn()

@@ -12,7 +12,7 @@ from quorate.messaging.envelopes import EnvelopeCodec, Outgoing, body_of, eviden
 from quorate.model.serialization.codec import Value
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
-from quorate.node.loop.error_log import FaultLog, ends_node
+from quorate.node.loop.error_log import ErrorLog, ends_node
 from quorate.node.loop.loop_pacing import Pacing
 from quorate.ports import Chain, Handler, Transport
 
@@ -26,7 +26,7 @@ class Outbox(NamedTuple):
     transport: Transport
     chain: Chain
     validator_history: ValidatorHistory
-    fault_log: FaultLog
+    fault_log: ErrorLog
     arrived: Handler
     pacing: Pacing
 

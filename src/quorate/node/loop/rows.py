@@ -51,7 +51,7 @@ def keys_after(store: Store, kind: str, after: bytes) -> Iterator[bytes]:
         yield after
 
 
-def beginnings(store: Store, kind: str, size: int) -> Iterator[bytes]:
+def key_prefixes(store: Store, kind: str, size: int) -> Iterator[bytes]:
     """Yield the distinct key prefixes of `size` bytes in order, reading one row for each."""
     after = b""
     while key := next(keys_after(store, kind, after), None):
@@ -59,7 +59,7 @@ def beginnings(store: Store, kind: str, size: int) -> Iterator[bytes]:
         after = key[:size] + b"\xff" * len(key)
 
 
-def own_row(read: Callable[[], T]) -> T:
+def decode_stored(read: Callable[[], T]) -> T:
     """Call `read` to decode a stored row. Raise WorldError if that fails, because the disk is then corrupt."""
     try:
         return read()
@@ -71,7 +71,7 @@ def own_row(read: Callable[[], T]) -> T:
 
 def unpack(row: bytes, form: type[T]) -> T:
     """Decode a row that `pack` has encoded."""
-    return own_row(lambda: msgspec.msgpack.decode(row, type=form))
+    return decode_stored(lambda: msgspec.msgpack.decode(row, type=form))
 
 
 def pack(value: msgspec.Struct) -> bytes:

@@ -78,7 +78,7 @@ class Alarm(NamedTuple):
         self.timers.set((self.name, b""), due)
 
 
-async def set_within(event: asyncio.Event, ms: float) -> None:
+async def wait_for_event(event: asyncio.Event, ms: float) -> None:
     """Wait until `event` is set, or for at most `ms` milliseconds."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(max(1.0, ms) / 1000):

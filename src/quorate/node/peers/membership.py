@@ -22,13 +22,13 @@ from quorate.model.network import Genesis
 from quorate.model.network_membership import ID_DIGITS_MIN, AskMembers, Joined, MemberNews, Removed
 from quorate.model.networks.governance import Governors, GovernorsChanged, Proposal, ProposalChanged, first_governors
 from quorate.model.networks.upgrade import Upgraded
-from quorate.model.protocols import require_spoken
+from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import decode, type_tag, type_tag_in
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.units import NodeId
 from quorate.model.users.key_recovery import KeysReplaced
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.rows import own_row
+from quorate.node.loop.rows import decode_stored
 from quorate.ports import Store
 
 log = logging.getLogger("quorate.node")
@@ -86,8 +86,8 @@ class Membership:
         self.proposals: dict[int, Proposal] = {}
         self.on_proposal: list[Callable[[ProposalChanged, Turn], None]] = []
         for _, row in store.scan(CHANGE):
-            self._take(own_row(lambda row=row: _decode_change(row)), Turn())  # type: ignore[misc]
-        require_spoken(self.protocol)
+            self._apply(decode_stored(lambda row=row: _decode_change(row)), Turn())  # type: ignore[misc]
+        require_supported_protocol(self.protocol)
 
     @property
     def ids(self) -> frozenset[NodeId]:
@@ -146,7 +146,7 @@ class Membership:
         turn.save(CHANGE, change.number.to_bytes(8, "big"), event)
         if isinstance(change, Joined):
             self._keys.hold_until_saved(change, turn)
-        self._take(change, turn)
+        self._apply(change, turn)
         self._ids = None
         if isinstance(change, Upgraded):
             log.info("protocol %d is in force from block %d on", change.protocol, change.height)
@@ -177,7 +177,7 @@ class Membership:
         self.heard_governors = governors
         self._ids = None
 
-    def _take(self, change: MemberChange, turn: Turn) -> None:
+    def _apply(self, change: MemberChange, turn: Turn) -> None:
         if isinstance(change, KeysReplaced):
             self._envelope_codec.directory.replace(change.account, change.former, change.bundle)
             turn.put(self.replaced, change.account, (*self.replacements(change.account), change))
@@ -251,7 +251,7 @@ def _founders(genesis: Genesis) -> Iterator[KnownMember]:
 
 
 def _saved_admission(store: Store, number: int) -> Joined:
-    return own_row(lambda: decode(store.load(CHANGE, number.to_bytes(8, "big")) or b"", Joined))
+    return decode_stored(lambda: decode(store.load(CHANGE, number.to_bytes(8, "big")) or b"", Joined))
 
 
 def _decode_change(event: bytes) -> MemberChange:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate.model.units import CLOCK_SKEW_MS_MAX, NodeId
 from quorate.ports import Clock
 
-NEWS_MS = 1_000
+JUMP_INTERVAL_MS = 1_000
 """The minimum interval between reported jumps. Each triggers a Hello, so two erratic clocks could loop forever."""
 
 
@@ -28,7 +28,7 @@ class PeerClocks:
         steady_ms = self._clock.monotonic_ms()
         if abs(now_ms - before_ms) <= CLOCK_SKEW_MS_MAX or steady_ms < self._quiet_until_ms.get(peer, steady_ms):
             return False
-        self._quiet_until_ms[peer] = steady_ms + NEWS_MS
+        self._quiet_until_ms[peer] = steady_ms + JUMP_INTERVAL_MS
         return True
 
     def has_leapt(self) -> bool:

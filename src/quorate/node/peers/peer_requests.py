@@ -12,7 +12,7 @@ from quorate.messaging.envelopes import Message, Outgoing
 from quorate.model.serialization.codec import V, Value, decode
 from quorate.model.units import NodeId
 from quorate.node.loop.loop_turn import Turn, Work
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.role import MessageHandler
 from quorate.ports import Chain
 
@@ -35,7 +35,7 @@ class Request(Generic[V]):
         """Return the sender and value of the next response, or None on a timeout."""
         if not self.unread:
             self.arrived.clear()
-            await set_within(self.arrived, within_ms)
+            await wait_for_event(self.arrived, within_ms)
         sender = next(iter(self.unread), None)
         return None if sender is None else (sender, self.unread.pop(sender))
 

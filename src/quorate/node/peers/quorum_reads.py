@@ -26,7 +26,7 @@ from quorate.model.signing.signed_statements import Hello, Proven, Signed
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.model.validators import AskHandovers, Handover, ValidatorPulse
 from quorate.node.loop.loop_turn import Turn, Work
-from quorate.node.loop.rows import own_row
+from quorate.node.loop.rows import decode_stored
 from quorate.node.loop.timers import Alarm
 from quorate.node.peers.membership import Membership
 from quorate.node.role import MessageHandler, Role
@@ -35,7 +35,7 @@ from quorate.ports import Chain, Store
 HANDOVER = "handover"
 HANDOVERS_AT_ONCE = 32
 POLLS_MAX = 8_192
-LOOK_MS = 2_000
+POLL_MS = 2_000
 ABSENT_MS = 10_000
 
 
@@ -78,7 +78,7 @@ class QuorumReads:
     def __init__(self, node: HearingNode, chain: Chain, store: Store) -> None:
         self.readers: dict[str, MessageHandler] = {
             type_tag(Handover): lambda message, turn: self.hand_over(decode(message.body, Handover), turn),
-            type_tag(AskHandovers): self._asked,
+            type_tag(AskHandovers): self._on_handover_request,
             type_tag(ValidatorPulse): self._on_pulse,
         }
         self._node = node
@@ -88,7 +88,7 @@ class QuorumReads:
         self._stalled: set[NodeId] = set()
         self._began_ms = node.now()
         self._next_tick = node.alarm("voices", self._tick)
-        for handover in own_row(lambda: [decode(row, Handover) for _, row in store.scan(HANDOVER)]):
+        for handover in decode_stored(lambda: [decode(row, Handover) for _, row in store.scan(HANDOVER)]):
             self._validator_history.add(handover)
         if self._validator_history.has_validators:
             self._listen()
@@ -96,8 +96,8 @@ class QuorumReads:
     def _listen(self) -> None:
         """Start counting the messages of validators. From now on, no single sender is trusted as the ledger."""
         self._follow()
-        self._next_tick.set(Millis(self._began_ms + LOOK_MS))
-        self.readers |= dict.fromkeys(LEDGER_ANSWERS, self._answered) | {
+        self._next_tick.set(Millis(self._began_ms + POLL_MS))
+        self.readers |= dict.fromkeys(LEDGER_ANSWERS, self._on_response) | {
             type_tag(Proven): self._on_proven,
             type_tag(MemberNews): self._on_member_changes,
             type_tag(Hello): self._on_hello,
@@ -118,7 +118,7 @@ class QuorumReads:
         poll.senders.add(sender)
         return poll
 
-    def _answered(self, message: Message, turn: Turn) -> None:
+    def _on_response(self, message: Message, turn: Turn) -> None:
         poll = self._count(message.sender, message.type_tag.encode(), message.body)
         if not poll.is_passed and self._validator_history.newest.vouched_by(poll.senders):
             poll.is_passed = True
@@ -177,10 +177,10 @@ class QuorumReads:
         self._chain.set_validators([account for account in validators if account != node.node_id])
         self._began_ms = node.now()
 
-    def _ask(self, peer: NodeId, turn: Turn) -> None:
+    def _request_handovers(self, peer: NodeId, turn: Turn) -> None:
         turn.send(peer, AskHandovers(era=self._validator_history.newest.era), after_save=False)
 
-    def _asked(self, message: Message, turn: Turn) -> None:
+    def _on_handover_request(self, message: Message, turn: Turn) -> None:
         era = decode(message.body, AskHandovers).era
         for handover in self._validator_history.handovers[era : era + HANDOVERS_AT_ONCE]:
             # Send only after the save: a sequencer that loses an unsaved handover signs a different one.
@@ -203,7 +203,7 @@ class QuorumReads:
         pulse = decode(message.body, ValidatorPulse)
         (self._stalled.add if pulse.stalled else self._stalled.discard)(message.sender)
         if pulse.era > self._validator_history.newest.era:
-            self._ask(message.sender, turn)
+            self._request_handovers(message.sender, turn)
 
     def watch_sequencer(self) -> None:
         """Schedule a request for handovers if the sequencer is unreachable, as it may have handed over and left."""
@@ -211,7 +211,7 @@ class QuorumReads:
         if self._validator_history.has_validators or self._next_tick.is_set or self._chain.address in node.peers():
             return
         if not any(role.name == "sequencer" for role in node.roles):
-            self._next_tick.set(Millis(node.now() + LOOK_MS))
+            self._next_tick.set(Millis(node.now() + POLL_MS))
 
     def _tick(self, key: bytes, turn: Turn) -> None:
         """Request handovers from the governors, who are the likeliest to be online, if a validator is unreachable or no
@@ -220,9 +220,9 @@ class QuorumReads:
         others = set(self._validator_history.newest.accounts) - {node.node_id}
         if not others or not node.peers().issuperset(others):
             for governor in sorted(node.members.heard_governors.union(node.members.governors.accounts)):
-                self._ask(governor, turn)
+                self._request_handovers(governor, turn)
         if self._validator_history.has_validators:
-            self._next_tick.set(Millis(node.now() + LOOK_MS))
+            self._next_tick.set(Millis(node.now() + POLL_MS))
 
     def require_quorum(self) -> None:
         """Raise LedgerHalted if the validators make no blocks, or if this node reaches too few of them."""

@@ -14,7 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from quorate.errors import MalformedBytes
-from quorate.node.loop.rows import own_row, pack, unpack
+from quorate.node.loop.rows import decode_stored, pack, unpack
 from quorate.node.retention.expiry_index import YEAR_DAYS, ExpiryIndex
 
 VOLUME_BYTES = 1 << 20
@@ -68,7 +68,7 @@ class Volumes:
         row = self._rows.load(self._volume_kind, name) if name else None
         if row is None:
             return None
-        volume = own_row(lambda: _unpack_volume(row))
+        volume = decode_stored(lambda: _unpack_volume(row))
         return ArchivedRecord(volume.machines[key], volume.since_ms)
 
 

@@ -20,7 +20,7 @@ import msgspec
 
 from quorate.crypto.digests import blob_digest
 from quorate.model.units import DIGEST_BYTES, HOUR_MS, Digest
-from quorate.node.loop.rows import SideRows, beginnings, pack, unpack
+from quorate.node.loop.rows import SideRows, key_prefixes, pack, unpack
 from quorate.ports import Clock
 
 Thing: TypeAlias = tuple[str, bytes]
@@ -53,7 +53,7 @@ class ExpiryIndex:
         self._clock = clock
         saved = rows.load("believed", b"time")
         self._set_time(int.from_bytes(saved) if saved else max(founded_ms, clock.now_ms()))
-        self._spans = {int.from_bytes(days) for days in beginnings(rows.store, "calendar", 2)}
+        self._spans = {int.from_bytes(days) for days in key_prefixes(rows.store, "calendar", 2)}
         self._pages: defaultdict[tuple[int, int], CalendarPage] = defaultdict(CalendarPage)
         self._noted: dict[Thing, int] = {}
         self._noted_hour = 0

@@ -79,13 +79,13 @@ class Sequencer(LedgerReplica):
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
         if not self._is_held:  # otherwise the submitter retries it
-            self._take(tx, submitter)
+            self._enqueue(tx, submitter)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
         for signed in self.node.envelope_codec.sign(due):
-            self._take(read_transaction(signed))
+            self._enqueue(read_transaction(signed))
 
-    def _take(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
+    def _enqueue(self, tx: AuthenticatedTx, *submitters: NodeId) -> None:
         """Queue a transaction for the next block. Copy its stamp now, as later messages may evict it from the cache."""
         self._next.stamps[tx.signed.stamp] = self.node.stamps.get(tx.signed.stamp)
         self._next.add(tx, *submitters)
@@ -138,7 +138,7 @@ class Sequencer(LedgerReplica):
                 log.warning("the governors have approved a handover, but the sequencer continues: %s", obstacle)
             self._obstacle = str(obstacle)
             return
-        self._take(tx)
+        self._enqueue(tx)
         self.node.attempt(self.node.node_id, partial(self._make_block, [tx], now_ms), turn)
         for handover in self.state.council.handovers:
             self.node.quorum_reads.hand_over(handover, turn)

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from quorate.errors import InvalidField
-from quorate.node.loop.error_log import FaultLog
+from quorate.node.loop.error_log import ErrorLog
 from quorate.node.telemetry.spans import Span, Telemetry, span_id, trace_id
 
 EVERY_S = 1.0
@@ -44,7 +44,7 @@ class Collector:
         self._host = address[2] + (address[3] or "")
         self._path = address[4].removesuffix("/v1/traces") + "/v1/traces"
 
-    async def keep_up(self, telemetry: Telemetry, source: Mapping[str, str], fault_log: FaultLog) -> None:
+    async def keep_up(self, telemetry: Telemetry, source: Mapping[str, str], fault_log: ErrorLog) -> None:
         while True:
             await asyncio.sleep(EVERY_S)
             spans, telemetry.spans = telemetry.spans, []

@@ -85,7 +85,7 @@ class Fetcher:
         size_max = min(allowed.size_max or self.size_max, self.size_max)
         in_order, waiter = sorted(others), _Waiter(wanted, allowed.cap, size_max)
         arrived = await asyncio.gather(
-            *(self._shared(digest, sources, in_order, waiter, absence_s) for digest in lacking)
+            *(self._fetch_shared(digest, sources, in_order, waiter, absence_s) for digest in lacking)
         )
         return tuple(digest for digest, here in zip(lacking, arrived, strict=True) if not here)
 
@@ -132,7 +132,7 @@ class Fetcher:
                 await asyncio.sleep(PAUSE_S)
         return None
 
-    async def _shared(
+    async def _fetch_shared(
         self,
         digest: Digest,
         sources: Sequence[NodeId],
@@ -225,7 +225,7 @@ class _Download:
         self._waiters: list[_Waiter] = []
         self._holders: dict[NodeId, _Holder] = {}
         self._probes: dict[asyncio.Future[bool], NodeId] = {}
-        self._asked: dict[asyncio.Future[bytes | QuorateError | None], _RangeRequest] = {}
+        self._requests: dict[asyncio.Future[bytes | QuorateError | None], _RangeRequest] = {}
         self._parts: dict[int, tuple[NodeId, bytes]] = {}
         self._offset = 0
         self._absence_s = 0.0
@@ -245,7 +245,7 @@ class _Download:
             self._look_for_holders()
             if not self._holders and not self._probes:
                 return False
-            self._ask()
+            self._request_ranges()
             if awaited := self._tasks():
                 await asyncio.wait(awaited, timeout=PAUSE_S, return_when=asyncio.FIRST_COMPLETED)
             else:
@@ -270,16 +270,16 @@ class _Download:
         await pay(cap, size, lambda: self._cap() is cap)
 
     def _tasks(self) -> list[asyncio.Future[Any]]:
-        return [*self._asked, *self._probes]
+        return [*self._requests, *self._probes]
 
     def close(self) -> None:
         for task in self._tasks():
             task.cancel()
 
     def _resume_from_disk(self) -> None:
-        for task in self._asked:
+        for task in self._requests:
             task.cancel()
-        self._asked, self._parts = {}, {}
+        self._requests, self._parts = {}, {}
         self._offset = self._target.received(self._digest)
         self._authors = {None} if self._offset else set()
 
@@ -293,7 +293,7 @@ class _Download:
             peer = self._others.pop(0)
             self._probes[asyncio.ensure_future(self._ranges.holds(peer, self._name_at_others))] = peer
 
-    def _ask(self) -> None:
+    def _request_ranges(self) -> None:
         """Request the next ranges. The size is unknown, so the first goes alone and a short one is the last."""
         may_hurry = self._offset and not (self._fetcher.line or self._cap())
         ahead = max(1, RANGES_AHEAD // max(1, len(self._fetcher.under_way))) if may_hurry else 1
@@ -305,11 +305,11 @@ class _Download:
                     return
             elif peer := next((peer for peer in holders if self._may_request(peer, offset)), None):
                 asked = self._fetch_range(peer, self._holders[peer], offset)
-                self._asked[asyncio.ensure_future(asked)] = _RangeRequest(peer, offset, self._now())
+                self._requests[asyncio.ensure_future(asked)] = _RangeRequest(peer, offset, self._now())
 
     def _may_request(self, peer: NodeId, offset: int) -> bool:
         """Return whether the holder can take another request, and all other requests for this range are late."""
-        now, asked = self._now(), self._asked.values()
+        now, asked = self._now(), self._requests.values()
         in_flight = sum(one.holder == peer for one in asked)
         if now < self._holders[peer].rests_until or in_flight >= self._ranges.depth(peer):
             return False
@@ -330,8 +330,8 @@ class _Download:
             peer = self._probes.pop(probe)
             if probe.result():
                 self._holders.setdefault(peer, _Holder(self._fetcher.places_of_others, self._name_at_others))
-        for task in [task for task in self._asked if task.done()]:
-            request, part = self._asked.pop(task), task.result()
+        for task in [task for task in self._requests if task.done()]:
+            request, part = self._requests.pop(task), task.result()
             if part is None or request.holder not in self._holders:
                 self._holders.pop(request.holder, None)
             elif isinstance(part, QuorateError):

@@ -47,7 +47,7 @@ _KEPT, _KEPT_LIST = "data_kept", "data_kept_list"
 _FIX = "remove a data set with `quorate data remove NAME`, free some disk space, or increase the node's data_bytes_max"
 
 
-class ShelvedSet(msgspec.Struct, frozen=True, omit_defaults=True):
+class StoredSet(msgspec.Struct, frozen=True, omit_defaults=True):
     """A stored set. Unless it is held, it expires at `until_ms`. It counts against the share of `organisation`, which
     is its last user if that user has a quota."""
 
@@ -82,7 +82,7 @@ class DataStore:
         self.offered_bytes = 0
         """The byte limit for others' jobs at a provider, or 0 for none. The owner's own sets do not count."""
         self.needs: list[Callable[[], Iterable[DataUse]]] = []
-        self.sets = {Digest(key): unpack(row, ShelvedSet) for key, row in store.scan(_SET)}
+        self.sets = {Digest(key): unpack(row, StoredSet) for key, row in store.scan(_SET)}
         self.held = {holder: Digest(row) for holder, row in store.scan(_HOLDER)}
         self.kept = {name: unpack(row, KeptSet) for name, row in store.scan(_KEPT)}
         self._stored_chunks = {data: chunks.numbers(data) for data in self.sets}
@@ -216,7 +216,7 @@ class DataStore:
             if not idle:
                 raise _too_many()
             await self._remove(min(self._of_largest_user(idle, lambda _: 1), key=self._bytes_of))
-        shelved = ShelvedSet(use.size_bytes, until_ms, organisation)
+        shelved = StoredSet(use.size_bytes, until_ms, organisation)
         await self._store.save([Row(_SET, data, pack(shelved)), *rows])
         self.sets[data] = shelved
         self._stored_chunks.setdefault(data, set())
@@ -336,12 +336,12 @@ class DataStore:
             await self.drop_kept(name)
         async with self._changing:
             try:
-                while (idle := self._list_idle()) and self._is_due(idle[0]):
+                while (idle := self._list_idle()) and self._should_evict(idle[0]):
                     await self._remove(idle[0])
             except WorldError as error:
                 log.warning("a data set could not be deleted; the next cleanup will retry: %s", error)
 
-    def _is_due(self, data: Digest) -> bool:
+    def _should_evict(self, data: Digest) -> bool:
         return self.sets[data].until_ms <= self._clock.now_ms() or self._room(is_for_others=True) < 0
 
     def _list_idle(self, *spared: Digest) -> list[Digest]:

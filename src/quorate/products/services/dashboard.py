@@ -14,7 +14,7 @@ from quorate.errors import InvalidField, MissingKey, NotAllowed, NotServing, Pee
 from quorate.hosting.money import DAY_USED, KEPT_DAYS, NO_MONEY, RENT_UNPAID, compute_end_ms, compute_spent_today
 from quorate.model.services.service import ServiceRecord
 from quorate.products.services.api.gateway_endpoints import GatewayAddress
-from quorate.products.services.client.health import ServiceStanding, StandingCode
+from quorate.products.services.client.health import HealthCode, ServiceStanding
 from quorate.products.services.client.hosting_options import Serving
 from quorate.products.services.client.log_lines import MessageLine
 from quorate.products.services.client.log_search import LogSearch, describe_silence
@@ -27,7 +27,7 @@ MEMBERS_S = 6
 """How long the page waits for the members. It is bounded so that the buttons work even when the members are down."""
 SEARCH_S, SEARCH_S_MAX = 3, 60
 """After `SEARCH_S`, a search pauses and the page offers to continue it. After `SEARCH_S_MAX`, it is aborted."""
-STATES: dict[StandingCode, tuple[Tone, str, str]] = {
+STATES: dict[HealthCode, tuple[Tone, str, str]] = {
     "running": ("good", "running", ""),
     "stopped": ("plain", "stopped", "it keeps its state, and you pay only for storage"),
     "ended": ("plain", "removed", "its remaining balance is refunded with the last bill"),
@@ -44,7 +44,7 @@ class ListedService(NamedTuple):
     """The summary of a service that both pages show. `why` explains the state, and is empty for a running service."""
 
     record: ServiceRecord
-    code: StandingCode
+    code: HealthCode
     tone: Tone
     state: str
     why: str

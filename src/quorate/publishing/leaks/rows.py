@@ -102,7 +102,7 @@ class RowIndex:
                 if (matches := matches + 1) >= MATCHES_MAX:
                     break
         scores = {
-            columns: {match.row: self._measure(match, seen, trials) for match in group if match.row is not None}
+            columns: {match.row: self._score_match(match, seen, trials) for match in group if match.row is not None}
             for columns, group in by_columns.items()
             if not _are_groups(group)
         }
@@ -153,7 +153,7 @@ class RowIndex:
     def _count_rows(self, word: str) -> int:
         return len(self._rows_with[word])
 
-    def _measure(self, match: _Match, seen: Counter[str], trials: int) -> float:
+    def _score_match(self, match: _Match, seen: Counter[str], trials: int) -> float:
         """Return the score of a match: how unlikely it is, in bits, that a line has such cells of any row by chance.
 
         `trials` is the number of row-like lines, and `seen` counts those that contain each word.

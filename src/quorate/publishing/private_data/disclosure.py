@@ -15,7 +15,7 @@ from quorate.bundle.code_files import is_code
 from quorate.bundle.startup_code import list_announcements
 from quorate.errors import Fix, Options, PolicyRefused
 from quorate.files.file_formatting import printable, some
-from quorate.scripts.excluded_files import describe_secret, has_secret_name, is_of_history, is_secret
+from quorate.scripts.excluded_files import describe_secret, has_secret_name, is_git_history, is_secret
 from quorate.scripts.languages.table import LANGUAGE_OF_PROFILE
 from quorate.scripts.tracked_files import GIT_S, find_tracked, git_variables
 
@@ -63,7 +63,7 @@ def require_consent(files: Sequence[PublicFile], disclosed: Sequence[str], ask: 
             reasons[file] = secret
         elif file.source is None or file.is_named or any(allowed.intersection(one.parents) for one in places):
             continue
-        elif is_of_history(places[1]):
+        elif is_git_history(places[1]):
             reasons[file] = "git's history may hold deleted files and logins"
         elif places[1].is_relative_to(project):
             inside[file] = places

@@ -98,7 +98,7 @@ def _list_uncompared_digits(result: Element, number: re.Pattern[bytes]) -> list[
     return [name for name, content in outputs if isinstance(content, bytes) and number.search(content)]
 
 
-def tell_differences(record: ProjectRecord, progress: Progress) -> None:
+def report_differences(record: ProjectRecord, progress: Progress) -> None:
     """Report the differences that the last comparison has found, once per command."""
     if record.has_told_differences:
         return

@@ -66,7 +66,7 @@ from quorate.publishing.progress import Progress
 from quorate.publishing.project_record import LastBundle, ProjectRecord
 from quorate.publishing.project_view import INLINE_ROOM_BYTES, is_users_file, list_parents
 from quorate.publishing.projects.array_checks import list_warnings
-from quorate.publishing.projects.author_results import compare_results, tell_differences
+from quorate.publishing.projects.author_results import compare_results, report_differences
 from quorate.publishing.projects.bundle_contents import BundleContents
 from quorate.publishing.projects.confirmation import Mismatch, StepChecker, Verdict
 from quorate.publishing.projects.probes import assume_absent, list_old_results
@@ -177,7 +177,7 @@ class ProjectBundleMaker(BundleMaker):
         (result,) = run.ran.elements
         require_result(result)
         compare_results(project.record, result, run.input_names, run.packages)
-        tell_differences(project.record, self._progress)
+        report_differences(project.record, self._progress)
         contents = BundleContents(run, recipe, candidate.placeholders, self._path)
         contents.withhold(self._consent, project.record, project.runner.out)
         recipe = contents.review(self._consent, self._progress)

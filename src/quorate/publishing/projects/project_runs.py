@@ -65,7 +65,7 @@ from quorate.publishing.making import LocalRunner
 from quorate.publishing.project_record import ProjectRecord, find_recorded_inputs
 from quorate.publishing.project_view import READ_BY_PRODUCTS, ProjectView, is_users_file, show_project
 from quorate.publishing.projects.array_checks import list_warnings, require_combined
-from quorate.publishing.projects.author_results import tell_differences
+from quorate.publishing.projects.author_results import report_differences
 from quorate.publishing.projects.figure_files import find_figure_files
 from quorate.publishing.projects.host_checks import require_none_sought
 from quorate.publishing.projects.outside_files import offer_copies
@@ -494,7 +494,7 @@ def open_project(request: RunRequest, choices: ProjectChoices, runner: LocalRunn
         contextlib.closing(Project(request, choices, runner, record)) as project,
     ):
         yield project
-        tell_differences(record, runner.progress)  # Last, so that the steps' output does not bury them.
+        report_differences(record, runner.progress)  # Last, so that the steps' output does not bury them.
 
 
 async def cancel_all(running: Collection[asyncio.Future[Any]]) -> None:

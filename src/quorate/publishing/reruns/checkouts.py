@@ -31,10 +31,10 @@ from quorate.files.job_paths import JobFolders, name_of
 from quorate.files.script_source import command_source, python_source
 from quorate.guest.starter import SENT_DOWNLOADS
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.runs.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_problem
 from quorate.publishing.notebooks import strip_outputs
 from quorate.publishing.recipe_runs import RecipeRun
-from quorate.scripts.excluded_files import is_of_tool, is_secret
+from quorate.scripts.excluded_files import is_secret, is_tool_directory
 
 SECOND_NS = 10**9
 
@@ -126,7 +126,7 @@ def read_further_modules(checkout: Checkout, run: RecipeRun) -> dict[str, bytes]
             path = posixpath.join(folder, source.relative_to(place).as_posix())
             is_inside = Path(os.path.realpath(source)).is_relative_to(checkout.top)
             is_new = path not in run.files and path not in run.large
-            if is_new and is_inside and source.is_file() and not path_fault(path):
+            if is_new and is_inside and source.is_file() and not path_problem(path):
                 found[path] = content_of(source, "from", INPUT_BYTES_MAX)
     return found
 
@@ -138,7 +138,9 @@ def _find_package(checkout: Checkout, member: str) -> Path | None:
     for folder, folders, files in os.walk(checkout.top):
         # Environments and unpacked bundles have copies, which are not the project's source.
         is_bundle = RECIPE in files and OUTCOME in files
-        folders[:] = [name for name in folders if not (is_bundle or name[0] == "." or is_of_tool(Path(folder, name)))]
+        folders[:] = [
+            name for name in folders if not (is_bundle or name[0] == "." or is_tool_directory(Path(folder, name)))
+        ]
         is_package = top in folders and any(Path(folder, top).rglob("*.py")) and "__init__.py" not in files
         if is_package or (top in files and "__init__.py" not in files):
             homes.append(Path(folder))

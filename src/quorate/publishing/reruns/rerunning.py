@@ -252,7 +252,7 @@ def _run_and_compare(
     differences = tuple(find_differences(published.result, again.result, withheld=given.withheld_outputs))
     is_same = not differences
     may_doubt = differences and _runs_natively_here(published, options) and not facts.is_other_run
-    doubt = _find_doubt(published, options.place) if may_doubt else ""
+    doubt = _explain_inconclusive(published, options.place) if may_doubt else ""
     if doubt and options.sign:
         progress("note", ImportantNote("nothing is signed, because this rerun is inconclusive"))
     seed = None if inputs.seed is None else judge_seed(inputs.seed, published.run, again.result, is_same=is_same)
@@ -344,7 +344,7 @@ def _announce_sandbox(options: RerunChoices, progress: Progress) -> None:
         progress("sandbox", ImportantNote(backend.describe()))
 
 
-def _find_doubt(published: _Published, place: Place) -> str:
+def _explain_inconclusive(published: _Published, place: Place) -> str:
     report = published.outcome.report
     recorded = report.instructions if report else None
     try:

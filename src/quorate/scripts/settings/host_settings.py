@@ -150,7 +150,7 @@ def _is_own_code(path: str) -> bool:
     return path.lower().endswith(".value" if path.startswith(PACKAGES) else (".py", ".ipynb"))
 
 
-def works_against_time(code: str) -> bool:
+def runs_until_deadline(code: str) -> bool:
     """Return whether the code seems to compute until a deadline. Only in WebAssembly does that advance the clock."""
     return bool(re.search(_HAS_DEADLINE, code)) and "sleep(" not in code
 
@@ -161,7 +161,7 @@ def subtracts_times(code: bytes) -> bool:
 
 
 def _warn_of_simulation(request: RunRequest, code: bytes, *, is_clock_observed: bool) -> None:
-    if works_against_time(code.decode(errors="replace")):
+    if runs_until_deadline(code.decode(errors="replace")):
         request.note(
             "the job's clock is simulated: a loop that runs until a deadline may take far longer or shorter; count "
             "rounds"

@@ -33,7 +33,7 @@ from quorate.environments.wheels.declared_packages import DeclaredPackages
 from quorate.environments.wheels.imported_packages import WantedPackages
 from quorate.environments.wheels.own_wheels import find_differing_source
 from quorate.environments.wheels.pinned_files import PinnedFiles
-from quorate.environments.wheels.source_archives import ARCHIVE_FAULTS, read_archive
+from quorate.environments.wheels.source_archives import ARCHIVE_ERRORS, read_archive
 from quorate.environments.wheels.uv import FoundWheel
 from quorate.errors import UserError, WorldError
 from quorate.files.file_formatting import some
@@ -242,7 +242,7 @@ def _find_public(pinned: dict[str, Distribution], declared: DeclaredPackages, ca
 def list_public_sources(environment: ActivatedEnvironment, names: Collection[str], catalog: Catalog) -> Iterator[str]:
     """Yield those of these installed packages whose Python files are all in a source archive on a public index."""
     for one in (environment.distributions[name] for name in sorted(environment.distributions.keys() & names)):
-        with suppress(UserError, WorldError, *ARCHIVE_FAULTS):
+        with suppress(UserError, WorldError, *ARCHIVE_ERRORS):
             releases = [] if one.is_direct else catalog.releases(one.name, f"=={one.version}")
             file = next((file for release in releases for file in release.files if file.is_source), None)
             if not (file and file.is_shared) or not all(map(catalog.is_public, catalog.list_all_sources())):

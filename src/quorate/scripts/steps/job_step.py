@@ -13,7 +13,7 @@ from typing import NamedTuple
 from quorate.errors import InvalidField, UnreadableFile
 from quorate.files.script_source import command_source
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.model.text_encodings import as_utf8
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.latex.language import LATEX_PROGRAMS
@@ -170,7 +170,7 @@ def command_step(kind: str, program: Named, arguments: Sequence[str]) -> JobStep
         )
     if not os.path.lexists(source):
         raise UnreadableFile(f"{source} does not exist", field="program", fix="pass a file that you can read")
-    path = source.name if path_fault(path) else path
+    path = source.name if path_problem(path) else path
     own_arguments = ("-f", path) if kind == "make" and not is_make_command else ()
     if kind == PYTHON_2_KIND:
         return JobStep(kind, path, source, read_with_modules(path, source))

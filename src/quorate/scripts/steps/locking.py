@@ -54,7 +54,7 @@ from quorate.scripts.steps.installed_packages import (
 from quorate.scripts.steps.job_packages import JobNeeds, LockedPackages
 from quorate.scripts.steps.own_packages import add_guessed, add_opened, warn_of_absent, watch_packages
 from quorate.scripts.steps.private_packages import take_private_wheels
-from quorate.scripts.steps.step_imports import ImportFault, add_needs, needs_python, suggest_packages
+from quorate.scripts.steps.step_imports import ImportProblem, add_needs, needs_python, suggest_packages
 from quorate.scripts.steps.step_projects import StepProjects
 
 FUNCTION_PYTHON_MIN = "3.11"
@@ -67,7 +67,7 @@ class _Attempt(NamedTuple):
     wanted: WantedPackages
     locking: Locking
     wheels: dict[str, FoundWheel]
-    faults: list[ImportFault]
+    faults: list[ImportProblem]
 
 
 def lock_packages(needs: JobNeeds, note: Callable[[str], None]) -> LockedPackages:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from quorate.files.job_paths import name_of
 from quorate.model.job import INPUT_BYTES_MAX
-from quorate.model.runs.workspace import RunFile, path_fault
+from quorate.model.runs.workspace import RunFile, path_problem
 from quorate.model.text_encodings import as_utf8, plain_bytes
 from quorate.scripts.excluded_files import Sieve
 from quorate.scripts.file_consent import Need, with_needs
@@ -140,7 +140,7 @@ class _TextSearch:
                 named = files_named_in(source, read_code(notebook.files[notebook.path]), notebook.kind)
             else:
                 named = files_named_in(source, texts[source] if source in texts else _read_code_of(source))
-            self.folders.update(path for path in map(self._path_of, named.folders) if not path_fault(path))
+            self.folders.update(path for path in map(self._path_of, named.folders) if not path_problem(path))
             yield from self._needs_of(filter(self._may_guess, named.stated), is_stated=True)
             yield from self._needs_of(filter(self._may_guess, named.matched), is_stated=False)
             for path in (*named.stated, *named.matched):
@@ -167,7 +167,7 @@ class _TextSearch:
     def _needs_of(self, sources: Iterable[Path], is_stated: bool) -> Iterator[Need]:
         for source in sources:
             path = self._path_of(source)
-            if path not in self._has and not path_fault(path):
+            if path not in self._has and not path_problem(path):
                 self._has.add(path)
                 file = FoundFile(path, source, source.stat().st_size, "file")
                 yield Need(str(source), [file], [("file", named_as(path, source))], is_stated=is_stated)

@@ -20,7 +20,7 @@ from quorate.environments.wheels.uv import minor_of
 from quorate.errors import MissingPackage
 from quorate.files.script_source import PYTHON_2_FIX
 from quorate.model.locks.environment_lock import PYTHON_VERSIONS
-from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptProblem
 from quorate.scripts.languages.python.script import ReadScript
 from quorate.scripts.languages.python.unsupported_calls import GPU
 from quorate.scripts.steps.job_packages import JobNeeds
@@ -61,7 +61,7 @@ _PACKAGES_OF_PROGRAM = {
     "papermill": ("papermill", "ipykernel"),
 }
 
-ImportFault = tuple[ReadScript, str, ScriptFault]
+ImportProblem = tuple[ReadScript, str, ScriptProblem]
 """A step, a module for which no package is known, and the error."""
 
 
@@ -77,7 +77,7 @@ def starts_python(programs: Iterable[str]) -> bool:
     return any(_INTERPRETER.fullmatch(name) or name in _PACKAGES_OF_PROGRAM for name in programs)
 
 
-def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportFault]:
+def add_needs(wanted: WantedPackages, needs: JobNeeds) -> list[ImportProblem]:
     """Add the packages that the job's code imports or starts to `wanted`, and return the steps' unresolved imports.
 
     The imports of a helper file are optional, because only the run shows whether a step starts it.
@@ -146,7 +146,7 @@ def _add_build_requirements(wanted: WantedPackages, package: OwnPackage) -> None
             wanted.add_for_runner(name, is_optional=True)
 
 
-def _add_imports(wanted: WantedPackages, read: ReadScript, reach_max: Reach) -> Iterator[ImportFault]:
+def _add_imports(wanted: WantedPackages, read: ReadScript, reach_max: Reach) -> Iterator[ImportProblem]:
     imports: dict[str, ImportedModule] = {}
     for one in sorted(read.foreign, key=lambda one: -one.reach):
         imports.setdefault(one.name, one._replace(reach=min(one.reach, reach_max)))
@@ -157,9 +157,9 @@ def _add_imports(wanted: WantedPackages, read: ReadScript, reach_max: Reach) -> 
             if _is_provided(name, wanted) or wanted.add_import(name, reach) or not reach or name.startswith("_"):
                 continue
             if name in VERSIONS_OF or not wanted.guess(name):
-                yield read, name, ScriptFault(reach, _missing(name, place, read, wanted))
+                yield read, name, ScriptProblem(reach, _missing(name, place, read, wanted))
         except MissingPackage as error:
-            yield read, name, ScriptFault(reach, type(error)(error.message, field=place, fix=error.advice))
+            yield read, name, ScriptProblem(reach, type(error)(error.message, field=place, fix=error.advice))
 
 
 def _on_demand(wanted: WantedPackages, read: ReadScript, modules: Sequence[str]) -> list[str]:
@@ -198,7 +198,7 @@ def _missing(module: str, place: str, read: ReadScript, wanted: WantedPackages) 
     return kind(f"no package is known for the module {module}", field=place, fix=fix or _NAME_PACKAGE)
 
 
-def suggest_packages(problems: list[ImportFault]) -> None:
+def suggest_packages(problems: list[ImportProblem]) -> None:
     """Extend each unknown module's advice with `--package` options for all sure imports, so one retry is enough.
 
     The names are never tried automatically, because anyone may have published a package under them.

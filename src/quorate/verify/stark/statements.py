@@ -137,7 +137,7 @@ def require_same(statement: StarkStatement, **expected: object) -> None:
         raise error
 
 
-def require_fit(statement: StarkStatement, export: Export) -> None:
+def require_matching_arguments(statement: StarkStatement, export: Export) -> None:
     """Raise BadProof unless the arguments in a proof's statement have the names and types that `export` declares."""
     declared = [f"{name}: {kind.name.lower()}" for name, kind in export.parameters]
     stated = [f"{_format_value(argument.name)}: {argument.kind}" for argument in statement.arguments]

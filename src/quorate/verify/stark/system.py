@@ -328,7 +328,7 @@ def require_declared(statement: StarkStatement, program: bytes) -> binary.Binary
     """
     try:
         decoded = binary.decode(program)
-        statements.require_fit(statement, find_export(decoded, statement.function))
+        statements.require_matching_arguments(statement, find_export(decoded, statement.function))
     except (errors.BadContract, errors.UnknownFunction) as error:
         field = "program" if isinstance(error, errors.BadContract) else "function"
         raise errors.BadProof(error.message, field=field) from None

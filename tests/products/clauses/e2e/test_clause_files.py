@@ -22,7 +22,7 @@ from tests.support.repository import ROOT
 from tests.world.offices import FILES, step
 
 from quorate.client.keys.keyring import pseudonym_keyring
-from quorate.home.paths import DOOR
+from quorate.home.paths import API_SOCKET
 from quorate.node.deployment.agents import stop_agents
 from quorate.policy.read import read_policy
 from quorate.products.clauses.cli.templates import TEMPLATES, template_files
@@ -129,7 +129,7 @@ def _each_dead_end_has_a_way_on(network: Network, typed: Typing, owed: str, fail
     Path("dry.json").write_text(json.dumps(EVENT | {"id": "dry", "data": {"mm_24h": 3}}))
     assert typed("event sign dry.json --as met-office").returncode == 0
     is_refused(typed("event sign dry.json.signed"), "BadEvent", "already signed")
-    with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / DOOR))) as door:
+    with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / API_SOCKET))) as door:
         unsigned, signed = (
             door.post("http://localhost/v1/clause-events", content=Path(name).read_bytes()).json()
             for name in ("dry.json", "dry.json.signed")
@@ -184,7 +184,7 @@ def test_pages_and_graphql_show_owed_cases_first_and_only_verified_findings(netw
     query = """query($case: String!) { list_texts { texts { name } } list_cases { cases { state } }
         show_case(case: $case) { lines { verified } } search_log(case: $case, kind: "vote") { total }
         list_policies { __typename } }"""
-    with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / DOOR))) as door:
+    with httpx2.Client(transport=httpx2.HTTPTransport(uds=str(network.home / API_SOCKET))) as door:
         said = door.post("http://localhost/graphql", json={"query": query, "variables": {"case": owed}}).json()
         asks = """mutation($text: String!) { check_policy(input: {text: $text}) { policy }
             try_policy(input: {text: $text}) { places { allowed } }

@@ -13,7 +13,7 @@ from tests.world.world import World, play
 
 from quorate.errors import BadEvent, BrokenLog, InvalidField
 from quorate.products.clauses.agent import event_intake
-from quorate.products.clauses.api.exports import ExportWish, export_case
+from quorate.products.clauses.api.exports import ExportOptions, export_case
 from quorate.products.clauses.audit.case_check import CaseRecords, check_case
 from quorate.products.clauses.audit.export_check import ExportPins, check_export
 from quorate.products.clauses.client.covers import deploy_cover, fund_cover
@@ -51,7 +51,7 @@ def test_a_newer_version_pays_a_failed_case_once_however_old_its_event_is_by_the
             witness.folder.write({"since": b"%d" % old.started_ms})
             witness.follow(office.clause(MENDED, ON, version=3))
         assert ((await office.wait(new)).state, await insured.got()) == ("paid", 7310)
-        report = check_export(await office.ask(export_case, ExportWish(case=new)), ExportPins())
+        report = check_export(await office.ask(export_case, ExportOptions(case=new)), ExportPins())
         assert report.outcome != "invalid", report.line
         assert "takeover" in [link.name for link in report.links]
 
@@ -61,7 +61,7 @@ def test_a_newer_version_pays_a_failed_case_once_however_old_its_event_is_by_the
         with patch.object(event_intake, "refusal_of_takeover", return_value=""):
             forged = await office.take_over(new)
         with pytest.raises(BrokenLog, match=r"takeover: .* has already requested a payment"):
-            await office.ask(export_case, ExportWish(case=forged.case))
+            await office.ask(export_case, ExportOptions(case=forged.case))
 
     play(story, **CAST)
 

@@ -55,7 +55,7 @@ from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.witness_statements import (
     Approving,
     Cosigning,
-    DisclosureWish,
+    DisclosureRequest,
     Objection,
     signed_testimony,
 )
@@ -382,7 +382,7 @@ def test_the_agent_hears_only_witnesses_and_believes_only_receipts(monkeypatch: 
         note, size = ann.folder.files["checkpoint"].decode(), len(office.entries())
         cosigning = Cosigning(log=about["log"], key=ann.witness.signer.key, note=note)
         bare = replace(cosigning, note=agent.log_writer.checkpoint().decode())
-        wish, objection = DisclosureWish(**about, seal_key=b""), Objection(**about, rule="no")
+        wish, objection = DisclosureRequest(**about, seal_key=b""), Objection(**about, rule="no")
         for verb, said, signer, error in (
             (witnesses.disclose, wish, office.met, NotAllowed),
             (witnesses.disclose, replace(wish, step="loss"), ben.identity, NotFinished),

@@ -8,7 +8,7 @@ from tests.support.values import TRUST, quorum
 from quorate.model.contracts.contract import FunctionSignature, Parameter
 from quorate.model.demands import Proof
 from quorate.model.responses.views import Risk
-from quorate.products.contracts.cli.calls import example_of, members, who_could_own
+from quorate.products.contracts.cli.calls import describe_collusion_risk, example_of, members
 from quorate.verify.collusion_odds import panel_odds
 
 
@@ -39,7 +39,7 @@ def test_it_says_who_runs_a_call(proof: Proof, said: str) -> None:
 )
 def test_it_says_who_could_own_the_calls(pool: int, colluders: int, said: str) -> None:
     wrong_ppb = panel_odds(pool, colluders, 4, 3).wrong_ppb
-    assert who_could_own(Risk(pool, colluders, 0, wrong_ppb, 0, "")) == said
+    assert describe_collusion_risk(Risk(pool, colluders, 0, wrong_ppb, 0, "")) == said
 
 
 def test_the_example_of_a_call_has_every_argument() -> None:

@@ -15,7 +15,7 @@ from quorate.hosting.head_chain import build_first_head
 from quorate.model.services.service import NO_BILLS, ServiceRecord, ServiceSeat, ServiceTerms
 from quorate.model.services.service_bill import MemberTally
 from quorate.model.units import HOUR_MS, MIB
-from quorate.products.services.rules.billing import LOOK_MS, QUARREL_MS, BillWatch, LoadSample, recent, wanted_copies
+from quorate.products.services.rules.billing import LOOK_MS, OVERDUE_MS, BillWatch, LoadSample, recent, wanted_copies
 
 MEMBERS: list[Any] = [bytes([number]) * 32 for number in range(12)]
 SEATS = tuple(made(ServiceSeat, member=one) for one in MEMBERS)
@@ -66,7 +66,7 @@ def test_a_seat_signs_only_what_it_has_seen(lie: dict[str, Any]) -> None:
 
 def test_a_seat_that_was_a_slot_ahead_at_the_end_signs_the_last_bill_however_late_it_comes() -> None:
     """The heads of an ended service never meet, and no seat signs for more than its own."""
-    watch, ahead, late = watched(HOUR_MS), replace(HEAD, count=10, fuel=1_100), HOUR_MS + QUARREL_MS
+    watch, ahead, late = watched(HOUR_MS), replace(HEAD, count=10, fuel=1_100), HOUR_MS + OVERDUE_MS
     watch.follow(replace(RECORD, status="ended"), HOUR_MS)
     for now in range(HOUR_MS, late + 1, LOOK_MS):
         watch.tick(now, ahead.fuel)
@@ -76,7 +76,7 @@ def test_a_seat_that_was_a_slot_ahead_at_the_end_signs_the_last_bill_however_lat
 
 
 def test_a_member_that_shows_itself_only_to_some_cannot_stop_the_bills() -> None:
-    late = HOUR_MS + QUARREL_MS
+    late = HOUR_MS + OVERDUE_MS
     assert not watched(HOUR_MS).is_own_turn(HOUR_MS)
     watch = watched(late)
     bill = watch.proposal(HEAD, STORED, late)

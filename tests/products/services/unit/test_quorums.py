@@ -27,7 +27,7 @@ from quorate.model.services.web import sentence
 from quorate.model.signing.signature import SALT_BYTES
 from quorate.model.units import NodeId
 from quorate.products.services.client.member_calls import CallingTools, ServiceMembers
-from quorate.products.services.node.proxy.writes import _believed
+from quorate.products.services.node.proxy.writes import _verify_reply
 from quorate.products.services.rules.inter_service_messages import is_letter_for, letter_message
 from quorate.products.services.rules.member_selection import MemberGauges, confirmed_halt, confirmed_version
 
@@ -48,7 +48,7 @@ def test_a_gateway_believes_a_proof_only_if_three_different_seats_have_signed_it
 
     def is_believed(agreed: AgreedSlot) -> bool:
         answer = MessageServed(answered, REPLY, build_leaf_proof(agreed, merkle.levels(leaves), 0))
-        return _believed(book.record, {}, book.record.leader, answer) is not None
+        return _verify_reply(book.record, {}, book.record.leader, answer) is not None
 
     assert not is_believed(AgreedSlot(result, book.false_quorum(result, fault)))
     assert is_believed(AgreedSlot(result, signatures(result, book.seated[:3])))
@@ -61,8 +61,8 @@ def test_without_a_proof_a_gateway_believes_only_two_different_seats(book: Hoste
     first, second = book.seated[:2]
     said: dict[NodeId, Value] = {}
     for sender in (first, first, book.record.copies[0].member, book.world.stranger.node_id):
-        assert _believed(book.record, said, sender, answer) is None
-    assert _believed(book.record, said, second, answer) is not None
+        assert _verify_reply(book.record, said, sender, answer) is None
+    assert _verify_reply(book.record, said, second, answer) is not None
 
 
 def test_a_gateway_takes_a_version_or_a_halt_only_from_two_different_seats(book: Hosted) -> None:

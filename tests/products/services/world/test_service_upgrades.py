@@ -27,7 +27,7 @@ from quorate.model.services.service_admin_calls import PiecesGiven, PiecesLackin
 from quorate.model.services.service_replication import GatewayWarrant
 from quorate.model.services.service_slot import ServiceMessage
 from quorate.model.services.web import WebHeader
-from quorate.products.services.cli.output import warn_of_end
+from quorate.products.services.cli.output import warn_of_deletion
 from quorate.products.services.client.hosting_options import HostingWish
 from quorate.products.services.node.host import sealed_calls, uploads
 from quorate.products.services.rules import billing
@@ -164,7 +164,7 @@ def test_a_low_limit_buys_no_credit_for_ever_and_the_owner_can_save_the_state(
         await upgrade(world)
         await until(lambda: world.money.state.services[service].record.meter.idle_ms, 90)
         [found] = await services.standings()
-        warn_of_end(found)
+        warn_of_deletion(found)
         assert "book is behind on its rent, kept until" in capsys.readouterr().err
         assert RENT_UNPAID in (await services.send("book", b"more")).body.decode()
         await services.replay("book", out=tmp_path / "state")

@@ -188,9 +188,9 @@ def test_a_slot_whose_time_is_two_seconds_off_is_not_signed() -> None:
             await asyncio.sleep(5)
             leader = service.leader
             order: Any = service.kept(leader).order
-            order._civil = lambda clock=leader.clock, off_ms=off_ms: clock.now_ms() + off_ms
+            order._wall_ms = lambda clock=leader.clock, off_ms=off_ms: clock.now_ms() + off_ms
             answered, _ = await service.send(b"hello")
-            order._civil = leader.clock.now_ms
+            order._wall_ms = leader.clock.now_ms
             assert service.leader is not leader
             assert answered.time_ms <= leader.clock.now_ms()
 

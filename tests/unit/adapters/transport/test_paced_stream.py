@@ -108,5 +108,5 @@ def test_the_fullest_backlogs_give_way_when_all_together_are_too_large(monkeypat
     streams = {size: [PacedPair().one] for size in (10, 900_000, 400_000, 800_000)}
     for size, (stream,) in streams.items():
         stream.send(bytes(size))
-    zenoh._Post._bound_memory(SimpleNamespace(_streams=streams))
+    zenoh._Running._bound_memory(SimpleNamespace(_streams=streams))
     assert [size for size, (stream,) in streams.items() if stream.held_bytes] == [10, 400_000]

@@ -28,7 +28,7 @@ from quorate.language.binary import address_of, decode
 from quorate.language.host import Call
 from quorate.model.contracts.stark import StarkProof, StarkStatement
 from quorate.verify.stark.provable_functions import find_export
-from quorate.verify.stark.statements import build_argument, require_canonical, require_fit
+from quorate.verify.stark.statements import build_argument, require_canonical, require_matching_arguments
 from quorate.verify.stark.system import shipped
 from quorate.verify.stark.wire import WireRefusal
 
@@ -173,7 +173,7 @@ def test_changed_statements_are_lowered_alike_or_refused_alike(hidden: bool) -> 
         changed = Case(case.program, other, case.secrets)
         try:
             require_canonical(other)
-            require_fit(other, find_export(decode(case.program), other.function))
+            require_matching_arguments(other, find_export(decode(case.program), other.function))
             _ = changed.tables
         except (BadProof, UnknownFunction, WireRefusal):
             with pytest.raises(Invalid):

@@ -238,11 +238,11 @@ class Introductions:
 
     def __init__(self, colleagues: Colleagues) -> None:
         self._colleagues = colleagues
-        self._said: dict[NodeId, Introduction] = {}
+        self._intros: dict[NodeId, Introduction] = {}
 
     def current(self) -> dict[NodeId, Introduction]:
         known = self._colleagues.known()
-        return {colleague: intro for colleague, intro in self._said.items() if colleague in known}
+        return {colleague: intro for colleague, intro in self._intros.items() if colleague in known}
 
     def admits(self, peer: str) -> bool:
         return any(intro.peer == peer for intro in self.current().values())
@@ -253,9 +253,9 @@ class Introductions:
             intro = msgspec.json.decode(data, type=Introduction)
         except (msgspec.MsgspecError, ValueError, RecursionError):
             return None
-        if self._said.get(colleague, intro).peer != intro.peer:
+        if self._intros.get(colleague, intro).peer != intro.peer:
             return None
-        self._said[colleague] = intro
+        self._intros[colleague] = intro
         return intro
 
     def lack_block(self, height: int) -> bool:

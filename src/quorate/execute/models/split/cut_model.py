@@ -113,31 +113,31 @@ class CutModel:
             sample = max(self._samples, key=lambda text: -text[self._texts.ids].size % BUCKET)
             plain = self._unpadded(sample, self._head.run(sample))
             with contextlib.suppress(QuorateError, ValueError, IndexError):
-                one, other = self._answer(*plain), self._answer(*self._padded(*plain))
+                one, other = self._run_rest(*plain), self._run_rest(*self._padded(*plain))
                 return one.shape == other.shape and bool(np.allclose(one, other, rtol=1e-5, atol=1e-5))
         return False
 
     @cached_property
-    def _later(self) -> tuple[ModelSession, ModelSession]:
+    def _sessions(self) -> tuple[ModelSession, ModelSession]:
         return ModelSession(self.parts.middle), ModelSession(self.parts.tail)
 
-    def _answer(self, sent: NamedArrays, needs: TailNeeds) -> Any:
-        middle, tail = self._later
+    def _run_rest(self, sent: NamedArrays, needs: TailNeeds) -> Any:
+        middle, tail = self._sessions
         return next(iter(tail.run(tail_input(middle.run(sent), needs)).values()))
 
     # The inversion test
 
-    def _seen(self, given: NamedArrays) -> Any:
+    def _activations(self, given: NamedArrays) -> Any:
         found = np.nan_to_num(self._head.run(given)[self.first])
         return found / max(1, float(np.linalg.norm(found))) if self._deviation else found
 
     @cached_property
     def _attack(self) -> inversion.Attack:
         if not self.is_text:
-            return inversion.on_arrays(self._samples, self._seen, self.crossings.inputs)
+            return inversion.on_arrays(self._samples, self._activations, self.crossings.inputs)
         if self._has_word_rows(self.first) and (table := self.cutter.word_table()) is not None:
-            return inversion.on_each_word(self._texts, self._seen, table)
-        return inversion.on_all_words(self._texts, self._seen)
+            return inversion.on_each_word(self._texts, self._activations, table)
+        return inversion.on_all_words(self._texts, self._activations)
 
     def recovery(self) -> Recovery:
         """Run the inversion test. Without noise, a low score is trusted only for arrays that the user supplied, at a
@@ -160,10 +160,10 @@ class CutModel:
         rng, deviation = np.random.default_rng(0), self._deviation or self._hiding_deviation()
         clean, noisy = list[Any](), list[Any]()
         for sample in self._samples[:ANSWERS_COMPARED]:
-            (sent, needs), seen = self._unpadded(sample, self._head.run(sample)), self._seen(sample)
+            (sent, needs), seen = self._unpadded(sample, self._head.run(sample)), self._activations(sample)
             blurred = (seen + deviation * rng.standard_normal(seen.shape)).astype(seen.dtype)
             for answers, given in ((clean, sent), (noisy, sent | {self.first: blurred})):
-                answer = self._answer(given, needs)
+                answer = self._run_rest(given, needs)
                 answers.append(answer.reshape(-1, clean[0].shape[1] if clean else answer.shape[-1]).astype(np.float64))
         truth = np.concatenate(clean)
         return round(100 * max(0.0, inversion.explained(truth - np.concatenate(noisy), truth - truth.mean(0))))

@@ -12,7 +12,7 @@ from quorate.execute.wasm.wasi.inodes import FileInode, FolderInode, Inode, Link
 from quorate.execute.wasm.wasi.meter import GuestStopped
 from quorate.execute.wasm.wasi.tree import FileTree
 from quorate.model.runs.trap import RunStatus
-from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_fault
+from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, path_problem
 
 
 def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
@@ -57,7 +57,7 @@ def _has_content(file: FileInode, content: bytes | None) -> bool:
 
 
 def _require_returnable(path: str, count: int) -> None:
-    if problem := path_fault(path):
+    if problem := path_problem(path):
         raise GuestStopped(RunStatus.FILE_LIMIT, f"the new file {_quote(path)} {problem}; give it a shorter path")
     if count == FILES_MAX:
         reason = f"the program left more than {FILES_MAX:,} new files; join them in an archive, or put them under /tmp"

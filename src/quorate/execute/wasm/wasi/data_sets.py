@@ -14,7 +14,7 @@ from quorate.execute.wasm.wasi.file_content import Content
 from quorate.execute.wasm.wasi.meter import BLOCK_FUEL, BLOCKS_KEPT, FuelMeter
 from quorate.model.job_parts.dataset import BLOCK_BYTES, DataSet
 
-BlockAsker: TypeAlias = Callable[[int, int], bytes]
+BlockFetcher: TypeAlias = Callable[[int, int], bytes]
 """A blocking function that returns a decrypted block, given the data set's index in the workspace and its number."""
 
 
@@ -37,7 +37,7 @@ class RecentBlocks:
     def __init__(self) -> None:
         self._kept: dict[tuple[int, int], bytes] = {}
 
-    def mount(self, data: Sequence[DataSet], fetch: BlockAsker, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
+    def mount(self, data: Sequence[DataSet], fetch: BlockFetcher, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
         """Yield the files of the data sets. With `data` and `fetch` bound, this method is a `Mount`."""
         self.forget()
         for place, one in enumerate(data):
@@ -49,7 +49,7 @@ class RecentBlocks:
     def forget(self) -> None:
         self._kept.clear()
 
-    def _block(self, fetch: BlockAsker, meter: FuelMeter, place: int, number: int) -> bytes:
+    def _block(self, fetch: BlockFetcher, meter: FuelMeter, place: int, number: int) -> bytes:
         block = self._kept.pop((place, number), None)
         if block is None:
             meter.pay(BLOCK_FUEL)

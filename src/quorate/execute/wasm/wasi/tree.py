@@ -57,7 +57,7 @@ class FileTree:
         folder = start
         links = 0
         wants_folder = path.endswith(b"/")
-        pending = self._names(path)
+        pending = self._split_path(path)
         while pending:
             name = pending.pop()
             if name == b".." and folder is start:
@@ -71,7 +71,7 @@ class FileTree:
                 if links > LINKS_MAX:
                     raise CallRefused(Errno.LOOP)
                 wants_folder |= not pending and inode.target.endswith(b"/")
-                pending += self._names(inode.target)
+                pending += self._split_path(inode.target)
             elif not pending:
                 return PathEnd(folder, name, inode, wants_folder)
             elif isinstance(inode, FolderInode):
@@ -132,7 +132,7 @@ class FileTree:
         self.add(new._replace(inode=None), inode)
         self._remove_entry(old.folder, old.name)
 
-    def _names(self, path: bytes) -> list[bytes]:
+    def _split_path(self, path: bytes) -> list[bytes]:
         """Split a path into its components, in reverse order."""
         if not path:
             raise CallRefused(Errno.NOENT)
@@ -204,7 +204,7 @@ class FileTree:
 
     def _place(self, path: bytes, inode: Inode, fixed: bool) -> None:
         folder, date_ns = self.root, self._meter.started_ns
-        last, *above = self._names(path)
+        last, *above = self._split_path(path)
         for name in reversed(above):
             inner = folder.entries.get(name)
             if inner is None:

@@ -64,7 +64,7 @@ async def _dispatch(authority: AuthorityRole, data: bytes) -> Value:
     authority.member(node_id(request.bundle))
     if isinstance(request, DesksRequest):
         check_signed(request, [request.bundle], signatures)
-        return signed_answer(request, _desks(authority), authority.office.connect, node.identity)
+        return signed_answer(request, _list_governors(authority), authority.office.connect, node.identity)
     if not node.part(KnownDesks).governs:
         raise PolicyRefused(
             "this admission endpoint does not belong to a current governor",
@@ -96,12 +96,12 @@ async def _handle_join(authority: AuthorityRole, request: JoinRequest, signature
         role=request.role,
         operator=member.operator,
         neighbourhood=member.neighbourhood,
-        desks=encode(_desks(authority)) if authority.node.members.protocol >= Desks.first_protocol else b"",
+        desks=encode(_list_governors(authority)) if authority.node.members.protocol >= Desks.first_protocol else b"",
     )
 
 
-def _desks(authority: AuthorityRole) -> Desks:
-    return authority.node.part(KnownDesks).told_by(desk_of(authority))
+def _list_governors(authority: AuthorityRole) -> Desks:
+    return authority.node.part(KnownDesks).list_with_own(desk_of(authority))
 
 
 def _issue_certificate(

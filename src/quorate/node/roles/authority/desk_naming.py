@@ -17,7 +17,7 @@ from quorate.node.roles.authority.role import AuthorityRole
 
 log = logging.getLogger("quorate.node")
 
-LOOK_S, AGAIN_S = 1, 10
+POLL_S, AGAIN_S = 1, 10
 VALID_MS = 300_000
 
 
@@ -25,7 +25,7 @@ def desk_of(authority: AuthorityRole) -> Governor:
     return Governor(authority.node.node_id, authority.office.certifier.certificate_pem, authority.office.address)
 
 
-async def keep_named(authority: AuthorityRole) -> None:
+async def keep_endpoint_published(authority: AuthorityRole) -> None:
     node, own = authority.node, desk_of(authority)
     while not node.members.is_removed:
         if _needs_publishing(node, own):
@@ -38,7 +38,7 @@ async def keep_named(authority: AuthorityRole) -> None:
                     describe_refusal(response.status, response.detail)[0],
                 )
             await asyncio.sleep(AGAIN_S if response else 0)
-        await asyncio.sleep(LOOK_S)
+        await asyncio.sleep(POLL_S)
 
 
 def _needs_publishing(node: Node, own: Governor) -> bool:

@@ -33,7 +33,7 @@ from quorate.model.serialization.codec import Value
 from quorate.model.transaction import Answer, Register, Remove
 from quorate.model.units import DAY_MS, NodeId
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.requests import ASK_FOR_ONE
+from quorate.node.admission.requests import NEW_INVITATION_FIX
 from quorate.node.governance_handler import Governance
 from quorate.node.loop.loop_turn import Turn, in_turn
 from quorate.node.loop.rows import pack, unpack
@@ -54,7 +54,7 @@ EXPIRED_KEPT_MS = 30 * DAY_MS
 REFUSED_KEPT_MAX = 1024
 
 
-class Office(NamedTuple):
+class AuthoritySettings(NamedTuple):
     """The authority's local settings. `address` is its admission endpoint, and `connect` lists the mesh addresses of
     its processes. `check_room` raises PolicyRefused if a network of the given size cannot accept another member."""
 
@@ -88,7 +88,7 @@ class AuthorityRole(Role):
     name = "authority"
     gives_way = True
 
-    def __init__(self, node: Node, office: Office) -> None:
+    def __init__(self, node: Node, office: AuthoritySettings) -> None:
         self.node = node
         self._governance = node.part(Governance)
         self._governance.remove_alone = self.remove
@@ -135,7 +135,7 @@ class AuthorityRole(Role):
         for old in [grant for grant in self._grants.rows.values() if grant.expires_ms + EXPIRED_KEPT_MS < now]:
             self._grants.drop(old.key, turn)
         promised = {one.operator: one.neighbourhood for one in self._grants.rows.values() if one.state(now) == "open"}
-        known = promised | {one.operator: one.neighbourhood for one in self._present()}
+        known = promised | {one.operator: one.neighbourhood for one in self._current_members()}
         grant = rules.new_grant(order, secret, known, now)
         self._grants.put(grant.key, grant, turn)
         return grant
@@ -199,13 +199,13 @@ class AuthorityRole(Role):
         grant = rules.entitlement(request, self._grants.rows, self.node.genesis.joining.puzzle_bits, self._now())
         if self.node.node_id not in self.node.members.governors.accounts:
             raise InvitationRefused(
-                "the invitation's sender is no longer a governor", field="invitation", fix=ASK_FOR_ONE
+                "the invitation's sender is no longer a governor", field="invitation", fix=NEW_INVITATION_FIX
             )
         if grant is None or self.decides_alone:
             return grant
         if (proposal := self._proposal(grant)) is None:
             raise InvitationRefused(
-                "the governors have not approved this invitation", field="invitation", fix=ASK_FOR_ONE
+                "the governors have not approved this invitation", field="invitation", fix=NEW_INVITATION_FIX
             )
         if proposal.lacking:
             fix = f"join again when {proposal.lacking} more have run quorate network approve {proposal.number}"
@@ -224,11 +224,11 @@ class AuthorityRole(Role):
             pending = self._joining.rows.get(account)
             rules.check_repeat(request, pending or self.member(account))
             return self._outcomes[pending] if pending else None
-        grant, present = self.entitlement(request), self._present()
+        grant, present = self.entitlement(request), self._current_members()
         register = rules.registration(request, grant, (one.name for one in present))
         if grant is not None and self._proposal(grant):
             register = msgspec.structs.replace(register, invitation=grant.key.hex())
-        rules.check_seat(register, present)
+        rules.check_single_validator(register, present)
         taken = len(self.node.members.ids) + len(self._joining.rows)
         self.office.check_room(taken if grant else 2 * taken)  # joins by puzzle must leave room for invited machines
         if grant is not None:
@@ -237,7 +237,7 @@ class AuthorityRole(Role):
         self._joining.put(account, register, turn)
         return self._post(account, register, turn)
 
-    def _present(self) -> list[KnownMember | Register]:
+    def _current_members(self) -> list[KnownMember | Register]:
         return [*(one for one in self.node.members.all() if not one.removed_ms), *self._joining.rows.values()]
 
     def _refund_invitation(self, account: NodeId, turn: Turn) -> None:
@@ -300,7 +300,7 @@ class AuthorityRole(Role):
             self.node.transactions.post(self, account, Post(transaction), turn)
         return self._outcomes[transaction]
 
-    def _end(self, transaction: Value, refusal: UserError | None, turn: Turn) -> None:
+    def _resolve(self, transaction: Value, refusal: UserError | None, turn: Turn) -> None:
         if (outcome := turn.drop(self._outcomes, transaction)) is not None:
             turn.after.append(partial(outcome.set_result, refusal))
 
@@ -311,14 +311,14 @@ class AuthorityRole(Role):
             self._refund_invitation(NodeId(key), turn)
         else:
             self._removing.drop(key, turn)
-        self._end(transaction, rules.ledger_refusal(answer), turn)
+        self._resolve(transaction, rules.ledger_refusal(answer), turn)
 
     def on_members_changed(self, turn: Turn) -> None:
         members = self.node.members
         for account, register in list(self._joining.rows.items()):
             if members.get(NodeId(account)) is not None:
                 self._joining.drop(account, turn)
-                self._end(register, None, turn)
+                self._resolve(register, None, turn)
         # The ledger may accept a delayed copy of a registration that it refused, after the invitation was refunded.
         for account in [key for key in self._refused.rows if members.get(NodeId(key)) is not None]:
             self._refused.drop(account, turn)
@@ -327,7 +327,7 @@ class AuthorityRole(Role):
         for account, remove in list(self._removing.rows.items()):
             if (member := members.get(NodeId(account))) is not None and member.removed_ms:
                 self._removing.drop(account, turn)
-                self._end(remove, None, turn)
+                self._resolve(remove, None, turn)
 
 
 async def _await_outcome(outcome: _Outcome | None, fix: str) -> None:

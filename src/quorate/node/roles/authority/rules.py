@@ -37,7 +37,7 @@ from quorate.model.signing.identity import KeyBundle
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
 from quorate.node.admission import proof_of_work
-from quorate.node.admission.requests import ASK_FOR_ONE, check_signed, check_uninvited
+from quorate.node.admission.requests import NEW_INVITATION_FIX, check_signed, check_uninvited
 
 if TYPE_CHECKING:  # `localnet up` imports these rules, and must not load the ledger
     from quorate.node.peers.membership import KnownMember
@@ -139,20 +139,24 @@ def entitlement(request: JoinRequest, grants: Mapping[bytes, Grant], puzzle_bits
                 "the proof-of-work puzzle for joining without an invitation is not solved",
                 field="puzzle",
                 limit=f"{puzzle_bits} bits",
-                fix=ASK_FOR_ONE,
+                fix=NEW_INVITATION_FIX,
             )
         return None
     secret_digest = digest("invitation", request.secret)
     grant = grants.get(secret_digest[:_KEY_BYTES])
     if grant is None or not compare_digest(grant.secret_digest, secret_digest):
         raise InvitationRefused(
-            "the invitation is unknown to this network", field="invitation", fix=f"paste it again, or {ASK_FOR_ONE}"
+            "the invitation is unknown to this network",
+            field="invitation",
+            fix=f"paste it again, or {NEW_INVITATION_FIX}",
         )
     if (state := grant.state(now_ms)) == "used":
         limit = "one use" if grant.machines == 1 else f"{grant.machines} uses"
-        raise InvitationRefused("the invitation was already used", field="invitation", limit=limit, fix=ASK_FOR_ONE)
+        raise InvitationRefused(
+            "the invitation was already used", field="invitation", limit=limit, fix=NEW_INVITATION_FIX
+        )
     if state != "open":
-        raise InvitationRefused(f"the invitation is {state}", field="invitation", fix=ASK_FOR_ONE)
+        raise InvitationRefused(f"the invitation is {state}", field="invitation", fix=NEW_INVITATION_FIX)
     # A user gets credits, so a provider may bring one only if it could have joined as a requester too.
     for role in sorted({request.role, *(["requester"] if request.user else [])} - {*grant.roles}):
         command = "ledger join" if grant.roles[0] == "validator" else f"node join --role {grant.roles[0]}"
@@ -200,7 +204,7 @@ def registration(request: JoinRequest, grant: Grant | None, names: Iterable[str]
     )
 
 
-def check_seat(register: Register, present: Iterable[KnownMember | Register]) -> None:
+def check_single_validator(register: Register, present: Iterable[KnownMember | Register]) -> None:
     """Refuse an operator's second validator, because the ledger would lend it a stake but never let it vote."""
     for one in present:
         if one.role == register.role == "validator" and one.operator == register.operator:

@@ -47,7 +47,7 @@ def height_key(height: int) -> bytes:
     return height.to_bytes(8, "big")
 
 
-def broken(what: str) -> WorldError:
+def history_error(what: str) -> WorldError:
     """Return the fatal error for a ledger store that is inconsistent."""
     return WorldError(what, field="ledger history", fix="restore the sequencer's store.db from a copy")
 
@@ -72,7 +72,7 @@ class LedgerRecords:
     def block(self, height: int) -> bytes:
         row = self.store.load(BLOCK, height_key(height))
         if row is None:
-            raise broken(f"block {height} is missing")
+            raise history_error(f"block {height} is missing")
         return row
 
     def first_event(self) -> int:
@@ -124,7 +124,7 @@ class LedgerRecords:
             except PeerError as error:
                 log_refused(height, error)
         if self.marks.base:
-            raise broken(f"no valid snapshot is left, and the blocks up to {self.marks.base} have been deleted")
+            raise history_error(f"no valid snapshot is left, and the blocks up to {self.marks.base} have been deleted")
         return genesis_state(self._genesis, self.archive), Journal(self.archive.tile)
 
     async def add(self, height: int, head: bytes, content: bytes) -> None:
@@ -161,5 +161,5 @@ def _read_marks(row: bytes | None) -> Marks:
     if row is None:
         return Marks()
     if blob_digest(row[DIGEST_BYTES:]) != row[:DIGEST_BYTES]:
-        raise broken("the database row that records which blocks were verified is damaged")
+        raise history_error("the database row that records which blocks were verified is damaged")
     return msgspec.msgpack.decode(row[DIGEST_BYTES:], type=Marks)

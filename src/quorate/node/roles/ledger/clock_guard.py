@@ -33,7 +33,7 @@ LEAP_MS = 2 * CLOCK_SKEW_MS_MAX
 """The largest tolerated jump. Orders are valid for this long, so a ledger that is less far ahead still accepts them."""
 MARK_MS = LEAP_MS // 2
 """How often the time is saved, so that restarting an idle ledger does not look like a leap."""
-TELL_MS = 1_000
+NOTIFY_MS = 1_000
 _ROW = ("clock_mark", b"time")
 
 
@@ -62,7 +62,7 @@ class ClockGuard:
         row = node.ports.store.load(*_ROW)
         # A new ledger, or one from an earlier release, has no mark. Its downtime is unknown, so trust the clock.
         self._mark = unpack(row, _Mark) if row else _Mark(0, b"", 0)
-        self._believed_ms = self._mark.time_ms or self._clock.now_ms()
+        self._trusted_ms = self._mark.time_ms or self._clock.now_ms()
         self._trusted_at_ms = self._clock.monotonic_ms()
         self._next_check = node.alarm("clock", self._remind)
         self.holds = True
@@ -74,9 +74,9 @@ class ClockGuard:
         """Return the time for a new block, or None after a leap. Call this in every turn."""
         now_ms = self._clock.now_ms()
         passed_ms = self._clock.monotonic_ms() - self._trusted_at_ms
-        leap_ms = now_ms - max(self._believed_ms + passed_ms, self._ledger_ms())
+        leap_ms = now_ms - max(self._trusted_ms + passed_ms, self._ledger_ms())
         self.leap_ms = leap_ms if self.holds and leap_ms > LEAP_MS and not self._is_vouched_for(now_ms) else 0
-        if not self.leap_ms and now_ms >= self._believed_ms:
+        if not self.leap_ms and now_ms >= self._trusted_ms:
             self._trust(now_ms, turn)
         behind_ms = self._ledger_ms() - now_ms
         trouble = (
@@ -93,7 +93,7 @@ class ClockGuard:
         elif trouble:  # otherwise a peer that gets a response would assume that the ledger is ready
             self._notify({message.to for message in (*turn.now, *turn.later)} & self._node.members.ids, turn)
         if has_changed or not self._next_check.is_set:
-            self._next_check.set(Millis(self._node.now() + (TELL_MS if trouble else MARK_MS)))
+            self._next_check.set(Millis(self._node.now() + (NOTIFY_MS if trouble else MARK_MS)))
         return None if self.leap_ms else now_ms
 
     def confirm(self, turn: Turn) -> None:
@@ -101,7 +101,7 @@ class ClockGuard:
         self._trust(self._clock.now_ms(), turn)
 
     def _trust(self, now_ms: int, turn: Turn) -> None:
-        self._believed_ms = now_ms
+        self._trusted_ms = now_ms
         self._trusted_at_ms = self._clock.monotonic_ms()
         if abs(now_ms - self._mark.time_ms) >= MARK_MS and not self._node.disk.lack:
             kernel = self._kernel()

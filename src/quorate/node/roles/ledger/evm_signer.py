@@ -25,13 +25,13 @@ class EvmSigner:
         self._node = node
         self._state = state
         self._allowed = RateLimits(node.now, SIGNATURES_PER_S)
-        node.read(AskEvmSignature, self._asked)
+        node.read(AskEvmSignature, self._on_request)
 
     @cached_property
     def _key(self) -> EvmKey:
         return EvmKey(self._node.identity)
 
-    def _asked(self, message: Message, turn: Turn) -> None:
+    def _on_request(self, message: Message, turn: Turn) -> None:
         if not self._allowed.takes(message.sender):
             return
         request = decode(message.body, AskEvmSignature)

@@ -17,7 +17,7 @@ from quorate.ledger.state import State
 from quorate.ledger.storage.archive import Archive
 from quorate.ledger.storage.event_log import Journal
 from quorate.ledger.storage.snapshot import SnapshotHead, content_digest, pack_snapshot
-from quorate.node.roles.ledger.block_store import LedgerRecords, broken, log_refused
+from quorate.node.roles.ledger.block_store import LedgerRecords, history_error, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.node.roles.ledger.proof_checks import Postponer, Verdicts
 
@@ -29,7 +29,7 @@ def replay_stored(
     try:
         return replay_block(state, journal, row, archive=archive, judge=judge)
     except (PeerError, InvalidField) as error:
-        raise broken(f"block {state.height + 1} cannot be replayed ({error.field}: {error.message})") from None
+        raise history_error(f"block {state.height + 1} cannot be replayed ({error.field}: {error.message})") from None
 
 
 class HistoryCheck:
@@ -64,7 +64,7 @@ class HistoryCheck:
         records, period_ms = self._records, self._pace.period_ms
         try:
             before, journal = self._reached or records.ledger_at(records.marks.checked)
-            self._reached = await self._follow(before, journal, head), journal
+            self._reached = await self._replay_to(before, journal, head), journal
         except WorldError:
             with contextlib.suppress(DiskFull):
                 await records.mark(failed=True)
@@ -73,13 +73,13 @@ class HistoryCheck:
         is_spare = before.height > records.marks.base and before.time_ms // period_ms == head.time_ms // period_ms
         await records.mark([*records.removal(before.height)] if is_spare else [], checked=head.height, failed=False)
 
-    async def _follow(self, state: State, journal: Journal, head: SnapshotHead) -> State:
+    async def _replay_to(self, state: State, journal: Journal, head: SnapshotHead) -> State:
         first = state.height + 1
         for height in range(first, head.height + 1):
             async with self._pace.portion():
                 state = await self._replay(state, journal, self._records.block(height))
         if content_digest(await asyncio.to_thread(pack_snapshot, state, journal.edge())) != head.content:
-            raise broken(f"the blocks {first} to {head.height} do not lead to the snapshot after them")
+            raise history_error(f"the blocks {first} to {head.height} do not lead to the snapshot after them")
         return state
 
     async def _replay(self, state: State, journal: Journal, row: bytes) -> State:

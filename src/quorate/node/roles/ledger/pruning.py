@@ -18,7 +18,7 @@ from quorate.ledger.blocks import Block
 from quorate.ledger.storage.archive import ROW_KINDS, ignored_from_ms
 from quorate.model.serialization.codec import decode
 from quorate.model.units import MIB
-from quorate.node.loop.rows import own_row
+from quorate.node.loop.rows import decode_stored
 from quorate.node.roles.ledger.block_store import BLOCK, SCORE_EVENT, LedgerRecords, height_key, log_refused
 from quorate.node.roles.ledger.history_settings import HistorySettings
 from quorate.ports import Row
@@ -89,7 +89,7 @@ class Pruner:
             return True
         oldest = records.store.load(BLOCK, height_key(records.marks.base + 1))
         if oldest is not None:
-            before_ms = min(before_ms, self._period_start(own_row(lambda: decode(oldest, Block)).time_ms))
+            before_ms = min(before_ms, self._period_start(decode_stored(lambda: decode(oldest, Block)).time_ms))
         if before_ms == records.marks.swept_ms:
             return True
         for kind in ROW_KINDS:
@@ -104,7 +104,7 @@ class Pruner:
         return True
 
     async def _remove_expired(self, kind: str, rows: list[tuple[bytes, bytes]], before_ms: int) -> None:
-        ends = own_row(lambda: {key: end for key, row in rows if (end := ignored_from_ms(row)) <= before_ms})
+        ends = decode_stored(lambda: {key: end for key, row in rows if (end := ignored_from_ms(row)) <= before_ms})
         if ends:
             floor_ms = max(self._records.marks.floor_ms, *ends.values())
             await self._records.mark([Row(kind, key, None) for key in ends], floor_ms=floor_ms)

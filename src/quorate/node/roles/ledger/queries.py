@@ -34,7 +34,7 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler
 
-TELL_AGAIN_MS = 1_000
+RESEND_MS = 1_000
 FAREWELL_MS = 3_000
 """How long the ledger keeps talking to a removed member, which would otherwise never learn of its removal."""
 
@@ -90,12 +90,12 @@ class LedgerQueries:
         if fresh:
             self._notify_all(turn)
             if not self._resend_alarm.is_set:  # otherwise constant changes would postpone the resend forever
-                self._resend_alarm.set(Millis(self._node.now() + TELL_AGAIN_MS))
+                self._resend_alarm.set(Millis(self._node.now() + RESEND_MS))
 
     def _repeat(self, key: bytes, turn: Turn) -> None:
         self._sent.clear()
         self._notify_all(turn)
-        self._resend_alarm.set(Millis(self._node.now() + TELL_AGAIN_MS) if self._state().changes else None)
+        self._resend_alarm.set(Millis(self._node.now() + RESEND_MS) if self._state().changes else None)
 
     def _notify_all(self, turn: Turn) -> None:
         now = self._node.now()

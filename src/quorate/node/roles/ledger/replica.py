@@ -51,7 +51,7 @@ from quorate.model.units import KIB, Digest, Millis, NodeId
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.role import MessageHandler, Role
-from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, broken, height_key, snapshot_rows
+from quorate.node.roles.ledger.block_store import BLOCK, LedgerRecords, height_key, history_error, snapshot_rows
 from quorate.node.roles.ledger.dispute_queries import DisputeQueries
 from quorate.node.roles.ledger.evm_signer import EvmSigner
 from quorate.node.roles.ledger.history_check import HistoryCheck, replay_stored
@@ -209,7 +209,7 @@ class LedgerReplica(Role, ABC):
         }
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
-        return is_lent(self.node, peer, digest)
+        return may_fetch_result(self.node, peer, digest)
 
     def _on_transaction(self, message: Message, turn: Turn) -> None:
         self._posted(read_transaction(message.evidence), message.sender, turn)
@@ -323,7 +323,7 @@ class LedgerReplica(Role, ABC):
 
     def _put_away(self, block: Block) -> None:
         self.state = evict_rows(self.state, self._unsaved.pop(block.height))
-        self.journal.put_away(block.size)
+        self.journal.evict_tiles(block.size)
 
     def _track_events(self, produced: Produced) -> None:
         known = len(self.rolls)
@@ -431,7 +431,7 @@ class Snapshots:
             state, block, _ = replay_stored(state, journal, row, records.archive)
             self.work += replay_work(block, row)
         if state.height < reached:
-            raise broken(f"the blocks end at {state.height}, but there was a snapshot after block {reached}")
+            raise history_error(f"the blocks end at {state.height}, but there was a snapshot after block {reached}")
         return state, journal
 
     async def adopt(self, content: bytes, beside: Sequence[Row]) -> None:
@@ -480,5 +480,5 @@ def keep_posted(node: Node, before: State, produced: Produced, batch: Sequence[A
             node.expiry_index.use([(LENT, key)], node.expiry_index.usual_days)
 
 
-def is_lent(node: Node, peer: NodeId, digest: Digest) -> bool:
+def may_fetch_result(node: Node, peer: NodeId, digest: Digest) -> bool:
     return node.ports.store.load(LENT, peer + digest) is not None

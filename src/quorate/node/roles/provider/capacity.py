@@ -68,7 +68,7 @@ def offered_machine(config: NodeConfig) -> MachineFigures:
     # Storage is rounded, because an offer is long-lived and must not change with every blob.
     storage = stated.storage_bytes if 0 < stated.storage_bytes <= found.storage_bytes else 0
     own_share = found.storage_bytes // config.providers_here + _data_set_bytes(config.folder)
-    bandwidth = steady(config.folder, "bandwidth_bytes_per_s", found.bandwidth_bytes_per_s)
+    bandwidth = stabilize_figure(config.folder, "bandwidth_bytes_per_s", found.bandwidth_bytes_per_s)
     profile = profile_named(config.device_profile)
     cores = stated.cpu_cores or found.cpu_cores
     return MachineFigures(
@@ -85,7 +85,7 @@ def _data_set_bytes(folder: Path) -> int:
     return 0
 
 
-def steady(folder: Path, name: str, figure: int) -> int:
+def stabilize_figure(folder: Path, name: str, figure: int) -> int:
     """Return the saved figure of an earlier start if `figure` is within `NOISE` of it, or else round and save `figure`.
     Each new figure needs a new offer, and the ledger accepts only a few."""
     path, known = folder / REMEMBERED, dict[str, int]()

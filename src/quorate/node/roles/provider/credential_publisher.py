@@ -16,7 +16,7 @@ from quorate.node.node import Node
 from quorate.node.roles.provider.blob_readers import ANYBODY, add_reader
 from quorate.node.roles.provider.offer_publisher import OfferPublisher
 
-LOOK_S = 1.0
+POLL_S = 1.0
 
 
 class CredentialPublisher:
@@ -38,6 +38,6 @@ class CredentialPublisher:
 
     async def watch(self, publisher: OfferPublisher) -> None:
         while True:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             if (digests := await self.digests(publisher.offer.issued_ms)) != publisher.offer.credentials:
                 self._node.put(partial(publisher.offer_credentials, digests))

@@ -108,15 +108,15 @@ class MemberData:
         again if the stored copy is corrupt."""
         wanted, number = sets[place], block // CHUNK_BLOCKS
         try:
-            return await asyncio.to_thread(self._opened, wanted, block, count)
+            return await asyncio.to_thread(self._decrypt_blocks, wanted, block, count)
         except BadSeal:
             await self.fetch(wanted, number)
         try:
-            return await asyncio.to_thread(self._opened, wanted, block, count)
+            return await asyncio.to_thread(self._decrypt_blocks, wanted, block, count)
         except BadSeal:
             raise DataUnavailable(f"the provider's disk damages chunk {number} of a data set") from None
 
-    def _opened(self, wanted: WantedSet, first: int, count: int) -> bytes:
+    def _decrypt_blocks(self, wanted: WantedSet, first: int, count: int) -> bytes:
         assert wanted.cipher is not None
         number, place = divmod(first, CHUNK_BLOCKS)
         end = min(first + count, (number + 1) * CHUNK_BLOCKS, max(first + 1, block_count(wanted.use.size_bytes)))

@@ -29,7 +29,7 @@ WAITING_MAX = 128
 """How many challenges from one node may be queued. Further ones are dropped; an honest node retries."""
 PAUSE_S = 0.01
 """The pause after each response, so that a flood of challenges uses only a part of one core."""
-LOOK_S, UNUSED_LOOK_S = 0.08, 60.0
+POLL_S, IDLE_POLL_S = 0.08, 60.0
 
 
 class EnclaveHost:
@@ -58,7 +58,7 @@ class EnclaveHost:
         """Respond to the queued challenges round-robin by node, so that no node can starve another."""
         while True:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self._wakeup.wait(), UNUSED_LOOK_S if self.launcher.enclave else None)
+                await asyncio.wait_for(self._wakeup.wait(), IDLE_POLL_S if self.launcher.enclave else None)
             self._wakeup.clear()
             while self._waiting:
                 waiting = self._waiting.pop(sender := next(iter(self._waiting)))
@@ -99,9 +99,9 @@ class EnclaveHost:
 
     async def _await_start(self, agreement: Digest) -> None:
         with contextlib.suppress(WorldError):
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             while await self.launcher.ask(messages.LookAtRun(agreement)) != messages.RunSeen(is_running=True):
-                await asyncio.sleep(3 * LOOK_S)
+                await asyncio.sleep(3 * POLL_S)
             self.running.add(agreement)
 
     async def cancel(self, agreement: bytes) -> None:

@@ -20,7 +20,7 @@ from quorate.execute.functions.catalogue import CatalogueModel, models_of
 from quorate.execute.functions.installed import installed_functions
 from quorate.execute.functions.model_install import is_outdated
 from quorate.execute.functions.task import API, NAME, FunctionLoaded, function_program
-from quorate.execute.functions.worker import probed
+from quorate.execute.functions.worker import probe_function
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.warm_workers.templates import Templates
 from quorate.files.private import make_private_folder, replace_file, world_error
@@ -32,8 +32,8 @@ from quorate.node.roles.provider.model_converter import convert_in_child
 
 log = logging.getLogger("quorate.node")
 
-LOOK_S = 0.5
-LOOKS_PER_SURVEY = 120
+POLL_S = 0.5
+POLLS_PER_SURVEY = 120
 """The polls between full rescans. Files and packages rarely change, and checking them costs far more than a poll."""
 MODEL_RETRY_S = 600
 """A model that failed to load is retried after this long, or as soon as it is added again."""
@@ -88,7 +88,7 @@ class FunctionStore:
         if not gpu and any(one.gpu for one in self.listed() if one.name == name):
             fix = f"pass --gpu again, or first run quorate function remove {name}"
             raise InvalidField(f"{name} is currently sold on a GPU, but --gpu was not given", field="gpu", fix=fix)
-        loaded = probed(name, PoolSettings(niceness=0), None, gpu)
+        loaded = probe_function(name, PoolSettings(niceness=0), None, gpu)
         if loaded.example is None:
             note(f"{name} loads, but no call was tried: its class needs `quorate_api = {API}` and an `example`")
         function = _offer(name, loaded, prices, gpu)
@@ -200,8 +200,8 @@ class SoldFunctions:
             self.problems[name] = NodeProblem("model", cause, fix or "check that enough memory is free")
 
     async def _next_survey(self, seen: dict[str, int]) -> None:
-        for _ in range(LOOKS_PER_SURVEY):
-            await asyncio.sleep(LOOK_S)
+        for _ in range(POLLS_PER_SURVEY):
+            await asyncio.sleep(POLL_S)
             if self._templates is not None:
                 self._templates.sweep()
             if self._store.changed_ns() != seen:
@@ -223,7 +223,7 @@ class SoldFunctions:
         if not model and self._templates is not None and self._added_ns.get(name, added_ns) != added_ns:
             self._templates.drop(name)  # libraries and undeclared files may have changed
         self._added_ns[name] = added_ns
-        return probed(name, self._settings, self._templates, gpu)
+        return probe_function(name, self._settings, self._templates, gpu)
 
     def _rebuild_offers(self) -> tuple[FunctionOffer, ...]:
         """Rebuild the offers from the tested functions. Price changes and removals apply without a reload."""

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from quorate.errors import InvalidField, QuorateError, UnreadableFile
-from quorate.execute.child_process import PYTHON, fetch_fault
+from quorate.execute.child_process import PYTHON, run_trusted_child
 from quorate.execute.functions.added.names import find_model
 from quorate.execute.functions.added.records import recall_directory, recall_model
 from quorate.execute.functions.model_install import ModelInstaller
@@ -21,7 +21,7 @@ COMMAND = (*PYTHON, "-m", "quorate.node.roles.provider.model_converter")
 
 async def convert_in_child(name: str) -> str:
     """Convert the model `name`, and return why that failed, or an empty text."""
-    return await fetch_fault((*COMMAND, name))
+    return await run_trusted_child((*COMMAND, name))
 
 
 def convert_again(name: str) -> None:

@@ -24,7 +24,7 @@ from quorate.model.transaction import Answer, AskOffer, PostOffer, WithdrawOffer
 from quorate.model.units import DIGEST_BYTES, Digest, Millis, NodeId
 from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
-from quorate.node.roles.provider.selftest import same_but_dates, still_true
+from quorate.node.roles.provider.selftest import reuse_offer, same_but_dates
 from quorate.privacy.tiers import tier_prices
 
 UNSTAKED_PAUSE_MS = 120_000
@@ -35,11 +35,11 @@ ASKERS_MAX = 64
 """This many of the latest requesters are sent a renewed offer directly. The others learn of it from the ledger."""
 MADE_MAX = 2_048
 """How many past offers are remembered: enough for an agreement's longest term (720 hours), plus price changes."""
-LOOK_MS = 60_000
+AGE_CHECK_MS = 60_000
 """How often the offer's age is compared with the wall clock, because timers stop while a laptop sleeps."""
 
 
-def _able_to(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
+def _with_capabilities(offer: Offer, capabilities: tuple[str, ...]) -> Offer:
     """Return the offer with these capabilities, and without the privacy tiers or enclave that they do not support."""
     tiers = tuple(price for price in offer.tiers if price in tier_prices(capabilities, price.per_mille))
     enclave = offer.enclave if offer.enclave and offer.enclave.family in capabilities else None
@@ -60,7 +60,7 @@ class OfferPublisher(Asker):
             for key in (b"offer", b"made")
         )
         self._made = [made[start : start + DIGEST_BYTES] for start in range(0, len(made), DIGEST_BYTES)]
-        self.offer = still_true(decode(self._saved, Offer), measured) if self._saved else measured
+        self.offer = reuse_offer(decode(self._saved, Offer), measured) if self._saved else measured
         self.status = ""
         """The ledger's last response to the offer. Empty before the first response, and after a withdrawal."""
         self._requesters: dict[NodeId, None] = {}
@@ -75,7 +75,7 @@ class OfferPublisher(Asker):
         rules = RULES.get(self._node.members.protocol, RULES[OLDEST])
         functions = tuple(one for one in offer.functions if rules.has_gpu_functions or not one.gpu)
         offer = msgspec.structs.replace(offer, functions=functions)
-        offer = _able_to(offer, tuple(filter(rules.allows, self._measured + self.runtimes)))
+        offer = _with_capabilities(offer, tuple(filter(rules.allows, self._measured + self.runtimes)))
         return msgspec.structs.replace(offer, protocol=NEWEST if rules.offers_name_protocol else OLDEST)
 
     def _on_upgraded(self, turn: Turn) -> None:
@@ -86,7 +86,7 @@ class OfferPublisher(Asker):
 
     def begin(self, turn: Turn) -> None:
         """Post the offer at startup. Withdraw the previous run's offer if its terms have changed."""
-        self._alarm.set(Millis(self._node.now() + LOOK_MS))
+        self._alarm.set(Millis(self._node.now() + AGE_CHECK_MS))
         if not self._node.drain.takes_work:
             turn.save("own_offer", b"offer", None)
             turn.save("own_offer", b"made", b"".join(self._made))
@@ -145,8 +145,8 @@ class OfferPublisher(Asker):
         self._alarm.set(self._node.now())
 
     def _renew_if_old(self, key: bytes, turn: Turn) -> None:
-        self._alarm.set(Millis(self._node.now() + LOOK_MS))
-        if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + LOOK_MS:
+        self._alarm.set(Millis(self._node.now() + AGE_CHECK_MS))
+        if self._age_ms() > (self.offer.expires_ms - self.offer.issued_ms) // 2 + AGE_CHECK_MS:
             self.renew(turn)
 
     def renew(self, turn: Turn) -> None:

@@ -59,7 +59,7 @@ class ProofQueue:
         self._held = held
         self._cores = cores
         self._step = step
-        self._turn = asyncio.Lock()  # one at a time, as a proof may need gigabytes
+        self._lock = asyncio.Lock()  # one at a time, as a proof may need gigabytes
         self._works: dict[bytes, asyncio.Future[ProvedClaim | str]] = {}
 
     def known_prices(self) -> tuple[int, ...]:
@@ -91,7 +91,7 @@ class ProofQueue:
         if self.prover is None:
             return "it makes no proofs"
         # Take the core before the lock: a proof that waits for the lock may still hold the only core from its run.
-        async with self._cores.hold(name=state.agreement_id), self._turn:
+        async with self._cores.hold(name=state.agreement_id), self._lock:
             files = await self._files(state, b"")
             return "blob_missing" if files is None else await self.prover.prove(files, self._node.node_id, ran)
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from quorate.execute.child_process import PYTHON, ChildProcess
 from quorate.execute.frames import ANY_SIZE
 from quorate.execute.limits.machine_memory import memory_available
-from quorate.execute.selftest_cache import pass_note, turn_at
+from quorate.execute.selftest_cache import lock_note, pass_note
 from quorate.model.claim import ClaimBody
 from quorate.model.transaction import ProofFiles
 from quorate.model.units import MIB, Digest, NodeId
@@ -41,12 +41,12 @@ class ProverProcesses:
         return os.path.isfile(self._note)
 
     async def passes(self) -> bool:
-        async with turn_at(self._note):
+        async with lock_note(self._note):
             return self.has_passed() or await self._run_self_test()
 
     async def _run_self_test(self) -> bool:
         try:
-            found = await asyncio.wait_for(self._asked(None), SELF_TEST_S)
+            found = await asyncio.wait_for(self._run_child(None), SELF_TEST_S)
         except TimeoutError:
             found = "proof_out_of_time"
         if found:
@@ -57,9 +57,9 @@ class ProverProcesses:
         return True
 
     async def prove(self, files: ProofFiles, member: NodeId, ran: ClaimBody) -> ProvedClaim | str:
-        return await self._asked((files, member, ran))
+        return await self._run_child((files, member, ran))
 
-    async def _asked(self, work: tuple[ProofFiles, NodeId, ClaimBody] | None) -> ProvedClaim | str:
+    async def _run_child(self, work: tuple[ProofFiles, NodeId, ClaimBody] | None) -> ProvedClaim | str:
         from quorate.node.prover_process import ProofOrder  # imported late, for a faster start
         from quorate.verify.proved_claims import ProvedClaim
 

@@ -16,7 +16,7 @@ from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.roles.provider.blob_cache import BlobCache
 
-AGAIN_S = 2.0
+RETRY_S = 2.0
 
 
 class ResultUploads(Asker):
@@ -41,7 +41,7 @@ class ResultUploads(Asker):
     async def _upload(self, opening: Opening) -> None:
         try:
             while await self._attempt(opening) == Status.TOO_EARLY:  # others may not have revealed yet
-                await asyncio.sleep(AGAIN_S)
+                await asyncio.sleep(RETRY_S)
         finally:
             self._begun.discard(opening.agreement)
 

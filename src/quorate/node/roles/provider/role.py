@@ -71,7 +71,7 @@ from quorate.node.roles.provider.proof_queue import ProofQueue
 from quorate.node.roles.provider.result_uploads import ResultUploads
 from quorate.node.roles.provider.reveal_routes import RevealRoutes
 from quorate.node.roles.provider.runs import Ended, Runs, named
-from quorate.node.roles.provider.runtime_recompiler import prepare_again
+from quorate.node.roles.provider.runtime_recompiler import recompile_runtimes
 from quorate.node.roles.provider.selling.bids import Answers
 from quorate.node.roles.provider.selling.channels import PayeeChannels
 from quorate.node.roles.provider.selling.prices import OwnPrices
@@ -85,11 +85,11 @@ from quorate.node.transfers.kept_results import answer_requester
 log = logging.getLogger("quorate.node")
 Plugin = TypeVar("Plugin", bound=ProviderPlugin)
 
-RUNTIMES_LOOK_S = 0.5
+RUNTIMES_POLL_S = 0.5
 
 BRIEF_BYTES_MAX = 32 * MIB
 """The limit for all pending briefs. It must exceed the largest envelope, whose briefs are all read first."""
-WAITS_MS = 60_000
+BRIEF_WAIT_MS = 60_000
 """How long a brief waits for its assignment. This can be short, as the brief is resent with each assignment."""
 
 
@@ -112,7 +112,9 @@ class Provider(Role):
         self.held = BlobCache(node)
         self._job_blobs = JobBlobs(node, lambda key: self.leases.live.get(key))
         self._uploads = ResultUploads(node, self.held)
-        self.earning = PayeeChannels(node, lambda: self.leases, self._closed, lambda state: self.pulses.paid(state))
+        self.earning = PayeeChannels(
+            node, lambda: self.leases, self._on_round_close, lambda state: self.pulses.paid(state)
+        )
         self._spans = LeaseSpans(node)
         self.leases = Machines(node, LEASE, self._carry_out, self._changed)
         self._reveal_routes = RevealRoutes(node, self.leases.live)
@@ -167,7 +169,7 @@ class Provider(Role):
             self.node.spawn(self.enclave.serve())
         if (runtimes := self._resources.runtimes) is not None:
             self.node.spawn(self._watch_runtimes())
-            self.node.spawn(prepare_again(runtimes, self.publisher.offer.memory_bytes_max))
+            self.node.spawn(recompile_runtimes(runtimes, self.publisher.offer.memory_bytes_max))
         if self._credentials is not None:
             self.node.spawn(self._credentials.watch(self.publisher))
         if self._sold is not None:
@@ -186,7 +188,7 @@ class Provider(Role):
     async def _watch_runtimes(self) -> None:
         """Update the offer when the operator adds or removes a runtime, or when a plugin loses a capability."""
         while True:
-            await asyncio.sleep(RUNTIMES_LOOK_S)
+            await asyncio.sleep(RUNTIMES_POLL_S)
             if (installed := self._installed(self.publisher.offer)) != self.publisher.runtimes:
                 self.node.put(partial(self.publisher.offer_runtimes, installed))
 
@@ -271,9 +273,9 @@ class Provider(Role):
             **({EnclaveChallenge: self.enclave.challenged} if self.enclave else {}),
             **self.answers.message_handlers(),
             Brief: self._on_brief,
-            Assignment: self._assigned,
-            CancelOrder: self._ordered_to_stop,
-            RoundClose: self._closed,
+            Assignment: self._on_assignment,
+            CancelOrder: self._on_cancel,
+            RoundClose: self._on_round_close,
             RoundAbort: self._on_message,
             Opening: self._on_message,
             DeliveryAck: self._on_message,
@@ -295,7 +297,7 @@ class Provider(Role):
     def _forget_old_briefs(self, key: bytes, turn: Turn) -> None:
         self._forget_briefs.set(self.briefs.forget_old(self.node.now()))
 
-    def _assigned(self, message: Message, turn: Turn) -> None:
+    def _on_assignment(self, message: Message, turn: Turn) -> None:
         value = decode(message.body, Assignment)
         if value.member != self.node.node_id or value.network != self.node.network:
             return
@@ -312,7 +314,7 @@ class Provider(Role):
             # Forget it, so that a forged assignment can neither fill the disk nor block the real one.
             self.leases.forget(value.agreement, turn)
 
-    def _ordered_to_stop(self, message: Message, turn: Turn) -> None:
+    def _on_cancel(self, message: Message, turn: Turn) -> None:
         order = decode(message.body, CancelOrder)
         if not self.leases.knows(order.agreement):
             turn.send(message.sender, build_idle_cancel_ack(order, self.node.node_id), after_save=False)
@@ -322,7 +324,7 @@ class Provider(Role):
         value: Any = decode(message.body, VALUES[message.type_tag])
         self._received(value.agreement, message, value, turn)
 
-    def _closed(self, message: Message, turn: Turn) -> None:
+    def _on_round_close(self, message: Message, turn: Turn) -> None:
         if not self.earning.withholds(decode(message.body, RoundClose).agreement, message, turn):
             self._on_message(message, turn)
 
@@ -593,7 +595,7 @@ class Briefs:
         """Drop the briefs that waited too long. Return when to call this again, or None if no brief is left."""
         while oldest := next(self._held.items(), None):
             key, brief = oldest
-            if brief.came_ms + WAITS_MS > now:
-                return Millis(brief.came_ms + WAITS_MS)
+            if brief.came_ms + BRIEF_WAIT_MS > now:
+                return Millis(brief.came_ms + BRIEF_WAIT_MS)
             self._held.pop(key)
         return None

@@ -158,7 +158,7 @@ class Runs:
         program = self._in_use.setdefault((state.node, job.core.program, job.core.sealed_modules), ProgramInUse())
         try:
             async with program.reading:
-                modules = program.modules = program.modules or await self._modules(state)
+                modules = program.modules = program.modules or await self._load_modules(state)
             blob = await self._held.get_or_fetch(job.input_of(state.number), state.node)
         except TooLarge as error:
             return Ended(lease.Unopenable(named(error)))
@@ -332,7 +332,7 @@ class Runs:
                 self._forget_recent.cancel()
             self._forget_recent = asyncio.get_running_loop().call_later(RECENT_S, self._recent.clear)
 
-    async def _modules(self, state: LeaseState) -> tuple[Module, ...] | None:
+    async def _load_modules(self, state: LeaseState) -> tuple[Module, ...] | None:
         """Load the program's modules, or return None if one is missing. Raise TooLarge above a worker's size limit."""
         program = state.job.core.program
         found = list[Module]()

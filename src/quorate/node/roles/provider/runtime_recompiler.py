@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from quorate.errors import QuorateError
-from quorate.execute.child_process import PYTHON, fetch_fault
+from quorate.execute.child_process import PYTHON, run_trusted_child
 from quorate.execute.limits.machine_memory import memory_available
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published, runtime_named
@@ -20,7 +20,7 @@ log = logging.getLogger("quorate.node")
 COMMAND = (*PYTHON, "-m", "quorate.node.roles.provider.runtime_recompiler")
 
 
-async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
+async def recompile_runtimes(store: RuntimeStore, guest_memory_bytes: int) -> None:
     """Try once to recompile each outdated runtime that fits this memory. `store.diagnose` then reports failures."""
     for known in published():
         if known.runtime.memory_bytes_min > guest_memory_bytes or not store.is_for_another_build(known):
@@ -28,7 +28,7 @@ async def prepare_again(store: RuntimeStore, guest_memory_bytes: int) -> None:
             continue
         log.warning("runtime %s is being recompiled for this build of the engine: %s", known.name, known.compile_time)
         # If the node stops meanwhile, the next attempt resumes after the last completed step.
-        failure = await fetch_fault((*COMMAND, str(store.folder), known.name))
+        failure = await run_trusted_child((*COMMAND, str(store.folder), known.name))
         store.recompilation_ended.add(known.name)
         if failure:
             log.error(

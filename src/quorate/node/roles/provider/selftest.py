@@ -31,7 +31,7 @@ from quorate.model.program import RUNS_SECOND_ENGINE, TIER_LIMITS
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import HOUR_MS, Digest, Fuel, Millis, NodeId
 from quorate.node.build_manifest import own_build
-from quorate.node.roles.provider.capacity import offered_machine, steady
+from quorate.node.roles.provider.capacity import offered_machine, stabilize_figure
 from quorate.privacy.tiers import tier_prices
 
 log = logging.getLogger("quorate.node")
@@ -117,7 +117,7 @@ async def measured_offer(
         cpu_cores=machine.cpu_cores,
         storage_bytes=machine.storage_bytes,
         bandwidth_bytes_per_s=machine.bandwidth_bytes_per_s,
-        fuel_per_s=_scale_to_profile(config, steady(config.folder, "fuel_per_s", shown.fuel_per_s)),
+        fuel_per_s=_scale_to_profile(config, stabilize_figure(config.folder, "fuel_per_s", shown.fuel_per_s)),
         device_profile=config.device_profile,
         gpu_units=0,
         slots=config.slots,
@@ -207,7 +207,7 @@ def same_but_dates(one: Offer, other: Offer) -> bool:
     return dated == other
 
 
-def still_true(last: Offer, measured: Offer) -> Offer:
+def reuse_offer(last: Offer, measured: Offer) -> Offer:
     """Return the previous offer if it has the same content and over half of its time left, or else `measured`. The
     ledger limits the number of valid offers, so a restart should not use up another one."""
     left_ms = last.expires_ms - measured.issued_ms

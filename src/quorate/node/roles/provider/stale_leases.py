@@ -26,7 +26,7 @@ class StaleLeases:
     def __init__(self, node: Node, live: Mapping[bytes, LeaseState], post: Callable[[bytes, Post, Turn], None]) -> None:
         self._node, self._live, self._post = node, live, post
         self._last = b""
-        self._alarm = node.alarm("quiet leases", self._ask)
+        self._alarm = node.alarm("quiet leases", self._query_ledger)
 
     def watch(self) -> None:
         if self._live and not self._alarm.is_set:
@@ -37,7 +37,7 @@ class StaleLeases:
         if self._live:
             self._alarm.set(self._node.now())
 
-    def _ask(self, _: bytes, turn: Turn) -> None:
+    def _query_ledger(self, _: bytes, turn: Turn) -> None:
         now = self._node.now()
         # Skip leases that already retry their own ledger transactions, and channel jobs, which the ledger never sees.
         quiet = [

@@ -29,7 +29,7 @@ from quorate.model.locks.wheel_lock import is_wheel
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.node import Node
 from quorate.node.organisation_caps import PREPARING, OrganisationCaps
-from quorate.node.package_transfer import download, file_range, patience_s, wait_while
+from quorate.node.package_transfer import download, download_timeout_s, file_range, wait_while
 from quorate.node.transfers.range_requests import PAUSE_S
 
 log = logging.getLogger("quorate.node")
@@ -141,7 +141,7 @@ class MemberWheels:
     async def _await_at_source(self, source: NodeId, sha256: Digest, size_bytes: int) -> bool:
         """Return whether the requester's node has the wheel. Wait while that node downloads it or restarts."""
         now = asyncio.get_running_loop().time
-        until = now() + patience_s(size_bytes)
+        until = now() + download_timeout_s(size_bytes)
         while now() < until:
             with suppress(QuorateError):
                 first = await self._node.ports.transport.fetch(source, sha256, 0, 1, ANSWER_MS)

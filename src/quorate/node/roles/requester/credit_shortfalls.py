@@ -27,7 +27,7 @@ from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
-LOOK_S = 0.25
+POLL_S = 0.25
 MARGIN_MS = 2_000
 """A job fails this long before its timeout, which would report a misleading cause."""
 
@@ -61,7 +61,7 @@ class Shortfalls:
                     self._decide(needs, await self._ledger_client.holdings(account), others)
                 for job in [job for job in needs if job not in self._live or self._live[job].stage != "escrow"]:
                     del needs[job]
-                await asyncio.sleep(LOOK_S)
+                await asyncio.sleep(POLL_S)
         finally:
             del self._needs[account]
 
@@ -76,13 +76,13 @@ class Shortfalls:
                 status = CREDITS_BACK
                 detail = ""
             elif state.ended_ms or not others or self._node.now() + MARGIN_MS > phase_deadline(state):
-                status, detail = Status.BALANCE_TOO_LOW, self._said(state, needed_micro, funds, others)
+                status, detail = Status.BALANCE_TOO_LOW, self._describe_shortfall(state, needed_micro, funds, others)
             else:
                 continue
             del needs[job]
             self._node.put(partial(self._step, job, TransactionRefused("open_escrow", status, detail)))
 
-    def _said(self, state: JobState, needed_micro: int, funds: Holdings, others: int) -> str:
+    def _describe_shortfall(self, state: JobState, needed_micro: int, funds: Holdings, others: int) -> str:
         room_micro = funds.balance_micro - state.terms.bond_micro
         fixes = [
             f"pass a --budget of at most {room_micro} (micro-credits)" if room_micro > 0 else "pass a lower --budget"

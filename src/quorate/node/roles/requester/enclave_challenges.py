@@ -14,11 +14,11 @@ from quorate.jobs.requester.state import JobState
 from quorate.model.enclave import EvidenceOrder, GatheredEvidence, MemberEvidence
 from quorate.model.units import Digest, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.verify.methods import method_of
 
-AGAIN_MS = 1_000
+RETRY_MS = 1_000
 STRAGGLERS_MS = 10_000
 """Once enough providers respond, the rest get until this long after the request, as an enclave may be starting."""
 
@@ -56,10 +56,10 @@ class EvidenceHandler:
                     found = tuple(filter(None, pending.answers.values()))
                     return GatheredEvidence(tuple(state.job_id for state in states), found)
                 if now >= again:
-                    again = now + AGAIN_MS
-                    self._node.put(partial(self._ask, lacking, pending))
+                    again = now + RETRY_MS
+                    self._node.put(partial(self._send_challenges, lacking, pending))
                 pending.news.clear()
-                await set_within(pending.news, again - now)
+                await wait_for_event(pending.news, again - now)
         finally:
             del self._open[ticket]
 
@@ -73,7 +73,7 @@ class EvidenceHandler:
             return True
         return waited_ms < STRAGGLERS_MS and not self._node.peers().isdisjoint(silent)
 
-    def _ask(self, states: list[JobState], pending: _Gathering, turn: Turn) -> None:
+    def _send_challenges(self, states: list[JobState], pending: _Gathering, turn: Turn) -> None:
         for state in states:
             for member in _list_silent(state, pending):
                 turn.send(member, build_challenge(state, pending.nonce), after_save=False)

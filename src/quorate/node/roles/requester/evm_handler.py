@@ -24,7 +24,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.units import DIGEST_BYTES, Digest, JobId, NodeId
 from quorate.model.validators import ValidatorSet
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.receipt.evm import build_evm_receipt, evm_digest, is_signed_by_validator
 
@@ -134,8 +134,8 @@ class EvmHandler:
         """Return a response that enough signers agree on. Wait a round for all, because an older contract may know only
         some of them. Retry a refusal that is not unanimous, because those signers may be a block behind."""
         for number in range(ROUNDS):
-            self._node.put(partial(self._ask, gathering))
-            await set_within(gathering.all_agree, 1000 * ROUND_S)
+            self._node.put(partial(self._send_requests, gathering))
+            await wait_for_event(gathering.all_agree, 1000 * ROUND_S)
             is_final = gathering.all_agree.is_set() or number > 0
             gathering.all_agree.clear()
             signers = self._node.validator_history.newest
@@ -148,7 +148,7 @@ class EvmHandler:
             "too few of the ledger's signers responded", field="ledger", limit=limit, fix="check quorate node status"
         )
 
-    def _ask(self, gathering: _Gathering, turn: Turn) -> None:
+    def _send_requests(self, gathering: _Gathering, turn: Turn) -> None:
         for signer in self._node.validator_history.newest.accounts:
             if signer not in gathering.answers or gathering.answers[signer].refusal:
                 turn.send(signer, gathering.ask, after_save=False)

@@ -38,7 +38,7 @@ from quorate.model.protocols import rules_among
 from quorate.model.units import DAY_MS, KIB, Digest, NodeId
 from quorate.node.loop.loop_turn import Turn, in_turn
 from quorate.node.loop.rows import pack, unpack
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 from quorate.node.retention.expiry_index import YEAR_DAYS, Thing
@@ -51,7 +51,7 @@ from quorate.node.state_machines import Machines
 from quorate.verify.methods import method_of
 
 PAUSE_S = 2
-AGAIN_S = 5
+RETRY_S = 5
 REQUEST_S = 15
 PAYMENT_WAIT_MS = 3_000
 """How long a payment waits for its job's copy."""
@@ -92,7 +92,7 @@ class JobCopies:
         self._may_pay: dict[bytes, asyncio.Event] = {}
         self._queues: dict[NodeId, deque[bytes]] = {}
         self._refused_until_ms: dict[NodeId, int] = {}
-        self._requests = PeerRequests[JobCopyNews](node, AGAIN_S)
+        self._requests = PeerRequests[JobCopyNews](node, RETRY_S)
         self._requests.listen(JobCopyNews, lambda response: response.nonce)
         # The first part of the keys of both caches is the result of `_identify_store`.
         self._shared_rows: TTLCache[tuple[bytes, Thing], Digest] = TTLCache(SHARED_ROWS_MAX, SHARED_ROWS_MS, node.now)
@@ -144,7 +144,7 @@ class JobCopies:
     async def await_copy(self, job: bytes) -> None:
         """Wait until a provider has saved the job's copy, none accepts it, or `PAYMENT_WAIT_MS` has passed."""
         if self.delays_payment(job):
-            await set_within(self._may_pay[job], PAYMENT_WAIT_MS)
+            await wait_for_event(self._may_pay[job], PAYMENT_WAIT_MS)
 
     # Copying
 

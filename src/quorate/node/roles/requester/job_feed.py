@@ -34,7 +34,7 @@ class Feed:
         self._expiry_index = expiry_index
         self._clock = clock
         self._last_mark = max(self._read_clock_mark(), int.from_bytes(expiry_index.rows.load(*_HIGHEST) or b""))
-        self._shown = self._last_mark
+        self._published_mark = self._last_mark
         self._unsaved: OrderedDict[int, JobState] = OrderedDict()
         self._open: OrderedDict[JobId, tuple[int, JobState]] = OrderedDict()
         self._readers: dict[bytes, set[asyncio.Event]] = {}
@@ -55,10 +55,10 @@ class Feed:
     def _publish_saved(self, mark: int) -> None:
         """Publish the changes up to `mark`. Saves happen in order, but their callbacks may run in any order."""
         while self._unsaved and next(iter(self._unsaved)) <= mark:
-            self._shown, state = self._unsaved.popitem(last=False)
+            self._published_mark, state = self._unsaved.popitem(last=False)
             self._open.pop(state.job_id, None)
             if state.stage != "done":
-                self._open[state.job_id] = self._shown, state
+                self._open[state.job_id] = self._published_mark, state
             for topic in (state.job_id, state.job.signer, EVERY_JOB):
                 for reader in self._readers.get(topic, ()):
                     reader.set()
@@ -66,8 +66,8 @@ class Feed:
     def present(self) -> int:
         """Return the mark up to which readers can see all changes. It also advances with the clock."""
         if not self._unsaved:
-            self._shown = self._last_mark = max(self._last_mark, self._read_clock_mark())
-        return self._shown
+            self._published_mark = self._last_mark = max(self._last_mark, self._read_clock_mark())
+        return self._published_mark
 
     def knows(self, mark: int) -> bool:
         return self._read_clock_mark() - FEED_DAYS * DAY_MS * MARKS_PER_MS <= mark <= self.present()
@@ -84,7 +84,7 @@ class Feed:
         ], end
 
     def is_beyond(self, cursor: int) -> bool:
-        return self._shown > cursor
+        return self._published_mark > cursor
 
     def open_state(self, job: JobId) -> JobState | None:
         """Return the last saved state of an open job, or None if the job is not open."""

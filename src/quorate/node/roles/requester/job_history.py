@@ -13,7 +13,7 @@ from quorate.model.job_listing import JobFilter
 from quorate.model.outcome import ENDINGS
 from quorate.model.responses.views import JobList, JobView
 from quorate.model.units import NodeId
-from quorate.node.loop.rows import beginnings, unpack
+from quorate.node.loop.rows import key_prefixes, unpack
 from quorate.node.retention.expiry_index import Thing
 from quorate.node.roles.requester.lost_jobs import LostJobs
 from quorate.node.state_machines import Machines
@@ -102,10 +102,12 @@ class JobHistory:
         if wanted.states and wanted.states.isdisjoint(ENDINGS):
             places = ((_sort_key(state), _summary(state)) for state in self.unsettled(accounts))
             return sorted(entry for entry in places if entry[0] > after)
-        named = beginnings(self._store, _LISTED, _SHORT_BYTES) if accounts is None else accounts
-        return heapq.merge(*(self._rows(short, after) for short in {account[:_SHORT_BYTES] for account in named}))
+        named = key_prefixes(self._store, _LISTED, _SHORT_BYTES) if accounts is None else accounts
+        return heapq.merge(
+            *(self._scan_account(short, after) for short in {account[:_SHORT_BYTES] for account in named})
+        )
 
-    def _rows(self, account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes]]:
+    def _scan_account(self, account: bytes, after: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Yield an account's index rows. They are read in small batches, because a list may merge many accounts."""
         while rows := list(self._store.scan(_LISTED, after=account + after, limit=32)):
             for key, row in rows:

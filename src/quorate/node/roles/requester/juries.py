@@ -31,7 +31,7 @@ from quorate.model.job import Job
 from quorate.model.responses.views import JobView
 from quorate.model.serialization.codec import Value, decode
 from quorate.model.units import Digest, JobId, Millis, NodeId
-from quorate.node.ledger_queries.ledger_client import ledger_silent
+from quorate.node.ledger_queries.ledger_client import ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -45,7 +45,7 @@ EXHIBIT_PAUSES_S = (0.2, 2.0)
 """The wait between announcing a download to the job's node and starting it. The retry is for a slow or lost message."""
 REMEMBERED_MAX = 256
 REFUTATION = "refutation"
-BEYOND = {
+JURY_OBSTACLES = {
     PRIVATE: (
         "the job is private, and a jury would have to read its input",
         "public jobs, and since protocol 10 your own sealed ones",
@@ -86,7 +86,7 @@ class Juries:
         self._refuted = {key: decode(row, Refuted) for key, row in self._node.ports.store.scan(REFUTATION)}
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        return {CaseNews: self._on_case_response, AskExhibits: self._asked_exhibits}
+        return {CaseNews: self._on_case_response, AskExhibits: self._on_download_request}
 
     # Disputing a job
 
@@ -94,7 +94,7 @@ class Juries:
         """Fetch a job's case from the ledger, and download its program and input. Raise an error with the reason if no
         jury can judge the job, or NoNetwork if the ledger does not respond."""
         try:
-            return await self._case(job)
+            return await self._fetch_case(job)
         except (errors.JuryTooSmall, errors.DisputeTooLate, errors.NeverSettled) as error:
             if (state := self._known(job)) is None or not tier_of(state.value.core).wraps_keys:
                 raise
@@ -102,11 +102,11 @@ class Juries:
             message = f"the job is private, and cannot be disclosed: {error.message}"
             raise errors.NotDisputable(message, field="job", limit=error.limit, fix=error.fix) from None
 
-    async def _case(self, job: JobId) -> CaseNews:
+    async def _fetch_case(self, job: JobId) -> CaseNews:
         self._require_disputable(job)
         response = await self._requests.ask(self._build_case_request(job), job, ANSWER_S)
         if response is None:
-            raise ledger_silent()
+            raise ledger_timeout_error()
         if response.case is None:
             raise refusal(response.status, response.detail)
         await self._download(job, response.case)
@@ -209,7 +209,7 @@ class Juries:
 
     # Being disputed
 
-    def _asked_exhibits(self, message: Message, turn: Turn) -> None:
+    def _on_download_request(self, message: Message, turn: Turn) -> None:
         """Allow anyone to download a public job's program and input, if the job can still be disputed."""
         job = decode(message.body, AskExhibits).job
         state = self._known(job)
@@ -245,8 +245,8 @@ class Juries:
 
 def refusal(status: str, detail: str) -> errors.QuorateError:
     """Return the error for the ledger's refusal to start a jury."""
-    if status == Status.NOT_DISPUTABLE and detail in BEYOND:
-        why, limit, fix = BEYOND[detail]
+    if status == Status.NOT_DISPUTABLE and detail in JURY_OBSTACLES:
+        why, limit, fix = JURY_OBSTACLES[detail]
         return errors.NotDisputable(why, field="job", limit=limit, fix=fix or "check its result yourself")
     if status == Status.TOO_LATE:
         limit = "24 hours after its settlement"

@@ -28,7 +28,7 @@ class LiveJob:
         self.parts: deque[LivePart] = deque()
         self.size = 0
         self._received_end = dict.fromkeys(STREAMS, 0)
-        self._asked: dict[StreamName, tuple[NodeId, int]] = {}
+        self._requested: dict[StreamName, tuple[NodeId, int]] = {}
         self._unanswered: Counter[NodeId] = Counter()
         self._next_request_ms = 0
 
@@ -52,15 +52,15 @@ class LiveJob:
             return None
         member = min((member for member in members if written[member] >= end), key=lambda one: self._unanswered[one])
         self._unanswered[member] += 1
-        self._asked[stream] = member, end
+        self._requested[stream] = member, end
         start = max(self._received_end[stream], end - TAIL_BYTES)
         return Send(member, AskLog(agreement=state.agreement_id, stream=stream, start=start, end=end), after_save=False)
 
     def take(self, member: NodeId, part: LogPart) -> None:
         """Store a log part if it is the response to the stream's last request."""
-        if self._asked.get(part.stream) != (member, part.end):
+        if self._requested.get(part.stream) != (member, part.end):
             return
-        del self._asked[part.stream]
+        del self._requested[part.stream]
         self._unanswered[member] -= 1
         self._received_end[part.stream] = part.end
         self.parts.append(LivePart(member.hex(), part.stream, part.end, part.data))

@@ -140,7 +140,7 @@ class MonitoringHandler:
         slots = [(past, slot) for past in state.rounds for slot in past.slots]
         for past, slot in slots:
             yield msgspec.structs.replace(
-                self._reserve(entries[slot.member]),
+                self._build_place_view(entries[slot.member]),
                 round=past.number,
                 asked_ms=slot.assigned_ms,
                 started_ms=slot.started_ms,
@@ -154,9 +154,9 @@ class MonitoringHandler:
             )
         asked = {slot.member for _, slot in slots}
         drawn = wrapped_members(state.order, method_of(terms.proof).places, terms.rounds, terms.reserves)
-        yield from (self._reserve(entries[member]) for member in drawn if member not in asked)
+        yield from (self._build_place_view(entries[member]) for member in drawn if member not in asked)
 
-    def _reserve(self, entry: RosterEntry) -> PlaceView:
+    def _build_place_view(self, entry: RosterEntry) -> PlaceView:
         member, offer = self._node.members.get(entry.provider), None
         with contextlib.suppress(NoNetwork):  # for a contract call the ledger picks the offers, so one may be missing
             offer = decode(self._requester.market.signed_offer(entry.offer).body, Offer)

@@ -28,7 +28,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.units import DAY_MS, HOUR_MS, MIB, Digest, NodeId
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.loop.rows import pack, unpack
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.roles.provider.data_sets import DataUnavailable, MemberData, WantedSet
 from quorate.node.roles.requester.retention import RESULT_DAYS
@@ -84,7 +84,7 @@ class _Attempt:
         self.unasked = dict.fromkeys(missing)
         self.members = members
         self.has_ended = asyncio.Event()
-        self.disk_fault: WorldError | None = None
+        self.disk_error: WorldError | None = None
 
     def take_number(self) -> int:
         """Return the first unrequested chunk, or else the first missing one, so that a slow member delays nothing."""
@@ -174,7 +174,7 @@ class LargeResults:
             if chosen is None:
                 download.fault = _explain_delay("its providers list different chunks, or do not respond")
             await asyncio.sleep(RETRY_MS_MIN / 1000)
-            await set_within(download.is_demanded, pause_ms)
+            await wait_for_event(download.is_demanded, pause_ms)
             pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
         if not is_whole:
             await self._store.drop_kept(job)
@@ -233,8 +233,8 @@ class LargeResults:
                 wanted = wanted._replace(absence_s=MEMBER_ABSENCE_S)
                 self._node.spawn_contained(job, self._fetch_from_member(wanted, attempt, download))
             await attempt.has_ended.wait()
-        if attempt.missing and attempt.disk_fault:
-            self._note_disk_error(job, download, attempt.disk_fault, chunks)
+        if attempt.missing and attempt.disk_error:
+            self._note_disk_error(job, download, attempt.disk_error, chunks)
         return not attempt.missing
 
     async def _fetch_from_member(self, wanted: WantedSet, attempt: _Attempt, download: _Download) -> None:
@@ -250,7 +250,7 @@ class LargeResults:
             if number in attempt.missing:
                 attempt.unasked[number] = None
         except WorldError as error:
-            attempt.disk_fault = error
+            attempt.disk_error = error
         finally:
             attempt.members -= 1
             if not attempt.missing or not attempt.members:
@@ -287,7 +287,7 @@ class LargeResults:
             if self._node.now() >= end_ms:
                 raise (download.fault or _explain_delay("no provider has sent the next part yet")).with_traceback(None)
             download.is_demanded.set()
-            await set_within(advance, end_ms - self._node.now())
+            await wait_for_event(advance, end_ms - self._node.now())
 
     async def _read_valid_chunk(self, job: bytes, number: int) -> bytes | None:
         if (chunks := self._read_list(job)) is None:

@@ -55,7 +55,7 @@ class LedgerApplication:
         self._arriving: ArrivingSnapshot | None = None
         self._decided: asyncio.Future[tuple[Agreed, CommittedState, Turn]] | None = None
         self._saving: asyncio.Future[None] | None = None
-        self.height, self._point = saved_state(self._store) or (0, CommittedState(replica.state.digest))
+        self.height, self._state = saved_state(self._store) or (0, CommittedState(replica.state.digest))
 
     @property
     def is_saved(self) -> bool:
@@ -68,7 +68,7 @@ class LedgerApplication:
         state = self._replica.state
         # If the network began with a sequencer, a new validator learns the voters only from a snapshot.
         first = state.council.voters(0) if state.has_validators and not self.height else ()
-        return Agreed(self.height, agreed_hash(pack(self._point)), first)
+        return Agreed(self.height, agreed_hash(pack(self._state)), first)
 
     async def check(self, entry: bytes) -> str:
         try:
@@ -80,21 +80,21 @@ class LedgerApplication:
     # Votes
 
     def _voted(self, height: int, block: bytes) -> VotedBlock:
-        era = self._point.eras[height > self.height]
-        return VotedBlock(self._node.network, self._replica.state.council, era, self._point.coin, (height, block))
+        era = self._state.eras[height > self.height]
+        return VotedBlock(self._node.network, self._replica.state.council, era, self._state.coin, (height, block))
 
     def _toss_coin(self, entries: Sequence[bytes]) -> Tossed:
         """Compute the coin from the block's first entry. Raise PeerError if the required votes are not there."""
-        if not self._point.block:
-            return Tossed(self._point.coin)
-        return self._voted(self.height, self._point.block).toss_coin(b"".join(entries[:1]))
+        if not self._state.block:
+            return Tossed(self._state.coin)
+        return self._voted(self.height, self._state.block).toss_coin(b"".join(entries[:1]))
 
     def _awaits_coin(self, tossed: Tossed) -> bool:
         """Return whether the ledger must skip this block, because a draw is pending and the coin is not ready."""
         return self._replica.state.awaits_block and tossed.entropy is None
 
     async def prepare(self, entries: Sequence[bytes], votes: Sequence[Extension], bytes_max: int) -> list[bytes]:
-        shares = [self._voted(self.height, self._point.block).entry(votes)] if self._point.block else []
+        shares = [self._voted(self.height, self._state.block).entry(votes)] if self._state.block else []
         with contextlib.suppress(PeerError):  # with too few votes, the proposal is refused in any case
             if self._awaits_coin(self._toss_coin(shares)):
                 return shares
@@ -113,7 +113,7 @@ class LedgerApplication:
         except PeerError as error:
             log.warning("the proposal for block %d was rejected: %s", proposal.height, error)
             return False
-        if self._awaits_coin(tossed) and proposal.entries[bool(self._point.block) :]:
+        if self._awaits_coin(tossed) and proposal.entries[bool(self._state.block) :]:
             return False
         return sum(map(len, proposal.entries)) <= BLOCK_BYTES_MAX
 
@@ -132,7 +132,7 @@ class LedgerApplication:
 
     async def _finalize(self, decided: Proposal) -> tuple[Agreed, CommittedState, Turn]:
         turn = Turn()
-        before = self._point
+        before = self._state
         tossed = self._toss_coin(decided.entries)
         offered, accused = before.offered, self._list_accused(decided, tossed)
         if not self._awaits_coin(tossed):
@@ -157,7 +157,7 @@ class LedgerApplication:
         day = replica.state.time_ms // DAY_MS
         for offender in context.offenders:
             log.warning("validator %s has voted twice or dealt a wrong share, and loses its stake", offender.hex()[:8])
-        submissions = self._read_entries(decided.entries[bool(self._point.block) :])
+        submissions = self._read_entries(decided.entries[bool(self._state.block) :])
         verdicts = replica.proof_checks.verdicts
         verify = partial(self._reader.signers.check_quoted, replica.state, submissions.stamps)
         with contextlib.suppress(Exception):  # producing the block raises the error again
@@ -166,7 +166,7 @@ class LedgerApplication:
         replica.record(produced, submissions.transactions, submissions, turn)
         if decided.time_ms < self._node.ports.clock.now_ms() - 2 * CLOCK_SKEW_MS_MAX:
             turn.later.clear()  # this node is catching up, so no one waits for these responses
-        state, offered = replica.state, self._point.offered
+        state, offered = replica.state, self._state.offered
         if state.time_ms // DAY_MS > day or _admits_validator(produced, submissions):
             content = await asyncio.to_thread(pack_snapshot, replica.state_to_pack(), replica.journal.edge())
             offered = await self._offered.write(decided.height, state.time_ms, content, turn.rows)
@@ -174,7 +174,7 @@ class LedgerApplication:
 
     def _list_accused(self, decided: Proposal, tossed: Tossed) -> tuple[NodeId, ...]:
         current = self._replica.state.council
-        accused = {*filter(None, map(current.account_at, decided.offenders)), *tossed.cheats, *self._point.accused}
+        accused = {*filter(None, map(current.account_at, decided.offenders)), *tossed.cheats, *self._state.accused}
         return tuple(sorted(accused.difference(current.banned)))
 
     def _read_entries(self, entries: Sequence[bytes]) -> Submissions:
@@ -226,7 +226,7 @@ class LedgerApplication:
         (agreed, committed_state, collected), self._decided = self._decided.result(), None
         offer = self._offered.add(committed_state) if committed_state.offered.height == agreed.height else []
         self.height = agreed.height
-        self._point = committed_state
+        self._state = committed_state
         self._node.attempt(self._node.node_id, self._committed, turn)
         # The block is decided, so send the responses before the save: they hold even if this node loses the block.
         collected.now, collected.later = collected.now + collected.later, []
@@ -262,7 +262,7 @@ class LedgerApplication:
         await self._replica.adopt(
             bytes(arrived.content), [committed_state.row(height), *self._offered.add(committed_state)]
         )
-        self.height, self._point = height, committed_state
+        self.height, self._state = height, committed_state
         log.info("this validator starts from the snapshot after block %d", height)
 
 

@@ -32,14 +32,14 @@ class AnonymousSender:
             foreground.on_interruption("interrupted; no note or ticket is lost")
             async with await aconnect_anonymously(budget_micro=options.budget or 0, buy=key is not None) as client:
                 if not output.json:
-                    render.note_field("crowd", crowd_line(client))
+                    render.note_field("crowd", describe_anonymity_set(client))
                     render.note_field("seen", STILL_SEEN)
                 return await work(client)
 
         return foreground.run(inside)
 
 
-def crowd_line(client: AnonymousClient) -> str:
+def describe_anonymity_set(client: AnonymousClient) -> str:
     age_ms = now_ms() - client.bought_ms
     is_note = client.paper == "note"
     crowd = "added such notes" if is_note else "bought such tickets at this node"

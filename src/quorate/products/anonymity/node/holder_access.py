@@ -18,7 +18,7 @@ HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
 _TERMS = ("ticket_terms", b"own")
 
 
-class Hourly:
+class HourlyLimit:
     """A rate limiter that admits `most` distinct names in any hour. A restart resets it."""
 
     def __init__(self, most: int, what: str) -> None:
@@ -45,7 +45,7 @@ class HolderGate:
         self._ledger_client = ledger
         self._registry = registry
         self._tenant_usage = tenant_usage
-        self._rate_limit = Hourly(HOLDERS_AN_HOUR, "redemptions")
+        self._rate_limit = HourlyLimit(HOLDERS_AN_HOUR, "redemptions")
         self.has, self.signer_of = registry.is_holder, tenant_usage.signer_of
 
     @property

@@ -39,7 +39,7 @@ from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -94,7 +94,7 @@ class NoteHandler:
             raise errors.PolicyRefused(message, field="network", fix="ask a governor to run quorate network upgrade")
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise ledger_silent("run the command again")
+            raise ledger_timeout_error("run the command again")
         if answer.status == Status.NOT_AUTHORISED:
             message = "this account belongs to a person, and only a provider's account has payouts"
             raise errors.PolicyRefused(
@@ -181,7 +181,7 @@ class NoteHandler:
         request = replace(query, nonce=self._node.ports.entropy.draw(DIGEST_BYTES))
         response = await self._ledger_client.query(self._requests, request, request.nonce)
         if response is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         return response
 
     async def _query_with_proof(
@@ -194,7 +194,7 @@ class NoteHandler:
             if response.event in self._proofs or not (response.event or is_there):
                 return response, self._proofs.get(response.event)
             await asyncio.sleep(PROOF_WAIT_S)
-        raise ledger_silent(_RETRY)
+        raise ledger_timeout_error(_RETRY)
 
     def _on_proof(self, message: Message, turn: Turn) -> None:
         node = self._node
@@ -208,7 +208,7 @@ class NoteHandler:
         """Post a transaction. An already spent note is no error here, since the earlier event shows its receiver."""
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         if answer.status == Status.BALANCE_TOO_LOW:
             raise await self._ledger_client.too_few_credits(answer.account, price_micro, "note")
         if answer.status not in (Status.OK, Status.NOTE_SPENT):

@@ -37,11 +37,11 @@ from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
 from quorate.node.admission.proof_of_work import solves, ticket_puzzle
-from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
-from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, Hourly
+from quorate.products.anonymity.node.holder_access import HOLDERS_AN_HOUR, HolderGate, HourlyLimit
 
 PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 LAG_MS = 60_000
@@ -63,8 +63,8 @@ class Issuer:
         self._making = asyncio.Lock()
         self._proofs: dict[TicketKey, tuple[int, Proven, tuple[Stamp, ...]]] = {}
         self._posted: tuple[Digest | None, int] = None, 0
-        self._renewals = Hourly(RENEWALS_AN_HOUR, "renewals")
-        self._returns = Hourly(RETURNS_AN_HOUR, "tickets of other nodes")
+        self._renewals = HourlyLimit(RENEWALS_AN_HOUR, "renewals")
+        self._returns = HourlyLimit(RETURNS_AN_HOUR, "tickets of other nodes")
         node.read(Proven, self._on_proof)
         self._requests = PeerRequests[TicketNews](node)
         self._requests.listen(TicketNews, lambda news: news.nonce)
@@ -87,7 +87,7 @@ class Issuer:
                 stamps = tuple(dict.fromkeys(stamp for proof in proofs for stamp in proof[2]))
                 return TicketSales(self._node.node_id, self.holders.terms.puzzle_bits, events, handovers, stamps)
             await asyncio.sleep(PROOF_WAIT_S)
-        raise ledger_silent(_RETRY)
+        raise ledger_timeout_error(_RETRY)
 
     async def _query_sales(self) -> tuple[TicketsSold, ...]:
         after, until_ms = self._posted
@@ -96,7 +96,7 @@ class Issuer:
         )
         response = await self._ledger_client.query(self._requests, request, request.nonce)
         if response is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         return response.sales
 
     def _on_proof(self, message: Message, turn: Turn) -> None:
@@ -193,7 +193,7 @@ class Issuer:
     async def _post(self, order: MoneyOrder, also_good: str = Status.OK, price_micro: int = 0) -> None:
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise ledger_silent(_RETRY)
+            raise ledger_timeout_error(_RETRY)
         if answer.status == Status.BALANCE_TOO_LOW:
             raise await self._ledger_client.too_few_credits(answer.account, price_micro, "ticket")
         if answer.status not in (Status.OK, also_good):

@@ -58,7 +58,7 @@ class CaseStory:
 
     def lines(self, entries: Sequence[kinds.Entry]) -> tuple[CaseLine, ...]:
         past = [line for entry in entries if (line := self._line(entry))]
-        return (*past, *map(self._present, self._case.runs))
+        return (*past, *map(self._build_running_line, self._case.runs))
 
     def _line(self, entry: kinds.Entry) -> CaseLine | None:
         match entry:
@@ -74,7 +74,7 @@ class CaseStory:
             case kinds.StepLate():
                 return CaseLine("late", entry.step, "late", f"was due at {time_text(entry.due_ms)}", entry.attempt)
             case kinds.StepObjected():
-                how = f"{self._called(entry.witness)}: {entry.rule!a}"
+                how = f"{self._name_of(entry.witness)}: {entry.rule!a}"
                 return CaseLine("objection", entry.step, "a witness objects", how, entry.attempt)
             case kinds.PaymentApproved():
                 self._approvals[entry.attempt] += 1
@@ -89,7 +89,7 @@ class CaseStory:
         if not self._clause.on.senders:
             return "written by the agent"
         signed = (each.keyid for each in read_signed(self._files.file(self._case.start.event), None).signatures)
-        return "signed by " + ", ".join(self._called(did) for did in signed if did in self._clause.on.senders)
+        return "signed by " + ", ".join(self._name_of(did) for did in signed if did in self._clause.on.senders)
 
     def _build_policy_line(self, entry: kinds.StepJudged) -> CaseLine | None:
         """Return the line for a policy decision, or None if it adds nothing to the report."""
@@ -123,24 +123,24 @@ class CaseStory:
 
     def _build_payment_line(self, entry: kinds.PaymentMade) -> CaseLine:
         times = "once" if entry.amount_micro == self._case.paid_micro else f"in attempt {entry.attempt}"
-        how = f"{in_credits(entry.amount_micro)} to {self._called(entry.to)}, {times}"
+        how = f"{in_credits(entry.amount_micro)} to {self._name_of(entry.to)}, {times}"
         agreeing = self._agreeing(self._approvals[entry.attempt])
         return CaseLine("payment", entry.step, agreeing, how, entry.attempt, job=entry.job)
 
     def _agreeing(self, approvals: int) -> str:
         return f"{approvals} of {self._case.witnesses} witnesses agree"
 
-    def _present(self, run: StepRun) -> CaseLine:
+    def _build_running_line(self, run: StepRun) -> CaseLine:
         name, attempt = run.step.name, self._case.attempt
         if run.asked:
-            how = f"{in_credits(run.asked.amount_micro)} owed to {self._called(run.asked.to)}"
+            how = f"{in_credits(run.asked.amount_micro)} owed to {self._name_of(run.asked.to)}"
             agreeing = self._agreeing(len(run.approvers))
             how += f"; {run.waits_for.removeprefix(f'{agreeing}; ')}" if run.waits_for else ""
             return CaseLine("payment", name, agreeing, how, attempt, final=False)
         doing = "waits" if run.waits_for else DOING.get(run.stage, "starts")
         return CaseLine("step", name, doing, run.waits_for, attempt, final=False, job=run.job)
 
-    def _called(self, did_or_id: str) -> str:
+    def _name_of(self, did_or_id: str) -> str:
         name = self._clause.name_of(did_or_id)
         return name[:24] if name == did_or_id else name
 

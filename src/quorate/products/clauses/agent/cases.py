@@ -18,7 +18,7 @@ from quorate.products.clauses.rules.log_entries import Entry, entry_of
 
 CASES, LIVE, NEWEST = "case", "live case", "newest case"
 OPEN_MAX, WAITING_MAX = 1_000, 10_000
-COME_BACK_S = 30
+RETRY_AFTER_S = 30
 _DECODER = msgspec.msgpack.Decoder(CaseState)
 
 
@@ -38,7 +38,7 @@ class Cases:
         self._queue: list[tuple[int, str]] = []
         self._changed: dict[str, asyncio.Event] = {}
         for key, _ in tools.store.scan(LIVE):
-            self._place(self.named(key.decode()))
+            self._update_indexes(self.named(key.decode()))
 
     def get(self, case_id: str) -> CaseState | None:
         if case_id in self.live:
@@ -83,8 +83,8 @@ class Cases:
                 f"the agent's queue is full: {len(self.waiting):,} cases are waiting to start",
                 f"{self.waiting_max:,}",
             )
-            fix = f"send the event again in {COME_BACK_S} s"
-            raise QueueFull(message, field="queue", limit=limit, fix=fix).after(COME_BACK_S)
+            fix = f"send the event again in {RETRY_AFTER_S} s"
+            raise QueueFull(message, field="queue", limit=limit, fix=fix).after(RETRY_AFTER_S)
 
     def add(self, case: CaseState) -> None:
         """Add a new case. Await `journal.saved` before reporting it."""
@@ -124,13 +124,13 @@ class Cases:
         journal.add(rows=[Row(CASES, key, msgspec.msgpack.encode(case))])
         if case.ended_ms or case.id not in self.live:
             journal.add(rows=[Row(LIVE, key, None if case.ended_ms else b"1")])
-        self._place(case)
+        self._update_indexes(case)
         if changed := self._changed.pop(case.id, None):
             changed.set()
         for watcher in self.watchers:
             watcher(case, entries)
 
-    def _place(self, case: CaseState) -> None:
+    def _update_indexes(self, case: CaseState) -> None:
         if case.is_waiting and case.id not in self.waiting:
             heapq.heappush(self._early, (case.due_ms, case.id))
         is_open = not (case.is_waiting or case.ended_ms or case.is_owed)

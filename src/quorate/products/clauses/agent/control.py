@@ -16,7 +16,7 @@ from quorate.home import processes
 from quorate.home.config import check_socket_path, read_settings
 from quorate.home.paths import AGENT_SOCKET, MAIN_AGENT, has_listener, start_command
 from quorate.home.processes import Process
-from quorate.node.deployment.agents import agent_folder, in_charge_of, running_agents, spawn_agent
+from quorate.node.deployment.agents import agent_folder, lock_agent, running_agents, spawn_agent
 
 START_S = 60.0
 
@@ -38,7 +38,7 @@ def start_agent(home: Path, name: str = MAIN_AGENT, user: str = "") -> bool:
         )
     for each in (folder.parent, folder):
         each.mkdir(mode=0o700, exist_ok=True)
-    with in_charge_of(folder):
+    with lock_agent(folder):
         _configure(home, folder, user)
         running = running_agents(home, name)
         _await_socket(folder, running[0] if running else spawn_agent(folder))

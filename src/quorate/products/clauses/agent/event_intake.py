@@ -46,7 +46,7 @@ class Intake:
     def __init__(self, tools: AgentContext, text_store: TextStore, cases: Cases) -> None:
         self._tools, self._text_store, self._cases = tools, text_store, cases
         self._next_run_ms: dict[FileName, int] = {}
-        cases.watchers.append(self._follow)
+        cases.watchers.append(self._on_case_changed)
 
     async def take(self, envelope: bytes) -> EventAnswer:
         """Process a signed event. Nothing is written unless its signer is a sender that a clause lists."""
@@ -203,7 +203,7 @@ class Intake:
         except UserError as error:
             log.warning("%s missed a scheduled run: %s", clause.id, error)
 
-    def _follow(self, case: CaseState, entries: Sequence[Entry]) -> None:
+    def _on_case_changed(self, case: CaseState, entries: Sequence[Entry]) -> None:
         if any(isinstance(entry, CaseEnded) for entry in entries):
             self._start_after(case)
 

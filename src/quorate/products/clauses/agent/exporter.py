@@ -12,7 +12,7 @@ from quorate.products.clauses.agent.context import AgentContext
 from quorate.products.clauses.agent.log_writer import LogWriter
 from quorate.products.clauses.agent.read_access import withheld_from
 from quorate.products.clauses.agent.witness_handler import WitnessRequests
-from quorate.products.clauses.api.exports import ExportHandler, ExportWish
+from quorate.products.clauses.api.exports import ExportHandler, ExportOptions
 from quorate.products.clauses.audit import long_term_signature
 from quorate.products.clauses.audit.case_check import CaseRecords
 from quorate.products.clauses.audit.export import Backing, disclosed_files, exported, private_files
@@ -20,7 +20,7 @@ from quorate.products.clauses.rules.case_state import CaseState
 from quorate.products.clauses.rules.log_entries import TextPublished, TextWithdrawn, entry_of
 
 ARCHIVE_KEY_FILE = "archive.key"
-ENTRIES_IN_A_TURN = 2_000
+ENTRIES_PER_BATCH = 2_000
 
 
 class Exporter(ExportHandler):
@@ -37,7 +37,7 @@ class Exporter(ExportHandler):
         self._texts: dict[int, TextPublished | TextWithdrawn] = {}
         self._scanned = 0
 
-    async def export(self, caller: Caller, options: ExportWish) -> bytes:
+    async def export(self, caller: Caller, options: ExportOptions) -> bytes:
         """Return a case's export as a zip file. The log is anchored first if no anchor covers the case's entries."""
         tools, chain = self._tools, self._chain(self._cases.named(options.case))
         await tools.journal.saved()
@@ -78,7 +78,7 @@ class Exporter(ExportHandler):
     async def _texts_for(self, chain: list[CaseState]) -> list[int]:
         """Return the log indexes of the entries for all policies, orders, and versions of the chain's clauses."""
         while (left := self._tools.journal.size - self._scanned) > 0:
-            entries = self._tools.journal.read(self._scanned, min(ENTRIES_IN_A_TURN, left))
+            entries = self._tools.journal.read(self._scanned, min(ENTRIES_PER_BATCH, left))
             for place, data in enumerate(entries, self._scanned):
                 if isinstance(entry := entry_of(data), TextPublished | TextWithdrawn):
                     self._texts[place] = entry

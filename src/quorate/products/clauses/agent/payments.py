@@ -65,7 +65,7 @@ def payment_asked(
     )
 
 
-def news_of_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld | StepGivenUp:
+def evaluate_cover(case: CaseState, run: StepRun, cover: CoverState) -> StepHeld | StepGivenUp:
     """Return the event for a run in the stage `owed`, given the cover contract's state on the ledger."""
     assert run.asked is not None
     payout, name = payout_of(run.asked), run.step.name
@@ -184,7 +184,7 @@ class Payer:
                     f"{in_credits(paid.amount_micro)}"
                 )
                 return StepGivenUp(asked.step, "paid" if case.paid_micro else "done", message)
-        return news_of_cover(case, present, cover)
+        return evaluate_cover(case, present, cover)
 
     def _load_transfer(self, asked: PaymentAsked) -> PaymentMade | None:
         row = self._tools.journal.load(TRANSFERS, _attempt_key(asked))

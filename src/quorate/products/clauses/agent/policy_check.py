@@ -52,7 +52,7 @@ class Judge(PolicyHistory):
         book = self._policies.book() if draft else Rulebook()
         for digest in (texts := book.in_force(at_ms)):
             await self._text_store.log_rules(book.texts[digest])
-        asked = await self._asked(case, run, draft, book) if draft else None
+        asked = await self._build_question(case, run, draft, book) if draft else None
         found = judged(book, asked.question, at_ms) if asked else JobRuling(NO_POLICY)
         dossiers = self._collect_credentials(case, run, at_ms)
         dossiers += [evidence_bundle_of(one, asked.trust, at_ms) for one in asked.presentations] if asked else []
@@ -82,7 +82,7 @@ class Judge(PolicyHistory):
             for one in presentations_for(clause, step, self._trust_store.held(), trust, at_ms)
         ]
 
-    async def _asked(self, case: CaseState, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
+    async def _build_question(self, case: CaseState, run: StepRun, draft: Draft, book: Rulebook) -> ProvenQuestion:
         job = job_facts(self._tools.client.placer.core(draft))
         job |= {"clause": case.start.labels.clause.partition("@")[0], "step": run.step.name}
         return await self._policies.question(job, book.issuers) if book else ProvenQuestion(JobQuestion(job, 0, ()))

@@ -15,7 +15,7 @@ import uvloop
 
 from quorate.errors import QuorateError
 from quorate.home.paths import AGENT_SOCKET
-from quorate.home.processes import LastError, leave_error
+from quorate.home.processes import LastError, save_last_error
 from quorate.products.clauses.agent.wiring import Agent, open_agent
 from quorate.products.clauses.api.agent_relay import answer_relayed
 
@@ -57,7 +57,7 @@ def main() -> None:
     try:
         uvloop.run(serve(folder))
     except QuorateError as error:
-        leave_error(folder, LastError(type(error).__name__, error.message, error.field, error.limit, error.fix))
+        save_last_error(folder, LastError(type(error).__name__, error.message, error.field, error.limit, error.fix))
         sys.exit(f"quorate: {type(error).__name__}: {error}")
 
 

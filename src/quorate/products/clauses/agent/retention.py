@@ -50,7 +50,7 @@ class Retention(RetentionHandler):
             return
         async with self._auditor.index() as index:
             # Skip fresh files, because the entries that refer to them may not be saved yet.
-            free = files.names() - self._held() - files.fresh
+            free = files.names() - self._list_needed_files() - files.fresh
             files.fresh.clear()
             uses = [use for use in self._uses(index) if use.name in free]
             keep_ms = {clause.id: clause.keep_ms for clause in map(self._text_store.clause, self._clause_digests())}
@@ -81,7 +81,7 @@ class Retention(RetentionHandler):
                     field="case",
                     fix="wait until the case has ended",
                 )
-            files, held = self._tools.files, self._held()
+            files, held = self._tools.files, self._list_needed_files()
             own = [name for name in index.digests({"case": case.id}) if files.is_private(name)]
             others = {name: {use.case for use in index.uses(name)} - {case.id, ""} for name in own}
             shared = [name for name in own if name in held or others[name]]
@@ -107,7 +107,7 @@ class Retention(RetentionHandler):
             raise InvalidField(
                 "this file is a signed document that is needed to read the log, so it cannot be deleted", field="file"
             )
-        if order.file in self._held() or any(use.case in self._cases.live for use in uses):
+        if order.file in self._list_needed_files() or any(use.case in self._cases.live for use in uses):
             fix = "wait until the cases have ended; withdraw the clause, or publish it again with another sealed file"
             raise NotFinished("an open case or an active clause still needs this file", field="file", fix=fix)
         self._tools.files.fresh.discard(order.file)
@@ -124,7 +124,7 @@ class Retention(RetentionHandler):
                 files.delete(name)
             await asyncio.sleep(0)
 
-    def _held(self) -> set[FileName]:
+    def _list_needed_files(self) -> set[FileName]:
         """Return the files that active clauses and open cases may need, even if no entry refers to them yet."""
         live = self._cases.live.values()
         digests = {text.digest for text in self._text_store.standing("clause")} | {case.start.clause for case in live}

@@ -25,7 +25,7 @@ from quorate.products.clauses.rules.conditions import goes_on, step_output
 from quorate.products.clauses.rules.log_entries import StepInput, StepSubmitted, StepVoted, file_name
 from quorate.products.clauses.rules.parser import steps_read_by
 from quorate.products.clauses.rules.step_files import KeptOutput
-from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.receipt.verify import SuppliedProof, check, check_result
 from quorate.texts.cel import Fault
 
 
@@ -146,7 +146,7 @@ class StepJobs:
         return Voted(entry, "go on" if answer else "not met", step.private, "`go_on` says no")
 
     async def _verify_result(self, step: Step, result: Result, receipt: Receipt, proof: bytes | None) -> KeptOutput:
-        report = check(receipt, network=self._tools.network, proof=ProofAtHand(proof))
+        report = check(receipt, network=self._tools.network, proof=SuppliedProof(proof))
         if report.outcome != "valid" or not report.accepted:
             raise errors.BadCommitment(report.line, field="receipt")
         keys = await self._client.proposer.submitter.keys.unless_public(JobId(bytes.fromhex(result.job)))

@@ -34,13 +34,13 @@ class JobPlaces:
     def __init__(self, places: int) -> None:
         self.places = places
         self._holders: set[str] = set()
-        self._queue: list[tuple[int, int, str, asyncio.Future[None]]] = []
+        self._wait_queue: list[tuple[int, int, str, asyncio.Future[None]]] = []
         self._numbers = itertools.count()
 
     async def take(self, name: str, priority: int) -> None:
         if name not in self._holders:
             turn = asyncio.get_running_loop().create_future()
-            heapq.heappush(self._queue, (priority, next(self._numbers), name, turn))
+            heapq.heappush(self._wait_queue, (priority, next(self._numbers), name, turn))
             self._hand_out()
             await turn
 
@@ -54,8 +54,8 @@ class JobPlaces:
         asyncio.get_running_loop().call_soon(self._hand_out)
 
     def _hand_out(self) -> None:
-        while self._queue and len(self._holders) < self.places:
-            *_, name, turn = heapq.heappop(self._queue)
+        while self._wait_queue and len(self._holders) < self.places:
+            *_, name, turn = heapq.heappop(self._wait_queue)
             if not turn.done():
                 self._holders.add(name)
                 turn.set_result(None)
@@ -98,7 +98,7 @@ class StepWorkers:
                 case = self._cases.live[case_id]
                 run = case.run_of(key[1])
                 assert run is not None
-                await self._queue(semaphores := self._list_semaphores(run), place, case, run)
+                await self._wait_queue(semaphores := self._list_semaphores(run), place, case, run)
                 await self._tools.journal.saved()
                 event = await self._try_stage(self._cases.live[case_id], run, prepared)
                 after = self._cases.apply(case_id, event).run_of(key[1]) if event else run
@@ -116,7 +116,7 @@ class StepWorkers:
             return [self._callers[run.step.contract], self.places]
         return [] if run.step.pays else [self.places]
 
-    async def _queue(self, semaphores: Sequence[JobPlaces], place: str, case: CaseState, run: StepRun) -> None:
+    async def _wait_queue(self, semaphores: Sequence[JobPlaces], place: str, case: CaseState, run: StepRun) -> None:
         for semaphore in semaphores:
             if run.stage in _WITH_JOB:
                 semaphore.hold(place)

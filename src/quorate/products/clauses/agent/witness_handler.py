@@ -79,7 +79,7 @@ class WitnessRequests(WitnessHandler):
 
     async def disclose(self, envelope: bytes) -> bytes:
         """Send a witness the private files behind a payment, only while it is owed and as far as the clause allows."""
-        _, statement, _, case = await self._open_statement(envelope, witness_statements.DisclosureWish)
+        _, statement, _, case = await self._open_statement(envelope, witness_statements.DisclosureRequest)
         if _find_owed_run(case, statement) is None:
             raise NotFinished(
                 "a witness sent a request about a payment, but this step owes no payment at present",

@@ -12,7 +12,7 @@ from quorate.products.clauses.api.agent_relay import RELAY
 from quorate.products.clauses.api.clauses import CaseWord
 
 
-class ExportWish(Parameters, frozen=True):
+class ExportOptions(Parameters, frozen=True):
     """Export options. `disclose` lists private steps or `STEP.output`, with commas. `archive` adds an SLH-DSA seal."""
 
     case: CaseWord
@@ -21,14 +21,14 @@ class ExportWish(Parameters, frozen=True):
 
 
 class ExportHandler(Protocol):
-    async def export(self, caller: Caller, wish: ExportWish) -> bytes: ...
+    async def export(self, caller: Caller, wish: ExportOptions) -> bytes: ...
 
 
 AGENT_EXPORT: ApiRole[ExportHandler] = ApiRole("agent export", RELAY)
 
 
 @AGENT_EXPORT.endpoint("GET", "/v1/cases/{case}/export", Scope.CLAUSES_READ, weight=20)
-async def export_case(handler: ExportHandler, caller: Caller, request: ExportWish) -> bytes:
+async def export_case(handler: ExportHandler, caller: Caller, request: ExportOptions) -> bytes:
     """Return a zip file with which a third party can verify the case offline. `disclose` and `archive` need the scope
     clauses:write.
     """

@@ -94,7 +94,7 @@ def new(
                 f"the file {name} already exists", field="template", fix="run the command in an empty directory"
             )
     sets_up = not files_only and is_local(str(home)) and is_up(home)
-    created = foreground.run(lambda: templates.furnish(home, chosen)) if sets_up else []
+    created = foreground.run(lambda: templates.create_keys_and_cover(home, chosen)) if sets_up else []
     names = templates.known_names(home, chosen.keys, contracts)
     files = templates.fitted_to_cover(home, templates.template_files(template, names, values))
     for name, data in files.items():

@@ -53,7 +53,7 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
     did
         Sign under this did:web, whose document names your key.
     """
-    envelope = _envelope(file, did)
+    envelope = _read_envelope(file, did)
     response = with_agent(agent, lambda clauses: clauses.send_event(envelope))
     if output.json:
         render.say_json(response)
@@ -98,14 +98,14 @@ def sign(
         Sign under this did:web, whose document names your key.
     """
     out = out or signatures_path(file)
-    write_whole(out, _envelope(file, did, takes_signed=False), secret=False)
+    write_whole(out, _read_envelope(file, did, takes_signed=False), secret=False)
     return output.answer(
         {"file": str(out)},
         f"wrote {out}; post it to {send_event.path} at the agent's node, or run quorate event send {out}",
     )
 
 
-def _envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
+def _read_envelope(file: Path, did: str, *, takes_signed: bool = True) -> bytes:
     fix = "pass one event, with only the data that its clause reads"
     content = read_text(file, "file", ENVELOPE_BYTES_MAX, fix, errors.BadEvent).encode()
     fields = read_json(content, str(file), errors.BadEvent, ENVELOPE_BYTES_MAX)

@@ -100,7 +100,7 @@ def known_names(home: Path, keys: Iterable[str], contracts: Iterable[str]) -> di
     return found
 
 
-async def furnish(home: Path, template: Template) -> list[str]:
+async def create_keys_and_cover(home: Path, template: Template) -> list[str]:
     """Create the template's missing keys and cover, and return their names. It is safe to retry after a failure."""
     known = known_names(home, template.keys, [COVER])
     made = [name for name in template.keys if name not in known]

@@ -18,7 +18,7 @@ from quorate.client.transport.api_client import ApiClient
 from quorate.client.user_text.signed_text_files import text_at
 from quorate.files.saved_text import read_text
 from quorate.home.config import home_folder
-from quorate.home.paths import DOOR, is_local
+from quorate.home.paths import API_SOCKET, is_local
 from quorate.model.text_encodings import plain_bytes
 from quorate.model.users.access import DoorAddress
 from quorate.policy.read import read_policy
@@ -129,7 +129,7 @@ def _resolve_log(url: str, log_key: str) -> tuple[str, str]:
             field="URL",
             fix="pass the URL of the agent's node, and --log-key",
         )
-    return f"unix:{home / DOOR}", log_key or with_audits("", lambda audits: audits.log()).key
+    return f"unix:{home / API_SOCKET}", log_key or with_audits("", lambda audits: audits.log()).key
 
 
 def _witness_policy(options: FollowOptions, log_key: str) -> WitnessPolicy:

@@ -185,7 +185,7 @@ class Clauses:
         Returns:
             The content of the zip file.
         """
-        return await self.ask(exports.export_case, exports.ExportWish(case_named(case), ",".join(disclose), archive))
+        return await self.ask(exports.export_case, exports.ExportOptions(case_named(case), ",".join(disclose), archive))
 
     async def rewind(self, case: str, step: str, reason: str) -> CaseView:
         """Run an ended case again from one of its steps, as a new attempt.

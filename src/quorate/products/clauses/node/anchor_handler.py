@@ -14,7 +14,7 @@ from quorate.model.serialization.codec import decode, encode, type_tag, type_tag
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.transaction import Answer
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -39,7 +39,7 @@ class AnchorHandler:
             raise errors.InvalidField(tx.signed.noun, field="transaction", limit="anchor")
         answer = await self._ledger_client.post(order)
         if answer is None:
-            raise ledger_silent()
+            raise ledger_timeout_error()
         if answer.status != Status.OK:
             raise _refusal(answer)
         return await self.last(tx.signer, tx.value.log, tx.value.size)
@@ -64,7 +64,7 @@ class AnchorHandler:
                     return proof
         finally:
             del self._proofs[request]
-        raise ledger_silent()
+        raise ledger_timeout_error()
 
     def _on_proven(self, message: Message, turn: Turn) -> None:
         proven = self._node.transactions.proven(message) if self._proofs else None

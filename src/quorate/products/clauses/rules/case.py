@@ -108,7 +108,7 @@ def step(case: CaseState, event: CaseEvent, now_ms: int) -> CaseChange:
 def _handle_event(case: CaseState, event: CaseEvent) -> CaseChange:
     match event:
         case CaseOpened():
-            return (_opened(case) if case.is_waiting else case), ()
+            return (_open_case(case) if case.is_waiting else case), ()
         case CaseTick():
             return _ticked(case)
         case Objected():
@@ -130,7 +130,7 @@ def _handle_event(case: CaseState, event: CaseEvent) -> CaseChange:
 # Steps
 
 
-def _opened(case: CaseState) -> CaseState:
+def _open_case(case: CaseState) -> CaseState:
     first = next((each for each in case.steps if each.name == case.last_step), case.steps[0])
     return _begin_step(replace(case, is_waiting=False), first)
 

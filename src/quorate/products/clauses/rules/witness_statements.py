@@ -42,7 +42,7 @@ class Objection(AboutStep, frozen=True, kw_only=True, tag="objection"):
     rule: Annotated[str, Meta(pattern=rf"^[ -~]{{1,{RULE_CHARACTERS_MAX}}}\Z")]
 
 
-class DisclosureWish(AboutStep, frozen=True, kw_only=True, tag="disclosure"):
+class DisclosureRequest(AboutStep, frozen=True, kw_only=True, tag="disclosure"):
     """A request for the private files on which a payment depends. The response is sealed to `seal_key`, so that neither
     the node nor anyone who replays the request can read it."""
 
@@ -80,5 +80,5 @@ def opened_testimony(envelope: bytes, kind: type[_T], log_key: str) -> tuple[str
     return witness, statement
 
 
-def disclosure_context(request: DisclosureWish) -> bytes:
+def disclosure_context(request: DisclosureRequest) -> bytes:
     return f"quorate disclosure {request.log} {request.case} {request.attempt} {request.step}".encode()

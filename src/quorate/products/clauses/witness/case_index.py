@@ -31,7 +31,7 @@ class SeenCase(NamedTuple):
             {one.step: one for one in self.present if isinstance(one, log_entries.StepJudged) and one.allowed}.values()
         )
 
-    def has_word_of(self, witness: str) -> bool:
+    def has_statement_from(self, witness: str) -> bool:
         """Return whether the last attempt has an objection or an approval from this witness."""
         first, *later = self.present
         assert isinstance(first, log_entries.CaseStarted | log_entries.CaseRewound)

@@ -24,7 +24,7 @@ from quorate.products.clauses.rules.cover import CoverState, fit_step_to_cover, 
 from quorate.products.clauses.rules.events import kept_event
 from quorate.products.clauses.rules.log_entries import PaymentAsked, StepJudged, StepVoted, file_name
 from quorate.products.clauses.rules.payment_keys import payment_key
-from quorate.products.clauses.rules.witness_statements import DisclosureWish, disclosure_context, signed_testimony
+from quorate.products.clauses.rules.witness_statements import DisclosureRequest, disclosure_context, signed_testimony
 from quorate.products.clauses.witness.agent_client import AgentClient
 from quorate.products.clauses.witness.case_index import CaseIndex, SeenCase
 from quorate.products.clauses.witness.earlier_clauses import is_before_rule
@@ -160,7 +160,7 @@ class Examiner:
         """Download the private files of a payment. They are held only in memory, and only during the check."""
         tools = self._client.proposer
         key = SealKey.generate(tools.draw)
-        request = DisclosureWish(
+        request = DisclosureRequest(
             log=self._policy.log_key, case=asked.case, attempt=asked.attempt, step=asked.step, seal_key=key.public
         )
         sealed = await self._office.ask(witnesses.disclose, signed_testimony(request, tools.draw_verifier.identity))

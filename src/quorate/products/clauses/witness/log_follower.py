@@ -120,11 +120,11 @@ class Witness:
         self._office = tools.office
         self._identity = tools.client.proposer.draw_verifier.identity
         self.did = did_of(self._identity.node_id)
-        seed = self._kept(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
+        seed = self._load_or_init(KEY_FILE, tools.client.proposer.draw(KEY_BYTES))
         self.signer = NoteSigner(f"quorate/witness/{self._identity.node_id.hex()[:16]}", seed, witness=True)
-        began_ms = int(self._kept(SINCE_FILE, b"%d" % tools.clock.now_ms()))
+        began_ms = int(self._load_or_init(SINCE_FILE, b"%d" % tools.clock.now_ms()))
         self.history = History(tools.store, policy.log_key)
-        self._inherited = int(self._kept(INHERITED_FILE, b"%d" % len(self.history)))
+        self._inherited = int(self._load_or_init(INHERITED_FILE, b"%d" % len(self.history)))
         self._earlier = EarlierClauses(tools.folder)
         self._case_index = CaseIndex(policy.clauses)
         since_ms = began_ms if tools.since_ms is None else tools.since_ms
@@ -144,8 +144,8 @@ class Witness:
     async def run(self) -> None:
         """Run until cancelled. If the log forks, write the evidence to the directory `fork` and raise LogForked."""
         try:
-            self.history.require_one()
-            self._say("start", Deed("follows", "", f"{self._policy.log_key.partition('+')[0]} as {self.did}"))
+            self.history.require_no_fork()
+            self._report("start", Deed("follows", "", f"{self._policy.log_key.partition('+')[0]} as {self.did}"))
             async with asyncio.TaskGroup() as duties:
                 duties.create_task(self._repeat(self._poll))
                 duties.create_task(self._repeat(self._pay))
@@ -183,7 +183,7 @@ class Witness:
             await history.follow(await self._office.checkpoint(), self._office.tile)
             while self._case_index.size < len(history):
                 if odd := self._case_index.take(history.entry(self._case_index.size)):
-                    self._say("entry", Deed("warning", "", odd))
+                    self._report("entry", Deed("warning", "", odd))
             if self._opened is None:
                 self._opened = await self._opening()
                 return
@@ -199,7 +199,7 @@ class Witness:
         for clause in self._policy.clauses.values():
             if free := unnamed_operators(clause):
                 then = "it is served all the same" if self._is_excused(clause) else "from protocol 10 on it is refused"
-                self._say(clause.digest, Deed("warning", "", f"{clause.id}: {free}; {then}"))
+                self._report(clause.digest, Deed("warning", "", f"{clause.id}: {free}; {then}"))
 
     def _is_excused(self, clause: Clause) -> bool:
         return self._policy.trusts_providers or clause.digest in self._earlier
@@ -224,7 +224,7 @@ class Witness:
             try:
                 found.append(_ExternalHead(checked_head(note, self._policy.log_key), note.decode(), found_in))
             except BrokenLog as error:
-                self._say(found_in, Deed("warning", "", f"{found_in}: {error}"))
+                self._report(found_in, Deed("warning", "", f"{found_in}: {error}"))
         return found
 
     async def _anchored(self, opened: LogOpened) -> list[_ExternalHead]:
@@ -249,17 +249,17 @@ class Witness:
             witnesses.cosign, Cosigning(log=self._policy.log_key, key=self.signer.key, note=note.decode())
         )
         self._cosigned_size = head.size
-        self._say("cosign", Deed("cosigned", "", f"{head.size:,} entries"))
+        self._report("cosign", Deed("cosigned", "", f"{head.size:,} entries"))
 
     # Cases
 
     async def _judge(self, case: SeenCase) -> None:
         name = case.start.case
-        if not case.has_word_of(self.did) and (found := await self._examiner.objection(case, case.decisions())):
+        if not case.has_statement_from(self.did) and (found := await self._examiner.objection(case, case.decisions())):
             judged, rule = found
             about = {"log": self._policy.log_key, "case": name, "attempt": judged.attempt, "step": judged.step}
             await self._testify(witnesses.object_to_step, msgspec.convert({**about, "rule": rule}, Objection))
-            self._say(f"judge {name}", Deed("objected", name, f"to step {judged.step}: {rule}"))
+            self._report(f"judge {name}", Deed("objected", name, f"to step {judged.step}: {rule}"))
         self._judged_up_to[name] = len(case.entries)
 
     async def _pay(self) -> None:
@@ -268,8 +268,8 @@ class Witness:
                 continue
             with self._trying(f"pay {index}", name):
                 case = self._case(name)
-                if self._case_index.owing.get(name) == index and not case.has_word_of(self.did):
-                    self._say(f"pay {index}", await self._answer(case, index))
+                if self._case_index.owing.get(name) == index and not case.has_statement_from(self.did):
+                    self._report(f"pay {index}", await self._answer(case, index))
                 self._answered.add(index)
         for (name, _), index in list(self._case_index.unproven.items()):
             if (
@@ -357,7 +357,7 @@ class Witness:
                 )
             if (short := cover.due_micro(payout) - cover.balance_micro) > 0:
                 raise _NotNow(Deed("waits", name, f"the cover is short of {in_credits(short)}"), AGAIN_MS_MAX)
-            self.history.require_one()
+            self.history.require_no_fork()
         await self._approve(asked)
         return Deed("approved", name, f"{in_credits(asked.amount_micro)} to {clause.name_of(asked.to)}")
 
@@ -371,7 +371,7 @@ class Witness:
                 return refusal
             for did in await replaced_among(tools.client, clause.authorities.dids):
                 message = f"the ledger has replaced the keys of {clause.name_of(did)}, an authority of {clause.id}"
-                self._say(f"keys {did}", Deed("warning", "", f"{message}; accept no new version on its signature"))
+                self._report(f"keys {did}", Deed("warning", "", f"{message}; accept no new version on its signature"))
             self._checked.add(index)
         if (free := unnamed_operators(clause)) and not self._is_excused(clause):
             if not await self._examiner.has_run_before_rule(case):
@@ -419,25 +419,25 @@ class Witness:
         try:
             yield
         except _NotNow as reason:
-            self._say(task, reason.deed)
+            self._report(task, reason.deed)
             self._pause(task, reason.longest_ms)
         except StateConflict:
             self._pause(task, CONFLICT_AGAIN_MS_MAX)
         except Exception as error:
-            self.history.require_one()
+            self.history.require_no_fork()
             message = str(error) if isinstance(error, QuorateError) else f"{type(error).__name__}: {error}"
-            self._say(task, Deed("warning", case, message))
+            self._report(task, Deed("warning", case, message))
             self._pause(task, COSTLY_AGAIN_MS_MAX if isinstance(error, JobError) else AGAIN_MS_MAX)
         else:
             self._pauses.pop(task, None)
 
-    def _say(self, task: str, deed: Deed) -> None:
+    def _report(self, task: str, deed: Deed) -> None:
         if self._reported.get(task) != deed:
             self._reported[task] = deed
             text = "".join(character if character.isprintable() else "?" for character in deed.text[:500])
             self._tools.report(Deed(deed.kind, deed.case[:64], text))
 
-    def _kept(self, name: str, first: bytes) -> bytes:
+    def _load_or_init(self, name: str, first: bytes) -> bytes:
         if (found := self._tools.folder.read(name)) is None:
             self._tools.folder.write({name: (found := first)})
         return found

@@ -13,7 +13,7 @@ from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_head
 
 ENTRY, STANDING = "entry", "log"
-NEWS_BYTES_MAX = 1 << 28
+DOWNLOAD_BYTES_MAX = 1 << 28
 """Limits one download, whose entries cannot be verified until all have arrived. It protects the witness's memory."""
 
 FetchTile = Callable[[str], Awaitable[bytes]]
@@ -63,7 +63,7 @@ class History:
         assert found is not None
         return found
 
-    def require_one(self) -> None:
+    def require_no_fork(self) -> None:
         if self.fork:
             raise self.fork.error()
 
@@ -74,7 +74,7 @@ class History:
         if head.size <= old_size:
             await self.compare(head, note.decode(), "the office's checkpoint")
             return []
-        self.require_one()
+        self.require_no_fork()
         added = await _fetch_entries(fetch, old_size, head.size)
         self._tree.extend(added)
         try:
@@ -90,7 +90,7 @@ class History:
 
     async def compare(self, head: TreeHead, shown: str, found_in: str) -> bool:
         """Return whether this copy is at least as long as `head`. Raise LogForked if their histories differ."""
-        self.require_one()
+        self.require_no_fork()
         if head.size > len(self):
             return False
         if self._tree.root(head.size) != head.root:
@@ -117,11 +117,11 @@ async def _fetch_entries(fetch: FetchTile, start: int, stop: int) -> list[bytes]
     for place in tiles.places(tiles.ENTRIES, start, stop):
         bundle = await fetch(place.path)
         size_bytes += len(bundle) + 64 * place.width
-        if size_bytes > NEWS_BYTES_MAX:
+        if size_bytes > DOWNLOAD_BYTES_MAX:
             raise TooLarge(
                 "the agent's audit log has grown by more than the witness can download at once",
                 field="log",
-                limit=f"{NEWS_BYTES_MAX:,} bytes",
+                limit=f"{DOWNLOAD_BYTES_MAX:,} bytes",
             )
         entries += tiles.checked_entries(bundle, place)[max(0, start - place.first) :]
     return entries

@@ -33,7 +33,7 @@ async def contract(handler: ContractHandler, caller: Caller, request: AskContrac
 @guards(AskContract)
 async def _contract(call: TenantCall, request: AskContract) -> ContractHead:
     require_contract(call, request.contract)
-    return _opened(call, await call.run(request))
+    return _grant_blob_access(call, await call.run(request))
 
 
 @guards(DeployOrder)
@@ -43,10 +43,10 @@ async def _deployment(call: TenantCall, request: DeployOrder) -> ContractHead:
     with usage_of(call).taking(call.caller.space, len(request.program) + len(request.state), {}):
         # Record the tenant's contract first, because the ledger may accept it even if the response is lost.
         usage_of(call).add_contract(call.caller.space, body_digest("deployment", request.deployment.body))
-        return _opened(call, await call.run(request))
+        return _grant_blob_access(call, await call.run(request))
 
 
-def _opened(call: TenantCall, answer: ContractHead) -> ContractHead:
+def _grant_blob_access(call: TenantCall, answer: ContractHead) -> ContractHead:
     if head := answer.head:
         usage_of(call).add_blobs(call.caller.space, (head.deployment.contract.program, head.state))
     return answer

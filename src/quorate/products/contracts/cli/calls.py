@@ -15,7 +15,7 @@ from quorate.cli.options.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
-from quorate.client.drafting.contract_calls import check_born_with, function_named
+from quorate.client.drafting.contract_calls import check_initial_state, function_named
 from quorate.client.formatting.units import PARTS, odds, readable
 from quorate.errors import InvalidField
 from quorate.execute.contract_declaration import contract_of
@@ -109,7 +109,7 @@ def deploy(
     program, _ = read_program(file)
     initial_state = read_file(state, "state") if state else EMPTY_STATE
     declared = contract_of(program)
-    check_born_with(declared, initial_state)
+    check_initial_state(declared, initial_state)
     chosen = chosen_proof(proof, replication, threshold)
 
     async def work(client: Client) -> int:
@@ -124,7 +124,7 @@ def deploy(
             return error_codes.OK
         render.note(f"calls are run by {members(rule)}")
         if risk:
-            render.note(who_could_own(risk))
+            render.note(describe_collusion_risk(risk))
         render.note(f"its storage on the ledger cost {render.money(price)}")
         render.note(f"deployed; to call it: quorate contract call {contract} {example_of(declared.functions[0])}")
         render.say(contract)
@@ -176,7 +176,7 @@ def call(
 
     async def work(client: Client) -> int:
         head = await client.contract(contract, *accounts)
-        draft = _draft(head, function, options)
+        draft = _build_draft(head, function, options)
         if options.replication is not None or options.proof is not None:
             render.note(f"as its owner chose, the call is run by {members(draft.proof)}")
         foreground.on_interruption("interrupted while submitting; run quorate list to see whether the call was made")
@@ -223,7 +223,7 @@ async def _fetch_abort_text(client: Client, head: ContractHead, code: int) -> st
     return abort_texts.text_of(await client.api.get(head.head.deployment.contract.program), code)
 
 
-def _draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
+def _build_draft(head: ContractHead, function: str, options: CallOptions) -> Draft:
     from quorate.client.drafting.builder import Builder
 
     assert head.head is not None
@@ -310,7 +310,7 @@ def members(proof: Proof) -> str:
     return f"{proof.replicas} providers, drawn by the ledger; {'all' if least == proof.replicas else least} must agree"
 
 
-def who_could_own(risk: Risk) -> str:
+def describe_collusion_risk(risk: Risk) -> str:
     """Describe in one line how many colluding operators could control the calls, and with what probability."""
     colluders, pool = risk.colluders, risk.operators
     chance = "" if risk.wrong_ppb == PARTS else f" with a chance of {odds(risk.wrong_ppb)} on any one day"

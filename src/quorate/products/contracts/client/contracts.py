@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
-from quorate.client.drafting.contract_calls import called, check_born_with
+from quorate.client.drafting.contract_calls import called, check_initial_state
 from quorate.client.drafting.defaults import TRUST
 from quorate.client.drafting.wasm_programs import outline_of
 from quorate.client.keys.sealing import Parties
@@ -105,7 +105,7 @@ class Contracts:
         declared = contract_of(program)
         if kind_of(declared.called()).is_module:
             outline_of(program, "program", CONTRACTS)
-        check_born_with(declared, state)
+        check_initial_state(declared, state)
         rule = method_of(proof or await self.usual_proof(declared)).agreed(self._genesis)
         body = encode(deployment_of(self._parties, declared, rule, self._draw(DIGEST_BYTES)))
         key = body_digest("deployment", body)

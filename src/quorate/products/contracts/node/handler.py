@@ -35,7 +35,7 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.submission import DeployOrder
 from quorate.model.transaction import Answer, AskContract, ContractHead, Deploy, DrawPanel, Panel, Settle
 from quorate.model.units import Digest, MicroCredits
-from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_silent
+from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -120,7 +120,7 @@ class ContractHandler(ContractPlugin, Asker):
         chain = self._node.ports.chain
         if head := await self._heads.ask_ledger(chain, Outgoing(chain.address, request), request.contract, ANSWER_S):
             return head
-        raise ledger_silent()
+        raise ledger_timeout_error()
 
     def _on_head(self, message: Message, turn: Turn) -> None:
         """Handle a contract head, if the ledger sent it."""
@@ -182,7 +182,7 @@ class ContractHandler(ContractPlugin, Asker):
         with self._answers.open(key, self._node.ports.chain.speaks) as request:
             if found := await request.answer(1000 * ANSWER_S):
                 return found[1]
-        raise ledger_silent()
+        raise ledger_timeout_error()
 
     def _post_in(self, turn: Turn, key: bytes, transaction: Deploy | DrawPanel) -> None:
         turn.saves_side_rows = True  # persist the holds on blobs before sending the transaction

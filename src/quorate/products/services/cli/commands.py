@@ -59,7 +59,7 @@ def list_(*, output: OutputOptions = PLAIN) -> int:
     """List your services. A service counts as running only if enough members respond and it has the money to run."""
     found = _run(lambda services: services.standings())
     for one in found:
-        lines.warn_of_end(one)
+        lines.warn_of_deletion(one)
     data = {"services": [lines.plain_standing(one) for one in found]}
     titles = ("service", "state", "runs on", "credits")
     rows = (
@@ -84,7 +84,7 @@ def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
         return serving, found, await lines.address(services, name), await services.traffic(name)
 
     serving, found, url, traffic = _run(shown)
-    lines.warn_of_end(found)
+    lines.warn_of_deletion(found)
     if output.json:
         render.say_json({**lines.plain_serving(serving, url), "state": found.state, "traffic": traffic})
     else:

@@ -15,7 +15,7 @@ from quorate.market.amount_formatting import in_credits
 
 if TYPE_CHECKING:
     from quorate.model.services.service import ServiceRecord
-    from quorate.products.services.client.health import ServiceStanding, StandingCode
+    from quorate.products.services.client.health import HealthCode, ServiceStanding
     from quorate.products.services.client.hosting_options import Serving
     from quorate.products.services.client.log_lines import MessageLine
     from quorate.products.services.client.log_search import LogSearch
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from quorate.products.services.client.traffic import ServiceTraffic
 
 REQUEST_CHARACTERS = 120
-STATES: dict[StandingCode, str] = {
+STATES: dict[HealthCode, str] = {
     "running": "running",
     "stopped": "stopped",
     "ended": "removed, refund pending",
@@ -57,7 +57,7 @@ def standing(found: ServiceStanding) -> str:
     return f"{STATES[found.state]}, kept until {day.day} {day:%B}"
 
 
-def warn_of_end(found: ServiceStanding) -> None:
+def warn_of_deletion(found: ServiceStanding) -> None:
     """Warn if a service that its owner has not stopped is due to be deleted, and print how to keep it."""
     record, name = found.record, found.record.name
     if record.status == "running" and compute_end_ms(record):

@@ -12,9 +12,9 @@ from pathlib import Path
 
 from quorate.errors import UnreadableFile, UserError, quote_word
 from quorate.files.file_formatting import some
-from quorate.model.runs.workspace import path_fault
+from quorate.model.runs.workspace import path_problem
 from quorate.model.units import MIB
-from quorate.scripts.excluded_files import has_secret_name, is_of_tool
+from quorate.scripts.excluded_files import has_secret_name, is_tool_directory
 
 SQLITE = b"SQLite format 3\0"
 UNNAMED_BYTES_MAX = 8 * MIB
@@ -47,7 +47,7 @@ def other_names(root: Path, names: list[str], code: str) -> list[str]:
     # A string that begins with a slash is a route, not a file.
     named = re.findall(r"""["'](?:\./|file:|sqlite[+\w]*:///(?:\./)?)?([^"'/?\n]+)(?=["'/?])""", code)
     wanted = {*usual, *named, ".env", ".flaskenv", "instance", "migrations"}
-    return [name for name in names if name in wanted and not is_of_tool(root / name)]
+    return [name for name in names if name in wanted and not is_tool_directory(root / name)]
 
 
 def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], None]) -> dict[str, bytes]:
@@ -92,8 +92,8 @@ def empty_folders(root: Path, names: Iterable[str], files: Collection[str]) -> d
     found, pending = {}, [root / name for name in names]
     for folder in pending:
         path = folder.relative_to(root).as_posix()
-        is_plain = not (folder.name.startswith((".", "__")) or folder.is_symlink() or path_fault(f"app/{path}"))
-        if is_plain and os.path.isdir(folder) and not is_of_tool(folder):
+        is_plain = not (folder.name.startswith((".", "__")) or folder.is_symlink() or path_problem(f"app/{path}"))
+        if is_plain and os.path.isdir(folder) and not is_tool_directory(folder):
             pending += folder.glob("*")
             if path not in filled:
                 found[f"{path}/"] = b""

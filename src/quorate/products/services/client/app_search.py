@@ -15,7 +15,7 @@ from quorate.environments.projects.project import Project
 from quorate.errors import BadScript, InvalidField, MissingEntry, UnreadableFile, UserError
 from quorate.files.file_formatting import printable, some
 from quorate.files.script_source import parsed, python_source
-from quorate.scripts.excluded_files import is_of_tool
+from quorate.scripts.excluded_files import is_tool_directory
 from quorate.scripts.languages.python.import_paths import package_root
 
 USUAL_FILES = ("wsgi.py", "asgi.py", "application.py", "main.py", "run.py", "server.py")
@@ -140,7 +140,9 @@ def _with_routes(app: AppPlace) -> AppPlace:
 
 
 def _may_hold_app(folder: Path) -> bool:
-    return os.path.isdir(folder) and not (folder.name in _NO_APP_INSIDE or folder.is_symlink() or is_of_tool(folder))
+    return os.path.isdir(folder) and not (
+        folder.name in _NO_APP_INSIDE or folder.is_symlink() or is_tool_directory(folder)
+    )
 
 
 def _apps_at_top(folder: Path) -> list[AppPlace]:

@@ -13,9 +13,9 @@ from quorate.model.services.service import ServiceRecord
 from quorate.model.services.service_admin_calls import AskHead, HeadShown
 from quorate.products.services.client.member_calls import ServiceMembers, outcomes
 
-STANDING_S = 3.0
+HEALTH_TIMEOUT_S = 3.0
 """How long a listing waits for the members of one service. This allows one retry of a lost call."""
-StandingCode: TypeAlias = Halt | Literal["running", "lapsed", "no_program", "too_few_members", "unknown"]
+HealthCode: TypeAlias = Halt | Literal["running", "lapsed", "no_program", "too_few_members", "unknown"]
 
 
 class ServiceStanding(NamedTuple):
@@ -24,11 +24,11 @@ class ServiceStanding(NamedTuple):
     """
 
     record: ServiceRecord
-    state: StandingCode
+    state: HealthCode
     answering: int = 0
 
 
-def halt_on_ledger(record: ServiceRecord, now_ms: int) -> StandingCode | None:
+def halt_on_ledger(record: ServiceRecord, now_ms: int) -> HealthCode | None:
     """Return the reason why the service is halted, if the ledger's record alone shows one."""
     if has_lapsed(record, now_ms):
         return "lapsed"
@@ -41,14 +41,14 @@ def halt_on_ledger(record: ServiceRecord, now_ms: int) -> StandingCode | None:
     return "no_money" if compute_end_ms(record) else "day_used"
 
 
-async def standing_at(members: ServiceMembers, now_ms: int) -> ServiceStanding:
+async def query_health(members: ServiceMembers, now_ms: int) -> ServiceStanding:
     """Query the members, and return the status that is reported by as many as must sign a response."""
     record = members.record
-    votes = Counter[StandingCode]()
+    votes = Counter[HealthCode]()
     errors = list[QuorateError]()
     with contextlib.suppress(TimeoutError):
         async with members.at_once(lambda seat: members.ask(seat, AskHead(), HeadShown)) as tasks:
-            async with asyncio.timeout(STANDING_S):
+            async with asyncio.timeout(HEALTH_TIMEOUT_S):
                 async for shown in outcomes(tasks, errors):
                     head = shown.head
                     state = (find_halt_reason(record, head, now_ms) or "running") if head.release else "no_program"

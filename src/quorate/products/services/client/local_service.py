@@ -53,7 +53,7 @@ class HereService:
         self._report = report
         self._program = ServiceProgram(store.key, runner, store)
         self._events = EventRing(store.head.count)
-        self._turn = asyncio.Lock()  # reads lock too, because a message deletes the chunks of earlier states
+        self._lock = asyncio.Lock()  # reads lock too, because a message deletes the chunks of earlier states
         self._moved = asyncio.Event()
         self._has_warned = False
         self._elsewhere = Served(sentence(404, f"this gateway serves only {name}, at {name}.localhost"))
@@ -84,7 +84,7 @@ class HereService:
             raise CannotRunHere(message, field="target", fix=missing.advice)
         if lack := release.kind != "site" and self._program.runner.lacks(release):
             raise CannotRunHere(lack, field="target")
-        async with self._turn:
+        async with self._lock:
             release = (await self.past()).continued(release)
             for piece in pieces.values():
                 store.put(piece)
@@ -117,7 +117,7 @@ class HereService:
     async def tick(self) -> None:
         """Send the app's timer messages when they are due, until cancelled."""
         while True:
-            async with self._turn:
+            async with self._lock:
                 self._moved.clear()
                 due_ms = tick_due_ms(self._store.head, self._program.release(self._store.head))
                 if due_ms is not None and due_ms <= now_ms():
@@ -129,7 +129,7 @@ class HereService:
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
         if name != self._name:
             return self._elsewhere
-        async with self._turn:
+        async with self._lock:
             head, log = self._store.head, ""
             if (release := self._program.release(head)) and release.kind == "site":
                 served = site_served(self._store, release.files, request)
@@ -148,7 +148,7 @@ class HereService:
     async def send(self, name: str, message: ServiceMessage) -> Served:
         if name != self._name:
             return self._elsewhere
-        async with self._turn:
+        async with self._lock:
             return await self._answer_once(message)
 
     async def find_body_limit(self, name: str) -> Served:
@@ -159,7 +159,7 @@ class HereService:
     async def upload(self, name: str, message: ServiceMessage, body: bytes) -> Served:
         if name != self._name:
             return self._elsewhere
-        async with self._turn:  # lock before storing, or another message could garbage-collect the chunks
+        async with self._lock:  # lock before storing, or another message could garbage-collect the chunks
             request = replace(message.request, chunked=put_body(self._store, body))
             return await self._answer_once(replace(message, request=request))
 

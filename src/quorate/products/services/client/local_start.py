@@ -91,7 +91,7 @@ def explain_start_fault(release: Release, why: str, log: bytes, note: Callable[[
     """Show the log of a failed start, and return the error with the fix."""
     rollout.show_log(log.removesuffix(f"quorate: {why}\n".encode()), note)
     message = printable(NO_START + why)
-    error: BadScript = rollout.BrokenApp(message, field="target", fix=rollout.MEND)
+    error: BadScript = rollout.BrokenApp(message, field="target", fix=rollout.FIX_APP)
     if needs_database_server(f"{log.decode(errors='replace')}\n{why}"):
         error = BadScript(message, field="target", fix=f"a service cannot reach a database server, so {TO_SQLITE}")
     elif not release.is_native and _FOR_NATIVE.search(why):

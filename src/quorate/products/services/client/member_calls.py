@@ -72,7 +72,7 @@ class ServiceMembers:
 
     async def ask(self, seat: ServiceSeat, question: Value, kind: type[V]) -> V:
         """Send a request to one member. Raises NoNetwork, a PeerError, or NotServing if the member declines."""
-        return answer_in(self.key, *await self._called(seat, question), kind)
+        return answer_in(self.key, *await self._call(seat, question), kind)
 
     async def ask_everyone(
         self, question: Value, kind: type[V], seconds: float
@@ -92,7 +92,7 @@ class ServiceMembers:
     async def insist(self, seat: ServiceSeat, question: Value, kind: type[V], *others: type[V]) -> V:
         """Like `ask`, but retry for a while if the member declines. `others` are further accepted response types."""
         for _ in range(TRIES):
-            call, reply = await self._called(seat, question)
+            call, reply = await self._call(seat, question)
             if not reply.sealed:  # `_call` has already retried until the member should have the key
                 break
             with contextlib.suppress(NotServing):
@@ -100,7 +100,7 @@ class ServiceMembers:
             await asyncio.sleep(AGAIN_S)
         return answer_in(self.key, call, reply, kind, *others)
 
-    async def _called(self, seat: ServiceSeat, question: Value) -> tuple[SealedCall, SealedReply]:
+    async def _call(self, seat: ServiceSeat, question: Value) -> tuple[SealedCall, SealedReply]:
         """Make one encrypted call. While the member lacks the service key, send the key and retry."""
         tools, service = self._tools, self.record.service
         for _ in range(TRIES):

@@ -24,8 +24,8 @@ from quorate.products.services.client.app_search import AppPlace, module_file, s
 from quorate.products.services.client.editions import HOW_TO_MOVE, NeedsNative
 from quorate.products.services.client.harness_files import HARNESS_PACKAGE, harness_files
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below
-from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
-from quorate.scripts.languages.python.script import Script, ScriptSources, report_faults
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptProblem
+from quorate.scripts.languages.python.script import Script, ScriptSources, report_problems
 
 DJANGO = f"{HARNESS_PACKAGE}.for_django"
 _WSGI = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
@@ -188,7 +188,7 @@ def _collect_packages(
     for one in lacking.values() if edition is None else ():
         if one.reach is Reach.SURELY and one.name not in sys.stdlib_module_names:
             raise NeedsNative(f"edition 2 has no module {one.name}")
-    report_faults(errors, note)
+    report_problems(errors, note)
     return packages
 
 
@@ -210,12 +210,12 @@ def _only_serves(module: str, code: str) -> bool:
     return module in ("uvicorn", "waitress", "gevent") and not re.search(rf"(?m)^(import|from) .*\b{module}\b", code)
 
 
-def _missing(module: ImportedModule, gathering: AppPackages, runtime: PublishedRuntime) -> ScriptFault:
+def _missing(module: ImportedModule, gathering: AppPackages, runtime: PublishedRuntime) -> ScriptProblem:
     if module.name in sys.stdlib_module_names:  # the harness provides some, and the trial run reports the others
         return module.missing(runtime.name)._replace(reach=Reach.HARMLESS)
     unknown = f"the runtime {runtime.name} has no module {module.name}"
     error = gathering.fault_of(module.name) or MissingPackage(unknown, fix="list its package in requirements.txt")
-    return ScriptFault(module.reach, MissingPackage(error.message, field=module.place, fix=error.advice))
+    return ScriptProblem(module.reach, MissingPackage(error.message, field=module.place, fix=error.advice))
 
 
 def _trimmed(packages: dict[str, bytes], code: str) -> dict[str, bytes]:

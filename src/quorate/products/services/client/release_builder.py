@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Self, cast
 from msgspec.structs import replace
 
 from quorate.client.drafting.input_sources import content_of, module_of
-from quorate.client.drafting.toolchains import built
+from quorate.client.drafting.toolchains import compile_module
 from quorate.client.drafting.wasm_programs import outline_of
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import (
@@ -36,7 +36,7 @@ from quorate.execute.wasm.import_policy import check_program
 from quorate.files.file_formatting import printable, some
 from quorate.hosting.merkle_dag import HeldPieces, put_folder, put_release
 from quorate.model.program import FIRST_ENGINE, NATIVE
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_problem
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.services.service_release import (
     EDITION,
@@ -66,8 +66,8 @@ from quorate.products.services.client.upload_limit import (
     require_upload_limit,
 )
 from quorate.products.services.runtime.messages import release_fault
-from quorate.scripts.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_of_tool
-from quorate.scripts.job_files import Named, gathered, placed
+from quorate.scripts.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_tool_directory
+from quorate.scripts.job_files import Named, gather_files, placed
 
 if TYPE_CHECKING:
     from quorate.products.services.client.python_apps import AppCode
@@ -510,13 +510,13 @@ def _build(path: Path, note: Callable[[str], None]) -> bytes:
     if b"ListenAndServe" in text and b"net/http/cgi" not in text:
         note("a service cannot open sockets: replace ListenAndServe with cgi.Serve(handler) from net/http/cgi")
     note(f"building {path}")
-    return built(path)
+    return compile_module(path)
 
 
 def _read_extra_files(named: Iterable[Named], taken: dict[str, bytes], left_out: list[str]) -> dict[str, bytes]:
     folders = [one for one in named if os.path.isdir(os.fspath(one).rpartition("=")[2])]
     single, sieve = [one for one in named if one not in folders], Sieve(left_out=left_out)
-    files = {file.path: file.content for file in gathered(single, folders, sieve)}
+    files = {file.path: file.content for file in gather_files(single, folders, sieve)}
     for top, source in map(placed, named):
         for path in [path for path in files if app_files.has_log(files[path]) and Path(path).is_relative_to(top)]:
             if os.path.isfile(local := source / Path(path).relative_to(top)):
@@ -551,14 +551,14 @@ def _walk(root: Path, paths: Iterable[str], above: tuple[Path, ...], left_out: l
         if real.name in _TOOLS or os.path.isfile(real / "pyvenv.cfg"):
             continue
         links_to_private = real.is_relative_to(root) and _is_private(str(real.relative_to(root)))
-        if _is_private(path) or links_to_private or is_of_tool(real):
+        if _is_private(path) or links_to_private or is_tool_directory(real):
             left_out.append(path)
         elif not real.is_relative_to(root) or real in above:
             why = "forms a loop" if real in above else "points outside the directory"
             raise InvalidField(
                 f"the link {root / path} {why}", field="program", fix="remove the link, or replace it with a copy"
             )
-        elif error := path_fault(f"app/{path}"):
+        elif error := path_problem(f"app/{path}"):
             raise InvalidField(f"the name {path[:80]!r} {error}", field="program", fix="rename the file")
         elif real.is_dir():
             yield from _walk(root, [f"{path}/{name}" for name in _names_in(real)], (*above, real), left_out)

@@ -39,14 +39,14 @@ from quorate.products.services.client.member_calls import ConfirmedAnswer, Servi
 START_TRIES = 60
 """Each call waits ten seconds, and a member that has never compiled the runtime needs many calls."""
 TRIAL_POLLS = 240
-MEND = "correct the app and repeat the command; the service is unchanged"
+FIX_APP = "correct the app and repeat the command; the service is unchanged"
 KEEP_DATA = "to keep the data, omit a --migrate that has already run, or pass a function that changes only what is new"
 _FIXES = {
     "GET ": "correct the app, or update the data with --migrate",
     "the rows could not": "increase --fuel",
     "it drops the table": "keep the table, or pass --file to upload the database that was shipped before",
 }
-TOLD_BYTES = 50_000_000
+PROGRESS_BYTES = 50_000_000
 LAST_MEMBER_S = 5.0
 """How long to wait for the slowest member. After that, it has to fetch the chunks from the other members."""
 
@@ -116,7 +116,7 @@ def upload_counter(progress: Callable[[str], None]) -> Callable[[int], None]:
 
     def sent(size: int) -> None:
         nonlocal total
-        if (total := total + size) % TOLD_BYTES < size:
+        if (total := total + size) % PROGRESS_BYTES < size:
             progress(f"{file_size(total)} uploaded")
 
     return sent
@@ -197,7 +197,7 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
     lines = [printable(line) for line in shown.lines]
     why = lines[0] if lines else "the trial run of the new version failed"
     if shown.verdict == "failed":
-        raise BrokenApp(why, field="target", fix=MEND)
+        raise BrokenApp(why, field="target", fix=FIX_APP)
     if shown.verdict == "harmful" and not force:
         fix = next((fix for start, fix in _FIXES.items() if why.startswith(start)), KEEP_DATA)
         raise BadScript(
@@ -212,7 +212,7 @@ def require_passed(shown: TrialShown, *, force: bool, warn: Callable[[str], None
 def require_taken(reply: WebReply) -> None:
     """Raise BadScript if the reply to a deployment order reports that the release does not start."""
     if reply.status == 422:
-        raise BrokenApp(printable(reply.body.decode(errors="replace").strip()), field="target", fix=MEND)
+        raise BrokenApp(printable(reply.body.decode(errors="replace").strip()), field="target", fix=FIX_APP)
 
 
 async def ordered(members: ServiceMembers, order: ServiceMessage, release: Digest) -> ConfirmedAnswer:

@@ -44,7 +44,7 @@ from quorate.products.services.api import endpoints
 from quorate.products.services.api.gateway_endpoints import GatewayAddress, open_gateway
 from quorate.products.services.client import replay, rollout
 from quorate.products.services.client.editions import ServicePast, past_of, require_python
-from quorate.products.services.client.health import ServiceStanding, halt_on_ledger, standing_at
+from quorate.products.services.client.health import ServiceStanding, halt_on_ledger, query_health
 from quorate.products.services.client.hosting_options import (
     USUAL,
     HostingWish,
@@ -309,7 +309,7 @@ class Services:
         provider by hours, and the ledger replaces no member until the others have started."""
         silent: dict[NodeId, str] = {}
         for _ in range(DRAWS_MAX):
-            record = await self._opened(name, app, opts, nonce := self._draw(DIGEST_BYTES))
+            record = await self._open(name, app, opts, nonce := self._draw(DIGEST_BYTES))
             if record.nonce != nonce:  # the service already existed and may have state, so keep it
                 return record
             if sum(seat.member in silent for seat in record.seats) <= record.liars_max:
@@ -328,7 +328,7 @@ class Services:
             text, field="members", fix="try again when quorate network members shows more providers"
         )
 
-    async def _opened(self, name: str, app: PackedRelease, opts: HostingWish, nonce: bytes) -> ServiceRecord:
+    async def _open(self, name: str, app: PackedRelease, opts: HostingWish, nonce: bytes) -> ServiceRecord:
         """Open the service with one micro-credit, since the prices are known only after the members are drawn."""
         network = self._draw_verifier.network
         key = ServiceKey(self._keyring.vault(self._draw).service_secret(network, nonce))
@@ -411,7 +411,7 @@ class Services:
             members = self._members(await self.record(record.name))
         except (errors.UserError, errors.WorldError):
             return ServiceStanding(record, "unknown")
-        return await standing_at(members, self._now_ms())
+        return await query_health(members, self._now_ms())
 
     async def gateway(self) -> GatewayAddress | None:
         """Start your node's HTTP gateway, through which browsers reach services.

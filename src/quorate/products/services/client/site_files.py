@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from quorate.client.drafting.input_sources import content_of
 from quorate.errors import InvalidField
 from quorate.files.file_formatting import printable, some
-from quorate.model.runs.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_problem
 from quorate.model.units import MIB
 from quorate.products.services.client.app_files import SQLITE
 from quorate.products.services.client.app_search import USUAL_FILES
@@ -95,7 +95,7 @@ def with_base_path(files: dict[str, bytes], note: Callable[[str], None]) -> dict
     taken = {path.partition("/")[0] for path in files}
     for script in _missing_scripts(files):
         base, _, inner = script.partition("/")
-        if inner in files and base not in taken and not any(path_fault(f"{base}/{path}") for path in files):
+        if inner in files and base not in taken and not any(path_problem(f"{base}/{path}") for path in files):
             note(f"the site was built for the path /{printable(base)}/, so it is served there too")
             return files | {f"{base}/{path}": content for path, content in files.items()}
     return files

@@ -18,7 +18,7 @@ from quorate.model.services.service_bodies import BODY_CHUNKS_MAX, AskBodyChunks
 from quorate.model.services.web import ChunkedBody
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 from quorate.products.services.rules.upload_rules import BATCH_MS, STALLED_MS, BodyRoom, compute_lifetime_ms
@@ -76,7 +76,7 @@ class BodyTransfer:
             while not offer.is_taken.is_set():
                 if (left_ms := min(until_ms, offer.asked_ms + STALLED_MS) - self._node.now()) <= 0:
                     return
-                await set_within(offer.is_taken, left_ms)
+                await wait_for_event(offer.is_taken, left_ms)
 
     def _give_chunks(self, message: Message, turn: Turn) -> None:
         request = decode(message.body, AskBodyChunks)

@@ -15,7 +15,7 @@ from quorate.model.services.service import AskServices, ServiceChanged, ServiceN
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, Digest, NodeId
-from quorate.node.ledger_queries.ledger_client import ledger_silent
+from quorate.node.ledger_queries.ledger_client import ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
@@ -63,7 +63,7 @@ class ServiceRecords:
             chain, Outgoing(chain.address, request), request.nonce, TRIES * ASK_AGAIN_S
         ):
             return tuple(self._known.get(record.service, record) for record in update.records)
-        raise ledger_silent()
+        raise ledger_timeout_error()
 
     def refresh(self, service: Digest, source: bytes = b"") -> None:
         """Refresh a record in the background. Each `source` can cause only one request at a time, for any service."""

@@ -22,7 +22,7 @@ LOOK_MS, TALLY_MS = 15_000, 60_000
 SILENCE_MS = 5 * TALLY_MS // 2
 TURN_MS = 2 * LOOK_MS
 """The leader proposes a bill first. Each further voting replica waits this much longer."""
-QUARREL_MS = 600_000
+OVERDUE_MS = 600_000
 """If a bill is overdue this long, the replicas disagree about who was absent, and it then lists nobody as absent."""
 CLOCKS_MS = 5_000
 FUEL_LOOKS = 8
@@ -142,7 +142,7 @@ class BillWatch:
         return {member for member, heard in self._heard.items() if member != self._own and now_ms - heard > SILENCE_MS}
 
     def _is_overdue(self, now_ms: int) -> bool:
-        return self._due_ms is not None and now_ms >= self._due_ms + QUARREL_MS
+        return self._due_ms is not None and now_ms >= self._due_ms + OVERDUE_MS
 
     def _copies(self, now_ms: int) -> int:
         return wanted_copies(self.record, self._samples) if can_work(self.record, now_ms) else 0

@@ -26,7 +26,7 @@ from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, Ap
 PAGES_MAX = 12
 PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
 """The limits of the search for links in one page."""
-SAID_CHARACTERS = 600
+REPORT_CHARACTERS = 600
 FAILURES = (500, 507)
 _NO_DATA = re.compile(r"(\.log|\.pid|-wal|-shm|-journal)$|(^|/)(\.quorate-|logs/|logs?\.txt$)")
 _DJANGO_MIGRATION = "_quorate_app.for_django:migrate"
@@ -87,11 +87,11 @@ class Trial:
             return TrialShown("failed", (_text(end.reply),))
         first_page = await self._get(self._release, end.state, "/")
         if why := describe_failed_import(first_page.reply):
-            return TrialShown("failed", ((NO_START + why)[:SAID_CHARACTERS],))
+            return TrialShown("failed", ((NO_START + why)[:REPORT_CHARACTERS],))
         if self._head.release and self._can_survey(self._release):
             await self._compare_data(end.state, migrations)
         await self._visit_pages(end.state, first_page)
-        lines = (line[:SAID_CHARACTERS] for line in (*self._harms, *self._warnings))
+        lines = (line[:REPORT_CHARACTERS] for line in (*self._harms, *self._warnings))
         return TrialShown("harmful" if self._harms else "good", tuple(islice(lines, TRIAL_LINES_MAX)))
 
     def _can_survey(self, release: Digest | None) -> bool:
@@ -232,4 +232,4 @@ def _lost_columns(old: _Table, new: _Table) -> list[str]:
 
 
 def _text(reply: WebReply) -> str:
-    return " ".join(reply.body[:SAID_CHARACTERS].decode(errors="replace").split())
+    return " ".join(reply.body[:REPORT_CHARACTERS].decode(errors="replace").split())

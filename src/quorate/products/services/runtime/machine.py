@@ -201,7 +201,7 @@ class AppMachine(WasmtimeEngine):
         source = f"{harness}.serve({len(head)}, {len(body)}, {cgi.body_bytes_max(call)})"
         if call.is_start:
             source = f"{harness}.start({self._release.migrate!a})"
-        return self._task(call, head + body, NO_WORKSPACE), partial(self._turn, source)
+        return self._task(call, head + body, NO_WORKSPACE), partial(self._run_python, source)
 
     def _task(self, call: AppCall | None, stdin: bytes, workspace: Workspace) -> Task:
         """Build the task for a call, or, without `call`, for creating the image."""
@@ -268,7 +268,7 @@ class AppMachine(WasmtimeEngine):
             session.streams.log.clear()  # the output before an overflow depends on the machine
         return ended if ended.fuel_used <= limits.fuel else RunEnd(RunStatus.OUT_OF_FUEL, limits.fuel)
 
-    def _turn(self, source: str) -> int:
+    def _run_python(self, source: str) -> int:
         assert self._store is not None
         data = source.encode()
         pointer = call_export(self._store, self._python, "host_alloc", (len(data),), 1).i32 & 0xFFFFFFFF
@@ -283,12 +283,14 @@ class AppMachine(WasmtimeEngine):
         visit = self._visit(self._task(None, b"", NO_WORKSPACE), AppState(EMPTY_FOLDER, 0), encode(release))
         environment = (*self._runtime.environment, *ENVIRONMENT, NO_OWN_SERVER, *release.environment)
         begin = _BEGIN if release.edition == 1 else f"{_IMPORT_SHIPPED}; {_SHIPPED}.prepare"
-        self._output(visit, self._run_guest(visit, partial(self._turn, f"{begin}({release.entry!a}, {environment!a})")))
+        self._output(
+            visit, self._run_guest(visit, partial(self._run_python, f"{begin}({release.entry!a}, {environment!a})"))
+        )
         return visit
 
     def _call_harness(self, visit: AppVisit, call: str) -> str:
         visit.session.streams.output.clear()
-        ended = self._run_guest(visit, partial(self._turn, f"{_MODULE}.{call}"))
+        ended = self._run_guest(visit, partial(self._run_python, f"{_MODULE}.{call}"))
         return self._output(visit, ended).decode(errors="replace")
 
     def _output(self, visit: AppVisit, ended: RunEnd) -> bytes:

@@ -36,7 +36,7 @@ def find_piece(wanted: PieceWanted, pieces: Pieces) -> PieceFound:
     return PieceFound(found)
 
 
-class AskedPieces:
+class RemoteChunks:
     """A worker's cached view of its parent's chunk store. New chunks are sent to the parent only if `keeps` is set."""
 
     def __init__(self, parent: ToParent, cache_bytes: int) -> None:

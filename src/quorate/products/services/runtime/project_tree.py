@@ -19,7 +19,7 @@ from quorate.products.services.runtime.password_hashes import HashDevice
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile
 
-CONFLICTS_TOLD = 8
+CONFLICTS_MAX = 8
 _INSTANCE = b"instance"
 _PLAIN_PATH = re.compile(rb"app/(\.?[^./][^/]{0,200})")
 _SQLITE_HEAD = b"SQLite format 3\0"
@@ -92,7 +92,7 @@ class ProjectTree(RequestTree):
         instance = self._reader.listing(self._reader.listing(self._shipped).get(_INSTANCE))
         at_top = (overlay.REPLACED.format(f"instance/{name.decode()}") for name in instance if self._is_at_top(name))
         found = chain(at_top, overlay.conflicts(self._reader, self._shipped, self._stored))
-        warnings = list(islice(found, CONFLICTS_TOLD))
+        warnings = list(islice(found, CONFLICTS_MAX))
         if more := sum(1 for _ in found):
             warnings.append(f"state and release differ at {more:,} more paths")
         return warnings

@@ -16,14 +16,14 @@ from quorate.errors import QuorateError
 from quorate.execute import frames
 from quorate.execute.parent_channel import ToParent
 from quorate.execute.runtimes.published import published
-from quorate.execute.warm_workers.process import WarmWorkerSetup, live, locked_in
+from quorate.execute.warm_workers.process import WarmWorkerSetup, enter_jail, live
 from quorate.execute.wasm.settings import ensure_stack
 from quorate.model.units import MIB
 from quorate.products.services.runtime import messages
 from quorate.products.services.runtime.fork_server import fork_on_demand
 from quorate.products.services.runtime.machine import AppFailed, AppMachine
 from quorate.products.services.runtime.password_hashes import SCRYPT_BYTES_MAX
-from quorate.products.services.runtime.piece_exchange import AskedPieces
+from quorate.products.services.runtime.piece_exchange import RemoteChunks
 
 CACHE_BYTES = 32 * MIB
 HOST_BYTES = 192 * MIB + SCRYPT_BYTES_MAX
@@ -41,7 +41,7 @@ def _make_image(parent: ToParent, machine: AppMachine) -> None:
     return parent.send(messages.AppImageMade(""))
 
 
-def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: messages.RunAppCalls) -> None:
+def _run(parent: ToParent, machine: AppMachine, pieces: RemoteChunks, order: messages.RunAppCalls) -> None:
     state = order.state
     for call in order.calls:
         pieces.keeps = not call.is_read
@@ -54,7 +54,7 @@ def _run(parent: ToParent, machine: AppMachine, pieces: AskedPieces, order: mess
 
 def _serve(forker: int, files: list[int], parent: ToParent) -> None:
     setup = parent.read()
-    pieces = AskedPieces(parent, CACHE_BYTES)
+    pieces = RemoteChunks(parent, CACHE_BYTES)
     try:
         ensure_stack()
         machine = AppMachine(setup.release, dict(zip(setup.files, files, strict=True)), pieces)
@@ -62,7 +62,7 @@ def _serve(forker: int, files: list[int], parent: ToParent) -> None:
         gc.enable()
         host_bytes = HOST_BYTES + BODY_COPIES * setup.release.upload_bytes
         limits = WarmWorkerSetup(forker, setup.release.memory_bytes + host_bytes, setup.niceness)
-        parent.send(frames.WorkerReady(locked_in(limits), "", ""))
+        parent.send(frames.WorkerReady(enter_jail(limits), "", ""))
     except (QuorateError, OSError, ValueError) as error:
         return parent.send(frames.Unfit(str(error)))
     while True:

@@ -73,7 +73,7 @@ class AppWorker:
             async with asyncio.timeout(settings.start_s):
                 self.pid, self._process = await forked_process(self._channel, self._undo)
             self._channel.send(messages.AppSetup(self._release, tuple(files), settings.niceness))
-            ready = await self._answer(frames.WorkerReady | frames.Unfit, None, 0)
+            ready = await self._receive(frames.WorkerReady | frames.Unfit, None, 0)
         except (OSError, AppWorkerGone) as error:
             raise WorldError(f"a worker for the app failed to start: {error}", field="service") from None
         if isinstance(ready, frames.Unfit):
@@ -85,7 +85,7 @@ class AppWorker:
         """Create the app's memory image. Return why the app does not start, or ""."""
         self._channel.send(messages.MakeAppImage())
         while True:
-            answer = await self._answer(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
+            answer = await self._receive(messages.AppImagePart | messages.AppImageMade, pieces, 2 * messages.START_FUEL)
             if isinstance(answer, messages.AppImageMade):
                 app.import_log = answer.log
                 return answer.failure
@@ -103,7 +103,7 @@ class AppWorker:
         self._channel.send(messages.RunAppCalls(state, tuple(calls)))
         for call in calls:
             fuel = messages.TAKEOVER_FUEL if call.is_start else self._release.fuel
-            end: messages.AppCallEnded = await self._answer(messages.AppCallEnded, pieces, fuel)
+            end: messages.AppCallEnded = await self._receive(messages.AppCallEnded, pieces, fuel)
             after = AppState(end.folder, end.size_bytes)
             if len(end.body) > cgi.body_bytes_max(call):
                 raise AppWorkerGone("the app's worker process sent a reply that is too large")
@@ -130,7 +130,7 @@ class AppWorker:
                 "the service's worker processes were stopped while a request still needed them", field="service"
             )
 
-    async def _answer(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
+    async def _receive(self, kind: Any, pieces: Pieces | None, fuel: int) -> Any:
         """Return the next message of type `kind`, exchanging chunks meanwhile. Raises AppWorkerGone or WorldError."""
         try:
             async with asyncio.timeout(wall_s_for(fuel, self._settings)):
@@ -200,7 +200,7 @@ class JailedApps:
 
     async def close(self) -> None:
         """Stop all workers. Calls that are in progress raise WorldError."""
-        await asyncio.gather(*[self._taken(key).close() for key in list(self.workers)])
+        await asyncio.gather(*[self._pop_worker(key).close() for key in list(self.workers)])
         if self._is_alone:
             self._store.forker.close()
 
@@ -241,7 +241,7 @@ class JailedApps:
         if (worker := self.workers.get(key)) is None:
             unused = [other for other, one in self.workers.items() if not one.users]
             for other in unused[: max(0, len(self.workers) + 1 - WORKERS_MAX)]:
-                self._taken(other).end()
+                self._pop_worker(other).end()
             niceness = settings.niceness + (READ_NICENESS if is_read else 0)
             worker = self.workers[key] = AppWorker(release, settings._replace(niceness=niceness), self._store.forker)
         worker.users += 1
@@ -256,9 +256,11 @@ class JailedApps:
         finally:
             worker.users -= 1
             if not worker.users and self.workers.get(key) is worker:
-                worker.idle = asyncio.get_running_loop().call_later(settings.idle_s, lambda: self._taken(key).end())
+                worker.idle = asyncio.get_running_loop().call_later(
+                    settings.idle_s, lambda: self._pop_worker(key).end()
+                )
 
-    def _taken(self, key: tuple[Release, bool]) -> AppWorker:
+    def _pop_worker(self, key: tuple[Release, bool]) -> AppWorker:
         worker = self.workers.pop(key)
         if worker.idle is not None:
             worker.idle.cancel()

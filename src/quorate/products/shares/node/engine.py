@@ -17,7 +17,15 @@ from cachetools import FIFOCache
 from quorate.errors import InvalidField, WorldError
 from quorate.execute.core_limit import NO_CORE_LIMIT, CoreLimit
 from quorate.execute.engine import Engine, Execution, Glimpse, Task
-from quorate.execute.parties.task import RUNS_PLANS, AskParty, PartyEnded, PartyRound, PartyTask, PartyWorkers, RunParty
+from quorate.execute.parties.task import (
+    RUNS_PLANS,
+    CallParty,
+    PartyEnded,
+    PartyRound,
+    PartyTask,
+    PartyWorkers,
+    RunParty,
+)
 from quorate.execute.parties.workers import JailedParties
 from quorate.model.offer import Offer
 from quorate.model.runs.trap import RunStatus
@@ -64,10 +72,10 @@ class WithSessions:
         self._cores = cores
         self._memory = OfferedMemory(offer.slots, offer.memory_bytes_max)
         self._runs: dict[bytes, asyncio.Task[PartyEnded]] = {}
-        self._talks: dict[bytes, PartySession] = {}
+        self._sessions: dict[bytes, PartySession] = {}
         self._ended = FIFOCache[bytes, PartySession](ENDED_MAX)
         self._begun: set[bytes] = set()
-        ports.transport.hear_frames(self._arrived)
+        ports.transport.hear_frames(self._on_frame)
 
     async def start(self) -> None:
         await self._others.start()
@@ -96,10 +104,10 @@ class WithSessions:
         await self._workers.close()
         await self._others.close()
 
-    def _arrived(self, sender: NodeId, frame: bytes) -> None:
+    def _on_frame(self, sender: NodeId, frame: bytes) -> None:
         """Pass a frame to its session. Drop it if that has not begun here: peers send again once they are greeted."""
         agreement = frame[:DIGEST_BYTES]
-        if session := self._talks.get(agreement) or self._ended.get(agreement):
+        if session := self._sessions.get(agreement) or self._ended.get(agreement):
             session.arrived(sender, frame)
 
     async def _session(self, task: PartyTask) -> Execution:
@@ -107,7 +115,7 @@ class WithSessions:
             raise InvalidField(
                 "this provider is already running its part of a job on secret shares under this task id", field="id"
             )
-        session = self._talks[task.trio.agreement] = PartySession(
+        session = self._sessions[task.trio.agreement] = PartySession(
             task, self._ports.transport, self._ports.entropy.draw(32)
         )
         running = self._runs[task.id] = asyncio.create_task(self._take_part(task, session))
@@ -128,7 +136,7 @@ class WithSessions:
     def _forget(self, task: PartyTask) -> None:
         del self._runs[task.id]
         self._begun.discard(task.id)
-        self._ended[task.trio.agreement] = self._talks.pop(task.trio.agreement)
+        self._ended[task.trio.agreement] = self._sessions.pop(task.trio.agreement)
 
     async def _take_part(self, task: PartyTask, session: PartySession) -> PartyEnded:
         if not await session.until(lambda: session.state.slot):
@@ -153,7 +161,7 @@ class WithSessions:
             return PartyEnded()
 
 
-async def _run_attempts(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
+async def _run_attempts(task: PartyTask, session: PartySession, ask: CallParty) -> PartyEnded:
     """Run the plan with the peers. An interrupted attempt is retried, but a failed check ends the session."""
     ended, now_s = PartyEnded(), asyncio.get_running_loop().time
     while await session.until(lambda: session.state.stage == "working"):
@@ -171,7 +179,7 @@ async def _run_attempts(task: PartyTask, session: PartySession, ask: AskParty) -
     return ended
 
 
-async def _without_rounds(task: PartyTask, session: PartySession, ask: AskParty) -> PartyEnded:
+async def _without_rounds(task: PartyTask, session: PartySession, ask: CallParty) -> PartyEnded:
     """Run a plan that needs no communication, and so no masks. A peer can finish as soon as this party has reported
     that it is ready, so the party computes its share even if its own session never began."""
     ended = await ask(RunParty(task.module, task.trio.place, task.stdin, dict.fromkeys(task.trio.peers, bytes(32))))

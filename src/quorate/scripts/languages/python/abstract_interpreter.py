@@ -23,13 +23,13 @@ from quorate.scripts.languages.python.abstract_values import (
     Foreign,
     OwnFunction,
     Several,
-    agreed_on,
     bounded,
     builtin_result,
     combined,
     forget,
     held,
     item_of,
+    merge_branches,
     truth_of,
 )
 from quorate.scripts.languages.python.file_calls import (
@@ -249,7 +249,7 @@ class _Interpreter:
                 # Error exits are rare, so later code stays sure. Skipping an item or returning early is common.
                 gives_up = left.how is ast.Raise or (left.how is ast.Return and isinstance(left.value, int | None))
                 may_skip |= not gives_up and not (first_is_sure and index)
-        names.values = agreed_on(ends or [before])
+        names.values = merge_branches(ends or [before])
         if may_skip or not ends:
             self._is_sure = self._is_exact = False
 
@@ -269,7 +269,7 @@ class _Interpreter:
                 if left.how is not ast.Continue:
                     raise
         if not self._is_exact:
-            names.values = agreed_on([names.values | before, names.values])
+            names.values = merge_branches([names.values | before, names.values])
         self._is_sure, self._is_exact = state
 
     def _assign(self, target: ast.expr | None, value: Any, names: Bindings) -> None:

@@ -117,7 +117,7 @@ def forget(container: Any) -> None:
         container[ANY] = UNKNOWN
 
 
-def agreed_on(ends: list[dict[str, Any]]) -> dict[str, Any]:
+def merge_branches(ends: list[dict[str, Any]]) -> dict[str, Any]:
     """Merge the variables at the ends of several branches. A variable whose values differ becomes UNKNOWN.
 
     A variable that only some branches define, such as a module that is imported under `try`, keeps its value.

@@ -23,7 +23,7 @@ from quorate.files.file_formatting import some
 from quorate.files.job_paths import OUTSIDE, JobFolders
 from quorate.guest.calling import FUNCTION
 from quorate.guest.values import unpack
-from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_fault
+from quorate.model.runs.workspace import FILES_MAX, PACKAGES, path_problem
 from quorate.scripts.excluded_files import Sieve, is_secret
 from quorate.scripts.file_consent import OPTIONS_MAX, Need, common_name, too_many
 from quorate.scripts.job_files import FoundFile, listed, named_as, placed
@@ -193,7 +193,9 @@ class ScriptNeeds:
             path: text for path, text in own.items() if path.lower().endswith(".py") and not path.startswith(PACKAGES)
         }
         self._code = modules | {script.path: source}
-        stage = Scene(self._code, self._file_of, [script.path, *request.arguments], request.environment, self._answer)
+        stage = Scene(
+            self._code, self._file_of, [script.path, *request.arguments], request.environment, self._predict_check
+        )
         uses = file_uses(stage, script.path, script.function, _calls(request, own) if script.function else ())
         self._uses = list(self._placed(uses))
         self._uses += self._placed(list(self._arguments()))
@@ -208,7 +210,7 @@ class ScriptNeeds:
                 yield use, place
             base = base_after(use, base)
 
-    def _answer(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
+    def _predict_check(self, called: str, name: str, uses: Sequence[PathUse]) -> bool | None:
         """Predict the result of `exists`, `is_file` or `is_dir`, or return None if it is unknown before the run."""
         if ANY in name or not re.search(r"(exists|is_?file|is_?dir)$", called) or len(uses) > 300:
             return None
@@ -290,7 +292,7 @@ class ScriptNeeds:
             source = place.source / inner
             if path in self._sources and not inner:
                 self._require_same(place)
-            if path in self._has or path_fault(path) or any(_makes(*maker, path) for maker in makers):
+            if path in self._has or path_problem(path) or any(_makes(*maker, path) for maker in makers):
                 continue
             if (kind := kind_of(source)) == "dir" and use.kind == "list":
                 self.listed_folders.add(path)
@@ -341,7 +343,7 @@ class ScriptNeeds:
         """
         is_inside = use.kind in ("write", "change") and not place.pattern
         path, source = (posixpath.dirname(place.path), place.source.parent) if is_inside else place[:2]
-        if use.kind == "mkdir" or path_fault(path) or path in self._has or kind_of(source) != "dir":
+        if use.kind == "mkdir" or path_problem(path) or path in self._has or kind_of(source) != "dir":
             return
         is_made = any(each.kind == "mkdir" and each.is_sure and where.path == path for each, where in self._uses)
         if not is_made:

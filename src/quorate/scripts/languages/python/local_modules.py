@@ -24,7 +24,7 @@ from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.errors import BadScript, TooLarge
 from quorate.execute.runtimes.published import published
 from quorate.files.script_source import python_source, syntax_of
-from quorate.model.runs.workspace import FILES_MAX, path_fault
+from quorate.model.runs.workspace import FILES_MAX, path_problem
 from quorate.scripts.languages.python.import_paths import ImportFolders, modules_below, package_root
 from quorate.scripts.languages.python.source_analysis import PythonFile
 
@@ -186,7 +186,7 @@ class OwnModules:
                 raise BadScript(f"{known.local} and {local} would have the same path in the job", field=path, fix=fix)
             if known.reach >= reach:
                 return
-        if problem := path_fault(path):
+        if problem := path_problem(path):
             if reach is not Reach.SURELY:
                 return
             raise BadScript(

@@ -23,7 +23,7 @@ from quorate.environments.projects.known_packages import WELL_KNOWN
 from quorate.errors import BadScript
 from quorate.files.saved_text import decode_text
 from quorate.files.script_source import Syntax, syntax_of
-from quorate.scripts.languages.python.preflight_checks import ScriptFault
+from quorate.scripts.languages.python.preflight_checks import ScriptProblem
 
 _PROVIDED = re.compile(r"IPython(\.(core\.)?display(\.\w+)?|\.get_ipython)?")
 _RUNNER_PACKAGES = {
@@ -81,7 +81,7 @@ class Notebook:
                 what = "WebAssembly has no IPython for get_ipython()"
                 fix = "use the runtime native"
                 error = BadScript(what, field=f"{path}, cell {number}", fix=fix)
-                self._translator.obstacles.append(ScriptFault(Reach.PERHAPS, error))
+                self._translator.obstacles.append(ScriptProblem(Reach.PERHAPS, error))
         code = "\n".join(sources)
         self.runner_packages = tuple(name for name, pattern in _RUNNER_PACKAGES.items() if re.search(pattern, code))
         self.shell_text = "\n".join(self._translator.shell_lines)
@@ -206,7 +206,7 @@ class CellTranslator:
         self.installs: list[str] = []
         self.shell_lines: list[str] = []
         self.written_modules: set[str] = set()
-        self.obstacles: list[ScriptFault] = []
+        self.obstacles: list[ScriptProblem] = []
 
     def translate(self, cell: str, source: str) -> tuple[str, Syntax]:
         """Return the cell as Python with unchanged line numbers, and its syntax tree. Raises BadScript.
@@ -289,7 +289,7 @@ class CellTranslator:
         lacking = "shell" if command.startswith(("!", "%%bash", "%%sh", "%%script")) else "IPython"
         fix = "use the runtime native, or do it in Python"
         self.obstacles.append(
-            ScriptFault(reach, BadScript(f"WebAssembly has no {lacking} for {word}", field=place, fix=fix))
+            ScriptProblem(reach, BadScript(f"WebAssembly has no {lacking} for {word}", field=place, fix=fix))
         )
 
 

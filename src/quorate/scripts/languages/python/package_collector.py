@@ -30,7 +30,7 @@ from quorate.errors import MissingPackage, UserError, WorldError
 from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.execute.runtimes.published import PublishedRuntime, published
 from quorate.files.user_notes import ImportantNote
-from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptProblem
 from quorate.scripts.languages.python.unsupported_calls import obstacle_named
 
 TRIES_MAX = 8
@@ -150,7 +150,7 @@ class PackageGathering:
     def _add_installed(self, wanting: Package, environment: Environment) -> None:
         self._add(lambda runtime: with_needs(wanting, environment, runtime, self._packages), wanting)
 
-    def add_imports(self, lacking: Sequence[ImportedModule]) -> dict[str, ScriptFault]:
+    def add_imports(self, lacking: Sequence[ImportedModule]) -> dict[str, ScriptProblem]:
         """Add a package for each missing import. Return the errors, by module, for packages that cannot be sent."""
         refused = {}
         for one in sorted(lacking, key=lambda one: (-one.reach, one.name)):
@@ -163,7 +163,7 @@ class PackageGathering:
                 # For unsupported modules and those of other runtimes, the default message has better advice.
                 if not obstacle_named(one.name) and not any(one.name in each.modules for each in published()):
                     missing = MissingPackage(error.message, field=one.place, limit=error.limit, fix=error.advice)
-                    refused[one.name] = ScriptFault(one.reach, missing)
+                    refused[one.name] = ScriptProblem(one.reach, missing)
             if not one.reach:  # an optional import must not rule out a runtime
                 self.runtimes = runtimes
         return refused

@@ -23,7 +23,7 @@ _TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_fro
 _NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")
 
 
-class ScriptFault(NamedTuple):
+class ScriptProblem(NamedTuple):
     """A problem in a script, and how surely a run reaches it."""
 
     reach: Reach
@@ -37,16 +37,16 @@ class ImportedModule(NamedTuple):
     place: str
     reach: Reach
 
-    def missing(self, runtime: str) -> ScriptFault:
+    def missing(self, runtime: str) -> ScriptProblem:
         obstacle = unsupported_calls.obstacle_named(self.name)
         fix = f"{obstacle.what}: {obstacle.instead}" if obstacle else unsupported_calls.where_to_get(self.name)
         what = f"the runtime {runtime} has no module {self.name}"
-        return ScriptFault(self.reach, MissingPackage(what, field=self.place, fix=fix))
+        return ScriptProblem(self.reach, MissingPackage(what, field=self.place, fix=fix))
 
 
 def problems_in(
     file: PythonFile, reach: Reach, sent: Iterable[str], lacks_starter: bool = False
-) -> Iterator[ScriptFault]:
+) -> Iterator[ScriptProblem]:
     """Yield the operations of the file that fail or behave differently in a WebAssembly runtime.
 
     `reach` is how surely the file is imported, and `sent` lists the job's files. `lacks_starter` is set if the script
@@ -79,27 +79,27 @@ def problems_in(
             surely = min(reach, Reach.PERHAPS)
         if (name in _WORD_SIZE_CALLS and call not in unseen) or _has_c_long(file, name, call):
             what = f"this runtime is 32-bit, so {name}() returns other numbers than on your machine"
-            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
+            yield ScriptProblem(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if getattr(call.func, "attr", "") == "__subclasses__" and _names_root_class(file):
             what = "a runtime may have loaded more modules than your Python, so __subclasses__() may find more classes"
-            yield ScriptFault(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
+            yield ScriptProblem(Reach.PERHAPS, BadScript(what, field=f"{file.path}, line {call.lineno}"))
         if obstacle:
             place = f"{file.path}, line {call.lineno}"
-            yield ScriptFault(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
+            yield ScriptProblem(surely, BadScript(obstacle.what, field=place, fix=obstacle.instead))
 
 
-def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptFault]:
+def native_problems_in(file: PythonFile, reach: Reach) -> Iterator[ScriptProblem]:
     yield from _find_shares_imports(file)
 
 
-def _find_shares_imports(file: PythonFile) -> Iterator[ScriptFault]:
+def _find_shares_imports(file: PythonFile) -> Iterator[ScriptProblem]:
     for module, statement in file.imports(""):
         if f"{module}.".startswith("quorate.shares."):
             what = (
                 "this script is written for secret shares, but in an ordinary job each provider would read your files"
             )
             place = f"{file.path}, line {statement.lineno}"
-            yield ScriptFault(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
+            yield ScriptProblem(Reach.SURELY, BadScript(what, field=place, fix="add --privacy shares"))
 
 
 def _names_root_class(file: PythonFile) -> bool:

@@ -17,7 +17,7 @@ from quorate.environments.projects.local_pythons import own_places, text_of
 from quorate.environments.projects.project import COMPILED, Project, nearest_project, normalised
 from quorate.environments.pure.importing_script import Importer
 from quorate.execute.runtimes.published import PublishedRuntime, published
-from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptFault
+from quorate.scripts.languages.python.preflight_checks import ImportedModule, ScriptProblem
 
 if TYPE_CHECKING:
     from quorate.environments.pure.package import Package
@@ -32,7 +32,7 @@ class ChosenPackages(NamedTuple):
 
     files: dict[str, bytes]
     runtimes: list[PublishedRuntime]
-    refused: dict[str, ScriptFault]
+    refused: dict[str, ScriptProblem]
     packages: Mapping[str, Package] = {}
 
 

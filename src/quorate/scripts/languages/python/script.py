@@ -28,13 +28,13 @@ from quorate.errors import BadScript, MissingPackage
 from quorate.execute.runtimes.published import PublishedRuntime, published, runtime_named
 from quorate.files.script_source import python_source, syntax_of
 from quorate.files.user_notes import ImportantNote
-from quorate.model.runs.workspace import PACKAGES, path_fault
+from quorate.model.runs.workspace import PACKAGES, path_problem
 from quorate.scripts.job_files import Named, placed
 from quorate.scripts.languages.python.import_paths import ImportFolders, layout_of
 from quorate.scripts.languages.python.local_modules import OwnModule, OwnModules
 from quorate.scripts.languages.python.preflight_checks import (
     ImportedModule,
-    ScriptFault,
+    ScriptProblem,
     native_problems_in,
     problems_in,
 )
@@ -132,14 +132,14 @@ class ReadScript(NamedTuple):
         names = "*.py" if self.script.function else "__init__.py"
         return {f"quorate/{path.name}": path.read_bytes() for path in Path(guest.__file__).parent.glob(names)}
 
-    def report(self, problems: Sequence[ScriptFault], note: Callable[[str], None]) -> None:
-        report_faults([_locate_in_notebook(problem, self.script) for problem in problems], note)
+    def report(self, problems: Sequence[ScriptProblem], note: Callable[[str], None]) -> None:
+        report_problems([_locate_in_notebook(problem, self.script) for problem in problems], note)
 
 
 def script_at(named: Named) -> Script:
     path, source = placed(named)
     content = python_source(source)
-    path = source.name if path_fault(path) else path
+    path = source.name if path_problem(path) else path
     folder = source.resolve().parent
     return Script(path, content, folder, project=layout_of(folder, path.rpartition("/")[0]))
 
@@ -206,7 +206,7 @@ def _pin_checks(
     return PinChecks(project, set(map(package_of, modules)), packages, read.recorded_python, required)
 
 
-def report_faults(problems: list[ScriptFault], note: Callable[[str], None]) -> None:
+def report_problems(problems: list[ScriptProblem], note: Callable[[str], None]) -> None:
     for problem in problems:
         if problem.reach is Reach.SURELY:
             raise problem.error
@@ -231,7 +231,7 @@ class ScriptSources:
             del self.files[script.path]
         self.imported = [ImportedModule(name, script.function or MODULE, Reach.SURELY) for name in script.needs]
         reach_max = Reach.PERHAPS if self.own.is_searching else Reach.SURELY
-        self._lost: list[ScriptFault] = []
+        self._lost: list[ScriptProblem] = []
         self.package = None if script.is_alone or script.function else find_own_package(script.folder)
         self.compiled = self._find_compiled(script.importer, sent)
         for name, place, reach, _, relative in self.own.foreign:
@@ -239,7 +239,7 @@ class ScriptSources:
                 continue
             if relative:  # no installed package can satisfy a relative import
                 if not any(relative.stem in path.removesuffix(".py").split("/") for path in sent):
-                    self._lost.append(ScriptFault(min(reach, reach_max), _failed_relative_import(relative, place)))
+                    self._lost.append(ScriptProblem(min(reach, reach_max), _failed_relative_import(relative, place)))
             elif not (script.notebook and script.notebook.provides(name)):
                 self.imported.append(ImportedModule(name.partition(".")[0], place, min(reach, reach_max)))
         self._sent = sent
@@ -267,18 +267,18 @@ class ScriptSources:
         return compiled
 
     @cached_property
-    def problems(self) -> list[ScriptFault]:
+    def problems(self) -> list[ScriptProblem]:
         """The problems that the sources have in WebAssembly."""
         return self.problems_of(is_native=False)
 
-    def problems_of(self, *, is_native: bool) -> list[ScriptFault]:
+    def problems_of(self, *, is_native: bool) -> list[ScriptProblem]:
         problems = [*self._lost, *(() if is_native else self._magics)]
         for name, reach in () if is_native else self.compiled.items():
             error = MissingPackage(f"{name} is compiled, so it cannot run in WebAssembly", fix="add --runtime native")
-            problems.append(ScriptFault(reach, error))
+            problems.append(ScriptProblem(reach, error))
         for _, _, reach, file in self.own.found.values():
             if isinstance(file, BadScript):
-                problems.append(ScriptFault(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
+                problems.append(ScriptProblem(min(reach, Reach.PERHAPS) if self._is_newer else reach, file))
             elif is_native:
                 problems += native_problems_in(file, reach)
             else:
@@ -334,7 +334,7 @@ def _new_enough(runtimes: list[PublishedRuntime], needs: tuple[int, ...], path: 
     raise BadScript(what, field=path, fix="allow a newer one with --runtime or requires-python")
 
 
-def _locate_in_notebook(problem: ScriptFault, script: Script) -> ScriptFault:
+def _locate_in_notebook(problem: ScriptProblem, script: Script) -> ScriptProblem:
     if script.notebook:
         problem.error.field = script.notebook.place(script.path, problem.error.field)
     return problem
@@ -351,7 +351,7 @@ def _failed_relative_import(file: Path, place: str) -> MissingPackage:
     return MissingPackage(what, field=place, fix="put the file there, or correct the import")
 
 
-def _missing(module: ImportedModule, runtime: str, script: Script) -> ScriptFault:
+def _missing(module: ImportedModule, runtime: str, script: Script) -> ScriptProblem:
     problem = module.missing(runtime)
     if module.reach and not any(module.name in each.modules for each in published()):
         problem.error.fix = advice_on_own(module.name, script.layout.within) or problem.error.fix

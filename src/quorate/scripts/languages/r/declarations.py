@@ -15,7 +15,7 @@ import msgspec
 from quorate.environments.conda.environment_files import FILE_BYTES_MAX
 from quorate.environments.conda.r_description import (
     BASE_PACKAGES,
-    SourceWish,
+    SourceRequest,
     list_dependencies,
     list_remotes,
     read_fields,
@@ -45,7 +45,7 @@ class RDeclarations:
     """
 
     requirements: list[Requirement] = field(default_factory=list)
-    wishes: dict[str, SourceWish] = field(default_factory=dict)
+    wishes: dict[str, SourceRequest] = field(default_factory=dict)
     sources: list[str] = field(default_factory=list)
     snapshot: datetime | None = None
     own_package: str = ""

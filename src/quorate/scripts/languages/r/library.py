@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from quorate.environments.conda.r_description import BASE_PACKAGES, SourceWish, read_fields
+from quorate.environments.conda.r_description import BASE_PACKAGES, SourceRequest, read_fields
 from quorate.errors import MissingPackage, UserError
 from quorate.files.saved_text import read_bytes
 from quorate.model.units import MIB
@@ -33,7 +33,7 @@ class Library(NamedTuple):
     """The user's R. `packages` maps each package to its origin, and `broken` each damaged package to its directory."""
 
     r_version: str
-    packages: dict[str, SourceWish]
+    packages: dict[str, SourceRequest]
     broken: dict[str, Path]
 
 
@@ -125,7 +125,7 @@ def _read_description(folder: Path) -> dict[str, str]:
     return {}
 
 
-def _locate(name: str, fields: dict[str, str], release: str) -> SourceWish:
+def _locate(name: str, fields: dict[str, str], release: str) -> SourceRequest:
     """Return where an installed package came from, judged by the fields from which renv writes its lock."""
     source = fields.get("RemoteType", "")
     if "biocViews" in fields and (not source or source.startswith("bioc")):
@@ -138,5 +138,5 @@ def _locate(name: str, fields: dict[str, str], release: str) -> SourceWish:
         record.remote_repos = None  # asking that mirror would only delay the job
     origin = locate_record(name, record, release, {})
     if origin.obstacle:  # fall back to a public package of the same version
-        origin = SourceWish(name, version=record.version, recorded="your own installation")
+        origin = SourceRequest(name, version=record.version, recorded="your own installation")
     return replace(origin, is_installed=True)

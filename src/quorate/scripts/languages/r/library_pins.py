@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from quorate.environments.conda.r_description import SourceWish
+from quorate.environments.conda.r_description import SourceRequest
 from quorate.environments.conda.r_pins import UnmetInstalled
 from quorate.environments.conda.requirement import R_BASE, Requirement, disagree, r_requirement
 from quorate.errors import QuorateError
@@ -21,7 +21,7 @@ class LibraryPins:
     Unlike the project's own versions, these are dropped if they cannot be met. All mappings are keyed by conda name.
     """
 
-    def __init__(self, library: Library, stated: Sequence[Requirement], wishes: Mapping[str, SourceWish]) -> None:
+    def __init__(self, library: Library, stated: Sequence[Requirement], wishes: Mapping[str, SourceRequest]) -> None:
         self._library = library
         self._installed = {f"r-{name.lower()}": source for name, source in sorted(library.packages.items())}
         for one in stated:
@@ -40,7 +40,7 @@ class LibraryPins:
         return bool(self._r_choices)
 
     @property
-    def wishes(self) -> dict[str, SourceWish]:
+    def wishes(self) -> dict[str, SourceRequest]:
         """The packages that are still pinned."""
         return {name: source for name, source in self._installed.items() if name not in self._causes}
 
@@ -66,7 +66,7 @@ class LibraryPins:
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:
         """Return the name, locked version and installed version of each package for which the two differ."""
-        installed = {R_BASE: SourceWish("R", version=self._library.r_version), **self._installed}
+        installed = {R_BASE: SourceRequest("R", version=self._library.r_version), **self._installed}
         return [
             (source.package, versions[name].replace("_", "-"), source.version)
             for name, source in installed.items()
@@ -111,7 +111,7 @@ def _leaves_open(requirement: Requirement, version: str) -> bool:
     return not requirement.version.startswith("==") and _allows(requirement, version)
 
 
-def _is_same_branch(stated: SourceWish, installed: SourceWish) -> bool:
+def _is_same_branch(stated: SourceRequest, installed: SourceRequest) -> bool:
     """Return whether the project asks for the newest commit of the repository from which the package was installed."""
     repository = installed.reference.rpartition("/")[0]
     return stated.origin == installed.origin and stated.reference.lower() == f"{repository}/HEAD".lower()

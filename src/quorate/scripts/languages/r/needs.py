@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from quorate.environments.conda.interpreter_needs import InterpreterNeeds
 from quorate.environments.conda.project import CondaProject
-from quorate.environments.conda.r_description import OPTIONAL_MARK, SourceWish
+from quorate.environments.conda.r_description import OPTIONAL_MARK, SourceRequest
 from quorate.environments.conda.requirement import R_BASE, Need, Requirement, disagree, r_requirement
 from quorate.environments.version_options import VersionOptions
 from quorate.errors import QuorateError, UserError
@@ -110,7 +110,7 @@ class RNeeds(InterpreterNeeds):
             if one.name not in installed or one.version == f"=={installed[one.name]}"
         ]
 
-    def _list_source_specs(self) -> dict[str, SourceWish]:
+    def _list_source_specs(self) -> dict[str, SourceRequest]:
         """Return the package sources that the code or the project requests, by conda package name."""
         return {f"r-{name.lower()}": spec for name, spec in (self._usage.wishes | self._declared.wishes).items()}
 
@@ -136,7 +136,7 @@ class RNeeds(InterpreterNeeds):
                 continue
             is_pin = one.need == "constraint"
             if self.is_package(one.name) and (is_pin or one.if_missing):
-                spec = specs.get(one.name, SourceWish(one.label))
+                spec = specs.get(one.name, SourceRequest(one.label))
                 self.sources.setdefault(one.name, replace(spec, package=one.label))
             requirements.append(
                 _mark_user_named(replace(one, need="declared")) if is_pin and one.name in named else one

@@ -1,4 +1,4 @@
-"""Turns the origin that a lock or an installed R package records into a `SourceWish`, a request for its source."""
+"""Turns the origin that a lock or an installed R package records into a `SourceRequest`, a request for its source."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 import msgspec
 from msgspec.structs import replace
 
-from quorate.environments.conda.r_description import GIT_HOSTS, SourceWish, parse_remote
+from quorate.environments.conda.r_description import GIT_HOSTS, SourceRequest, parse_remote
 from quorate.environments.projects.logins import hide_logins, without_login
 from quorate.environments.projects.public_packages import is_declared_public
 from quorate.environments.projects.uv_settings import is_same_index
@@ -45,12 +45,12 @@ def read_record(fields: Mapping[str, str], source: str) -> PackageRecord:
     return msgspec.convert({"Version": "", **renamed, "Source": source}, PackageRecord)
 
 
-def locate_record(name: str, record: PackageRecord, release: str, repositories: Mapping[str, object]) -> SourceWish:
+def locate_record(name: str, record: PackageRecord, release: str, repositories: Mapping[str, object]) -> SourceRequest:
     """Return where the package is. A lock may state its `release` of Bioconductor, and its `repositories` by name."""
     source = record.source.lower()
     label = record.repository or ""
     stated = re.search(r"(\d+)[._](\d+)", f"{record.git_branch} {'' if '/' in label else label} {release}")
-    origin = SourceWish(name, version=record.version, release=".".join(stated.groups()) if stated else "")
+    origin = SourceRequest(name, version=record.version, release=".".join(stated.groups()) if stated else "")
     if source == "url" and (record.remote_url or "").endswith(".tar.gz"):
         address = str(record.remote_url)
         title = _show_address(address)
@@ -66,10 +66,12 @@ def locate_record(name: str, record: PackageRecord, release: str, repositories: 
         return replace(origin, origin=commit.origin, reference=commit.reference, folder=commit.folder)
     if source in _REPOSITORY_SOURCES or origin.origin == "bioconductor":
         return origin
-    return SourceWish(name, is_binding=True, obstacle=f"its source is {record.source[:40]!a}, without a public commit")
+    return SourceRequest(
+        name, is_binding=True, obstacle=f"its source is {record.source[:40]!a}, without a public commit"
+    )
 
 
-def _find_commit(record: PackageRecord) -> SourceWish | None:
+def _find_commit(record: PackageRecord) -> SourceRequest | None:
     """Return the commit or branch of a package, if it is on a public host."""
     source = record.source.lower()
     # R-universe is a repository too, and its packages record their commits. pak records the version in their place.
@@ -85,7 +87,7 @@ def _find_commit(record: PackageRecord) -> SourceWish | None:
     return None if origin.obstacle else origin
 
 
-def _add_addresses(origin: SourceWish, record: PackageRecord, repositories: Mapping[str, object]) -> SourceWish:
+def _add_addresses(origin: SourceRequest, record: PackageRecord, repositories: Mapping[str, object]) -> SourceRequest:
     """Add the addresses that the `Repository` of the record may stand for, unless the user has declared them public."""
     label = record.repository or ""
     named = (label, record.remote_repos, repositories.get(label))

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from quorate.environments.conda.r_description import BASE_PACKAGES, SourceWish, parse_remote
+from quorate.environments.conda.r_description import BASE_PACKAGES, SourceRequest, parse_remote
 from quorate.model.text_encodings import plain_bytes
 from quorate.scripts.languages.notebook_cells import NOTEBOOK_SUFFIX, read_cells, read_code
 from quorate.scripts.languages.r import known_packages
@@ -49,7 +49,7 @@ class RUsage:
 
     def __init__(self, files: Mapping[str, bytes]) -> None:
         self.uses: list[Use] = []
-        self.wishes: dict[str, SourceWish] = {}
+        self.wishes: dict[str, SourceRequest] = {}
         self.needs_compilers = False
         self.recorded_r: dict[str, str] = {}
         texts = {path: plain_bytes(content).decode(errors="replace") for path, content in files.items()}
@@ -146,7 +146,7 @@ class RUsage:
         strings = [tokens[0].text for _, tokens in call.arguments if _is_string(tokens)]
         if function == "install_version" and strings[1:] and re.fullmatch(r"\d[\d.-]*", strings[1]):
             self.uses.append(Use(strings[0], place, False))
-            self.wishes[strings[0]] = SourceWish(strings[0], version=strings[1])
+            self.wishes[strings[0]] = SourceRequest(strings[0], version=strings[1])
         elif function == "biocLite" or (function == "install" and "BiocManager" in words):
             self.uses += (Use(name, place, False) for name in [*strings[:1], *vector_items])
         elif _REMOTE_INSTALLER.fullmatch(function) and strings:
@@ -183,7 +183,7 @@ class RUsage:
             for name, version in _named_versions(current):
                 yield Use(name, place, False)
                 if self._installs_versions:  # without install_version, the numbers may be lower bounds
-                    self.wishes.setdefault(name, SourceWish(name, version=version))
+                    self.wishes.setdefault(name, SourceRequest(name, version=version))
             names = _names_in(current) - self._followed_names
             self._followed_names |= names
             pending += (

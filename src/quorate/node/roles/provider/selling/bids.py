@@ -73,7 +73,7 @@ class Answers:
         }
 
     def message_handlers(self) -> Mapping[type[Value], MessageHandler]:
-        return {Ask: self._asked, BidsClosed: self._closed}
+        return {Ask: self._on_ask, BidsClosed: self._on_bids_closed}
 
     def given(self, offer: Digest) -> Offer | None:
         """Return the bid with this digest, if this provider still honours it."""
@@ -84,7 +84,7 @@ class Answers:
     def is_in(self, roster: Roster) -> bool:
         return any(self.given(entry.offer) for entry in roster.entries if entry.provider == self._node.node_id)
 
-    def _asked(self, message: Message, turn: Turn) -> None:
+    def _on_ask(self, message: Message, turn: Turn) -> None:
         node = self._node
         ask = decode(message.body, Ask)
         key = body_digest("ask", message.body)
@@ -116,7 +116,7 @@ class Answers:
         rule = self.rules.get(ask.way)
         return rule(ask, seller, turn) if rule else f"it does not sell by buy {ask.way}"
 
-    def _closed(self, message: Message, turn: Turn) -> None:
+    def _on_bids_closed(self, message: Message, turn: Turn) -> None:
         closing = decode(message.body, BidsClosed)
         state = self.machines.live.get(closing.ask)
         if state is not None and state.ask.node == message.sender:

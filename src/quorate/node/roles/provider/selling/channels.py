@@ -9,7 +9,7 @@ import msgspec
 
 from quorate.jobs.member.state import LeaseEvent, LeaseState, Vouchered
 from quorate.jobs.requester.timeouts import PROBE_MS
-from quorate.market.channel import ChannelState, Earned, Proved, VoucherCame, is_in_default, refusal_of_payee
+from quorate.market.channel import ChannelState, Earned, Proved, VoucherReceived, is_in_default, refusal_of_payee
 from quorate.market.channel_dues import slice_micro
 from quorate.market.pricing import spend_at_most
 from quorate.messaging.envelopes import Message
@@ -56,7 +56,7 @@ class PayeeChannels(ChannelSide):
         self._withheld: dict[bytes, tuple[Message, int]] = {}
         """The RoundClose messages that wait for a voucher, by agreement, with the time at which each last arrived."""
         self._debts = {key: unpack(row, EndedDebt) for key, row in node.ports.store.scan(DEBT_ROWS)}
-        node.read(Voucher, self._shown)
+        node.read(Voucher, self._on_voucher)
 
     def became(self, key: bytes, state: ChannelState, turn: Turn) -> None:
         """Keep an ended channel's debt for a while. Otherwise a payer could get a free slice with each new channel."""
@@ -132,12 +132,12 @@ class PayeeChannels(ChannelSide):
             state.terms.channel, Earned(amount_micro, slice_micro(state.job.core, state.context.offer)), turn
         )
 
-    def _shown(self, message: Message, turn: Turn) -> None:
+    def _on_voucher(self, message: Message, turn: Turn) -> None:
         voucher = decode(message.body, Voucher)
         key = voucher.channel
         if voucher.last:
             self.ask_for(key, turn)
-        self.machines.step(key, VoucherCame(voucher, message.evidence), turn)
+        self.machines.step(key, VoucherReceived(voucher, message.evidence), turn)
         own = self.machines.live.get(key)
         if own is not None and own.voucher is message.signed:
             self.node.evidence.keep((message.evidence,))

@@ -16,11 +16,11 @@ from quorate.model.job import JobCore
 from quorate.model.market.preemption import NOTICE_MS, STOPPED_UNSAVED, StopCause, Stopping
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import Digest
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.verify.methods import method_of
 
-LOOK_S = 0.5
+POLL_S = 0.5
 CANCELLED = Execution(status=RunStatus.CANCELLED)
 
 
@@ -78,11 +78,11 @@ class SlotScheduler:
     def cancel(self, key: bytes) -> None:
         """Cancel a waiting job, even if it was just granted a slot and has not resumed yet."""
         if key in self._waiting:
-            self._answer(key, None)
+            self._end_wait(key, None)
             self._waiting[key] = asyncio.get_running_loop().create_future()
-            self._answer(key, None)
+            self._end_wait(key, None)
 
-    def _answer(self, key: bytes, refusal: str | None) -> None:
+    def _end_wait(self, key: bytes, refusal: str | None) -> None:
         if (waiting := self._waiting.get(key)) is not None and not waiting.done():
             waiting.set_result(refusal)
 
@@ -107,7 +107,7 @@ class SlotScheduler:
     async def _poll(self) -> None:
         """Reschedule periodically, because reservations begin and end over time, and the node may be drained."""
         while self._waiting or self._notices:
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
             self._reschedule()
         self._is_polling = False
 
@@ -119,9 +119,9 @@ class SlotScheduler:
         found = moves(self._arrays.slots, self.kept(), jobs, now_ms, drains=not node.drain.takes_work)
         for key, slots in found.start.items():
             self._begin(self._jobs[key], slots)
-            self._answer(key, "")
+            self._end_wait(key, "")
         for key, refusal in found.refuse.items():
-            self._answer(key, refusal)
+            self._end_wait(key, refusal)
         for key, cause in found.stop.items():
             self._jobs[key] = self._jobs[key]._replace(has_notice=True)
             self._notices[key].set_result(cause)
@@ -148,5 +148,5 @@ class SlotScheduler:
         saves.on_save = saved.set
         saves.give_notice()
         if self._arrays.is_running(key):
-            await set_within(saved, NOTICE_MS)
+            await wait_for_event(saved, NOTICE_MS)
         await self._arrays.cancel(key)

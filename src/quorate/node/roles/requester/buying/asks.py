@@ -17,7 +17,16 @@ from quorate.jobs.explain import build_removal_note
 from quorate.jobs.requester.state import Matched, Note, Unmatched
 from quorate.market.asks import buyer
 from quorate.market.asks.award import at_any_price, award, highest_winning
-from quorate.market.asks.buyer import AskEvent, AskState, Bidder, Invited, Seated, Spoken, Struck, wanted_of
+from quorate.market.asks.buyer import (
+    AskEvent,
+    AskState,
+    Bidder,
+    Invited,
+    JobJoined,
+    OfferRejected,
+    ProviderResponded,
+    wanted_of,
+)
 from quorate.market.matching import OPENING_MARGIN_MS, Match, MatchRequest, NoMatch, Removal, Scores, match
 from quorate.market.offer_book import Listing
 from quorate.market.pricing import job_price_at_most, prices_for
@@ -120,7 +129,9 @@ class Asks:
         key = self._of_job.get(job)
         for one in self.machines.live[key].bidders if key and answer.status == "offer_not_standing" else ():
             if key and one.provider.hex()[:16] == answer.detail:
-                self.machines.step(key, Struck(one.provider, "has no standing offer on the ledger any more"), turn)
+                self.machines.step(
+                    key, OfferRejected(one.provider, "has no standing offer on the ledger any more"), turn
+                )
 
     def _join_batch(self, job: JobId, core: JobCore, turn: Turn) -> bytes:
         """Add the job to a batch auction of similar jobs, and return its key, or b"" if none has room."""
@@ -130,7 +141,7 @@ class Asks:
         for key, state in self.machines.live.items():
             has_room = len(state.jobs) < state.ask.jobs and (state.stage != "answered" or soon < state.due_ms)
             if state.shape == shape and has_room:
-                self.machines.step(key, Seated(job), turn)
+                self.machines.step(key, JobJoined(job), turn)
                 return key
         return b""
 
@@ -191,7 +202,7 @@ class Asks:
     def _on_bid(self, message: Message, turn: Turn) -> None:
         bid = decode(message.body, Bid)
         if bid.ask in self.machines.live and (bid.provider, bid.network) == (message.sender, self._node.network):
-            self.machines.step(bid.ask, Spoken(message.sender, bid), turn)
+            self.machines.step(bid.ask, ProviderResponded(message.sender, bid), turn)
 
     def _on_reply(self, message: Message, turn: Turn) -> None:
         reply = decode(message.body, AskReply)
@@ -200,7 +211,7 @@ class Asks:
         if reply.offer is not None:
             self._node.envelope_codec.verify(reply.offer)
             check_seal_public(decode(reply.offer.body, Offer).seal_key)
-        self.machines.step(reply.ask, Spoken(message.sender, reply), turn)
+        self.machines.step(reply.ask, ProviderResponded(message.sender, reply), turn)
         state = self.machines.live.get(reply.ask)
         if reply.offer and state and any(one.offer is reply.offer for one in state.bidders):
             self._node.evidence.keep((reply.offer,))

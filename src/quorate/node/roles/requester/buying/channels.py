@@ -33,7 +33,7 @@ from quorate.node.roles.requester.buying.market_state import MarketState
 from quorate.node.state_machines import Machines
 from quorate.verify.methods import method_of
 
-REST_MS = 60_000
+PAUSE_MS = 60_000
 """How long a channel gets no jobs after its payee has refused a job or stopped responding."""
 EXPERIENCE_STEP = 1_000
 """Payees' scores are rounded to this step, so that payees with similar scores share the work."""
@@ -201,7 +201,7 @@ class PayerChannels(ChannelSide):
         if state.stage == "matching" or (state.rounds and state.current.slots[0].gone):
             now = self.node.now()
             self._paused_until = {key: until for key, until in self._paused_until.items() if until > now}
-            self._paused_until[before[0]] = now + REST_MS
+            self._paused_until[before[0]] = now + PAUSE_MS
         return before[1]
 
     def carry_out(self, state: JobState, effect: Cover | Bill, turn: Turn) -> None:

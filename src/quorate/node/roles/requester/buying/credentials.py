@@ -27,7 +27,7 @@ PAUSES_S = (0.2, 1.0, 5.0)
 """The pauses after incomplete download attempts. After the last, the next job that needs the claims retries."""
 KEPT_MAX = 2 * CREDENTIALS_MAX
 """The number of presentations kept per provider: enough for its newest offer and the previous one."""
-JUDGED_MS = 60_000
+CLAIMS_CACHE_MS = 60_000
 
 
 class _CachedClaims(NamedTuple):
@@ -105,6 +105,6 @@ class Presentations:
         if len(texts) < len(offer.credentials):
             self.fetch(offer)
         else:
-            until_ms = min([now_ms + JUDGED_MS, *(one.expires_ms for one in held)])
+            until_ms = min([now_ms + CLAIMS_CACHE_MS, *(one.expires_ms for one in held)])
             self._claims_cache[offer.provider] = _CachedClaims(about, now_ms, until_ms, claims)
         return claims

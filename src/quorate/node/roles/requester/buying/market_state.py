@@ -14,7 +14,7 @@ from quorate.jobs.explain import build_removal_note
 from quorate.jobs.preemption import reprice_listings
 from quorate.jobs.quote import build_quote
 from quorate.jobs.requester.state import JobState, Matched, Unmatched
-from quorate.market.asks.award import foreseen
+from quorate.market.asks.award import estimate_terms
 from quorate.market.load_balancing import expected_members, spread
 from quorate.market.local_reputation import STRANGER
 from quorate.market.matching import Match, MatchRequest, Scores, match, seats_free
@@ -243,7 +243,7 @@ class MarketState:
         require_compatible_options(job.core)
         asked = self._request(job, JobId(digest("quote", b"")), digest("quote", b"seed"), now_ms)._replace(panel=panel)
         listings = reprice_listings(job.core, self._live(now_ms))
-        found = foreseen(asked, listings, self._get_scores(jobs, now_ms))
+        found = estimate_terms(asked, listings, self._get_scores(jobs, now_ms))
         offers = {listing.offer.provider: listing.offer for listing in listings}
         return build_quote(asked, found, offers, request.colluders_per_mille, request.program)
 

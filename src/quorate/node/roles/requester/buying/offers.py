@@ -43,7 +43,7 @@ WAITING_MAX = 1_024
 STANDS_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
 """How soon to ask the ledger again after an offer has arrived."""
-JUST_MS = 5_000
+RECENT_MS = 5_000
 ASK_PROVIDER_MS = 1_000
 """The delay before requesting the same offer from a provider again. It doubles with each attempt."""
 ASK_PROVIDER_MS_MAX = 600_000
@@ -78,7 +78,7 @@ class Offers:
     def __init__(self, node: Node, market: MarketState) -> None:
         self._node = node
         self._market = market
-        self._poll_alarm = node.alarm("standing", self._ask)
+        self._poll_alarm = node.alarm("standing", self._poll_ledger)
         self._unposted: FairShareCache[NodeId, Digest, Unposted] = FairShareCache(WAITING_MAX)
         self._named = FIFOCache[Digest, None](WAITING_MAX)
         self._asked: dict[tuple[NodeId, Digest], Asked] = {}
@@ -89,7 +89,7 @@ class Offers:
         """The followed providers, most recently found last, each with the offer digest from its last card."""
         self._unanswered_ms: Millis | None = None
         self._used_ms = node.now()
-        self._is_due = False
+        self._is_poll_queued = False
 
     def __len__(self) -> int:
         """Return the number of offers that the ledger has not listed yet."""
@@ -97,12 +97,12 @@ class Offers:
 
     def ask_soon(self) -> None:
         """Request the valid offers from the ledger in the next turn."""
-        if not self._is_due:
-            self._is_due = True
-            self._node.put(lambda turn: self._ask(b"", turn))
+        if not self._is_poll_queued:
+            self._is_poll_queued = True
+            self._node.put(lambda turn: self._poll_ledger(b"", turn))
 
-    def _ask(self, key: bytes, turn: Turn) -> None:
-        node, self._is_due = self._node, False
+    def _poll_ledger(self, key: bytes, turn: Turn) -> None:
+        node, self._is_poll_queued = self._node, False
         if not node.contacts.is_large:
             members = (one for one in node.members.all() if one.operator and not one.removed_ms)
             self._follow((one.account, None) for one in members if one.account not in self._followed)
@@ -257,7 +257,7 @@ class Offers:
             self._market.presume(provider, key, member.operator, member.neighbourhood)
 
     def _pause_ms(self) -> int:
-        recent_ms = self._node.now() - JUST_MS
+        recent_ms = self._node.now() - RECENT_MS
         if any(waiting.came_ms > recent_ms for _, waiting in self._unposted.items()):
             return ASK_SOON_MS
         return IDLE_MS if self._is_idle and self._market.standing_offers() else self._market.ask_again_ms

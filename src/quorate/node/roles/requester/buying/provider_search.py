@@ -76,13 +76,13 @@ class Finder:
         self._next_search = node.alarm("finder", self._search_again)
         self._call_ms = 0
         self._calls_ms: deque[Millis] = deque(maxlen=CALLS_A_SECOND_MAX)
-        self._is_due = False
+        self._is_queued = False
 
     def search_soon(self) -> None:
         """Schedule a search for the next turn, because a provider may have joined."""
         self._call_ms = 0
-        if not self._is_due:
-            self._is_due = True
+        if not self._is_queued:
+            self._is_queued = True
             self._node.put(partial(self._search_again, b""))
 
     def greeted(self, message: Message, turn: Turn) -> None:
@@ -91,7 +91,7 @@ class Finder:
             self.search_soon()
 
     def _search_again(self, key: bytes, turn: Turn) -> None:
-        now, self._is_due = self._node.now(), False
+        now, self._is_queued = self._node.now(), False
         self._next_search.set(Millis(now + LOOK_MS))
         if self._node.contacts.is_large:
             search = self._begin(Wanted(ANY), partial(self._market.lacking, Wanted(ANY)))

@@ -86,7 +86,7 @@ class ReservationHandler:
         self._changed = asyncio.Event()
         self._alarm = node.alarm("reservations", self._tick)
         node.keep("reservations' rows", lambda key, turn: None, self._restore)
-        node.read(MachinesKept, self._kept)
+        node.read(MachinesKept, self._on_machines_kept)
 
     def _restore(self, turn: Turn) -> None:
         self._alarm.set(self._node.now() if self.live else None)
@@ -235,7 +235,7 @@ class ReservationHandler:
             return "its time is over" if paid_until_ms == hold.until_ms else "the two nodes did not reach each other"
         return "its channel was closed" if channel is None or channel.stage != "open" else ""
 
-    def _kept(self, message: Message, turn: Turn) -> None:
+    def _on_machines_kept(self, message: Message, turn: Turn) -> None:
         response = decode(message.body, MachinesKept)
         key, one = response.offer, self.live.get(response.offer)
         if one is None or one.channel is None or message.sender != one.offer.provider:

@@ -136,7 +136,7 @@ class Notes:
             )
             fix = f"add at most {free // price} of these notes" if free >= price else "get more credits first"
             raise errors.TooFewCredits(message, field="count", limit=limit, fix=fix)
-        return await self._new_views([await self._added(_money(amount_micro)) for _ in range(count)])
+        return await self._new_views([await self._add_note(_money(amount_micro)) for _ in range(count)])
 
     @property
     def _own_name(self) -> endpoints.AccountName:
@@ -156,7 +156,7 @@ class Notes:
             raise errors.PolicyRefused(message, field="result", fix="run the job under your name")
         body = (await self._api.ask(endpoints.receipt, endpoints.JobName(job))).job.body
         kind = NoteKind(MicroCredits(0), decode(body, Job).core.program.digest)
-        return (await self._new_views([await self._added(kind, job=body)]))[0]
+        return (await self._new_views([await self._add_note(kind, job=body)]))[0]
 
     async def renew(self) -> tuple[OwnNoteView, ...]:
         """Convert the change that is left from your anonymous jobs into new notes, and return those.
@@ -166,9 +166,9 @@ class Notes:
         """
         payer, free = await self._holding.gathered([*Wallet(self._keyring).all(), *note_folders(self._keyring)])
         count = min(ADDED_MAX, free // (AMOUNTS_MICRO[0] + NOTE_FEE_MICRO))
-        return await self._new_views([await self._added(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
+        return await self._new_views([await self._add_note(_money(AMOUNTS_MICRO[0]), payer) for _ in range(count)])
 
-    async def _added(self, kind: NoteKind, payer: HolderFolder | None = None, job: bytes = b"") -> NoteFolder:
+    async def _add_note(self, kind: NoteKind, payer: HolderFolder | None = None, job: bytes = b"") -> NoteFolder:
         secret, network = self._draw(KEY_BYTES), self._draw_verifier.network
         leaf = await asyncio.to_thread(notes.compute_leaf, notes.system_of(self._draw_verifier.genesis), secret)
         folder = NoteFolder(self._keyring.folder / FOLDER / self._draw(6).hex())
@@ -307,7 +307,7 @@ class Notes:
         in_order = sorted(usable, key=lambda one: (not one.has("redeemed"), _amount(one)))
         async for folder, tree in self._with_trees(in_order):
             try:
-                if taken := await self._taken(folder, tree):
+                if taken := await self._try_take(folder, tree):
                     return taken
             except (errors.NoCrowd, errors.PolicyRefused) as error:
                 refusal = refusal or error
@@ -315,7 +315,7 @@ class Notes:
             raise refusal
         return None
 
-    async def _taken(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
+    async def _try_take(self, folder: NoteFolder, tree: LoadedTree) -> TakenHolder | None:
         """Lock and redeem a note. Return None if it is unusable, as when another process has begun to spend it."""
         if folder.has("redeemed") and folder.holder.node != tree.page.node:
             return None  # only the user's previous node admits this identity

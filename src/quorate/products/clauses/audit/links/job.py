@@ -32,7 +32,7 @@ from quorate.products.clauses.rules.parser import steps_read_by
 from quorate.products.clauses.rules.step_files import KeptOutput, step_input
 from quorate.products.clauses.rules.wheel_list import read_wheel_list
 from quorate.receipt.parsed_receipt import ParsedReceipt, StepFailed, require
-from quorate.receipt.verify import ProofAtHand, check, check_result
+from quorate.receipt.verify import SuppliedProof, check, check_result
 from quorate.texts.cel import Fault
 from quorate.texts.strict_parsers import time_text
 from quorate.verify.methods import method_named, method_of
@@ -57,7 +57,7 @@ def check_receipt(story: Story, step: Step, vote: StepVoted) -> ParsedReceipt:
     is_proved = vote.verified and step.kind == "proved"
     require(is_proved or not vote.proof, "the entry names a proof, and the step has none")
     proof = story.file(vote.proof or None, f"the proof of {step.name}") if is_proved else None
-    report = check(receipt, network=story.records.network, proof=ProofAtHand(proof))
+    report = check(receipt, network=story.records.network, proof=SuppliedProof(proof))
     # A failed job may not be settled yet. A report without steps means that the job ran on the owner's own node.
     is_enough = report.outcome == "valid" or (not vote.verified and report.outcome != "invalid" and bool(report.steps))
     require(is_enough, f"the receipt is {report.line}")

@@ -167,7 +167,7 @@ class CaseWalk:
         self.attempt.asked = entry
         self._unpaid[entry.attempt] = self.attempt
 
-    def _asked(self, entry: log.PaymentApproved | log.PaymentMade) -> tuple[log.PaymentAsked, Attempt]:
+    def _find_payment_request(self, entry: log.PaymentApproved | log.PaymentMade) -> tuple[log.PaymentAsked, Attempt]:
         attempt = self._unpaid.get(entry.attempt)
         if attempt is None or attempt.asked is None or attempt.asked.step != entry.step:
             raise StepFailed(
@@ -176,12 +176,12 @@ class CaseWalk:
         return attempt.asked, attempt
 
     def approved(self, step: Step, entry: log.PaymentApproved) -> None:
-        asked, attempt = self._asked(entry)
+        asked, attempt = self._find_payment_request(entry)
         require(entry.witness not in attempt.approvals, "one witness is counted twice")
         attempt.approvals[entry.witness] = payment.check_approval(self.story, asked, entry)
 
     def paid(self, step: Step, entry: log.PaymentMade) -> None:
-        asked, attempt = self._asked(entry)
+        asked, attempt = self._find_payment_request(entry)
         payment.check_paid(self.story, asked, attempt.approvals, entry)
         self.paid_micro += entry.amount_micro
         attempt.place += 1

@@ -12,7 +12,7 @@ from functools import partial
 from quorate.client.formatting.units import plural
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.products.models.client.tasks.plan import Piece, Plan, require_characters
-from quorate.products.models.client.tasks.translation_checks import faults, is_foreign, warning
+from quorate.products.models.client.tasks.translation_checks import find_translation_problems, is_foreign, warning
 from quorate_models import sentences
 from quorate_models.arguments import Arguments
 from quorate_models.layout import Part, indented_code, layout
@@ -92,7 +92,7 @@ def _output_warnings(sent: list[list[Part]], outputs: Sequence[bytes], first: in
         if len(sources) != len(translations):
             return ["the paragraphs of the translation do not match those of the input, so the two were not compared"]
         for (source, lines), translation in zip(sources, translations, strict=True):
-            for problem in faults(source, translation) if lines else ():
+            for problem in find_translation_problems(source, translation) if lines else ():
                 places[problem].append(lines)
     return [warning(lines, problem) for problem, lines in places.items()]
 

@@ -43,7 +43,7 @@ def is_foreign(text: str) -> bool:
     return not english and not is_list and len(words) >= UNKNOWN_WORDS_MIN * (1 + shared)
 
 
-def faults(source: str, translation: str) -> Iterator[str]:
+def find_translation_problems(source: str, translation: str) -> Iterator[str]:
     """Yield the suspected problems in the translation of one paragraph."""
     before, after = sentences(source), sentences(translation)
     pairs = zip(before, after, strict=True) if len(before) == len(after) else [(source, translation)]

@@ -84,7 +84,7 @@ class Gateway:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         with ExitStack() as held:
             try:
-                served = await self._served(Request(scope, receive), held)
+                served = await self._serve(Request(scope, receive), held)
             except ClientDisconnect:
                 return
             except QuorateError as error:
@@ -98,7 +98,7 @@ class Gateway:
             else:
                 await _send_while_read(served.rest, receive, send)
 
-    async def _served(self, asked: Request, held: ExitStack) -> Served:
+    async def _serve(self, asked: Request, held: ExitStack) -> Served:
         scope, method = asked.scope, asked.method
         query, visitor = scope["query_string"], visitor_of(asked, self._proxy)
         self._address_limits.requests.take(visitor, held)
@@ -118,9 +118,9 @@ class Gateway:
             return Served(refusal)
         if is_own_path(target):
             return await self._open_stream(visitor, name, asked, steps_of(target)[1:], held)
-        return await self._answered(visitor, name, asked, target, held)
+        return await self._forward_request(visitor, name, asked, target, held)
 
-    async def _answered(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
+    async def _forward_request(self, visitor: str, name: str, asked: Request, target: str, held: ExitStack) -> Served:
         scope = asked.scope
         address_limits = self._address_limits
         is_read = asked.method in READING_METHODS

@@ -86,24 +86,24 @@ class RelayedBackend:
         self._path = socket_path
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
-        return await self._ask(_FrontRead(name, request, mark))
+        return await self._call(_FrontRead(name, request, mark))
 
     async def send(self, name: str, message: ServiceMessage) -> Served:
-        return await self._ask(_FrontSend(name, message))
+        return await self._call(_FrontSend(name, message))
 
     async def find_body_limit(self, name: str) -> Served:
-        return await self._ask(_FrontLimit(name))
+        return await self._call(_FrontLimit(name))
 
     async def upload(self, name: str, message: ServiceMessage, body: bytes) -> Served:
-        return await self._ask(_FrontUpload(name, message, body))
+        return await self._call(_FrontUpload(name, message, body))
 
     async def listen(self, name: str, stream: str, after: int | None) -> Served:
-        return await self._ask(_FrontListen(name, stream, after))
+        return await self._call(_FrontListen(name, stream, after))
 
     async def claims(self, name: str, domain: str) -> bool:
-        return (await self._ask(_FrontClaim(name, domain))).reply.status == 200
+        return (await self._call(_FrontClaim(name, domain))).reply.status == 200
 
-    async def _ask(self, request: msgspec.Struct) -> Served:
+    async def _call(self, request: msgspec.Struct) -> Served:
         parts = self._parts(request)
         head = msgspec.msgpack.decode(await anext(parts), type=_ServedHead)
         if not head.has_rest:

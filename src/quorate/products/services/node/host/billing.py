@@ -49,15 +49,15 @@ class ServiceBills(Asker):
         self._services = services
         self._load = load
         self._handlers: dict[Digest, _BillHandler] = {}
-        self._civil = node.ports.clock.now_ms
+        self._wall_ms = node.ports.clock.now_ms
         self._alarm = node.alarm("service bills", self._tick)
         self._is_scheduled = False
         node.part(ServiceRecords).listeners.append(self._on_record)
         node.read(MemberTally, self._on_tally)
-        node.read(BillSigned, self._signed)
+        node.read(BillSigned, self._on_signed)
 
     def begin(self, hosted: HostedService) -> None:
-        watch = BillWatch(self._node.node_id, hosted.record, self._civil())
+        watch = BillWatch(self._node.node_id, hosted.record, self._wall_ms())
         self._handlers[hosted.record.service] = _BillHandler(watch, hosted.head)
         if not self._is_scheduled:
             self._tick_later()
@@ -67,7 +67,7 @@ class ServiceBills(Asker):
         self._alarm.set(Millis(self._node.now() + LOOK_MS) if self._handlers else None)
 
     def _on_record(self, record: ServiceRecord, turn: Turn) -> None:
-        handler, now = self._handlers.get(record.service), self._civil()
+        handler, now = self._handlers.get(record.service), self._wall_ms()
         if handler is None or record.revision <= handler.watch.record.revision:
             return
         handler.watch.follow(record, now)
@@ -78,7 +78,7 @@ class ServiceBills(Asker):
 
     def _tick(self, key: bytes, turn: Turn) -> None:
         for service, handler in list(self._handlers.items()):
-            is_open = handler.watch.record.balance_micro and self._civil() < handler.ended_ms + 2 * HOUR_MS
+            is_open = handler.watch.record.balance_micro and self._wall_ms() < handler.ended_ms + 2 * HOUR_MS
             if is_open if handler.ended_ms else service in self._services:
                 self._node.attempt(service, partial(self._check, handler), turn)
             else:
@@ -88,7 +88,7 @@ class ServiceBills(Asker):
     def _check(self, handler: _BillHandler, turn: Turn) -> None:
         watch = handler.watch
         own = self._node.node_id
-        now = self._civil()
+        now = self._wall_ms()
         record, head, stored_bytes = watch.record, handler.head, handler.stored_bytes
         if own not in record.members:
             return
@@ -121,9 +121,9 @@ class ServiceBills(Asker):
     def _on_tally(self, message: Message, turn: Turn) -> None:
         tally = decode(message.body, MemberTally)
         if handler := self._handlers.get(tally.service):
-            handler.watch.hear(message.sender, tally, self._civil())
+            handler.watch.hear(message.sender, tally, self._wall_ms())
 
-    def _signed(self, message: Message, turn: Turn) -> None:
+    def _on_signed(self, message: Message, turn: Turn) -> None:
         signed = decode(message.body, BillSigned)
         bill, handler = signed.bill, self._handlers.get(signed.bill.service)
         if handler is None or not has_signed(handler.watch.record.seat_of(message.sender), bill, signed.signature):
@@ -139,7 +139,7 @@ class ServiceBills(Asker):
         if bill.number != record.meter.bills + 1:
             self._node.part(ServiceRecords).refresh(record.service, proposer)
         self._measure(handler)
-        if reason := handler.watch.why_unfair(bill, handler.head, handler.stored_bytes, self._civil()):
+        if reason := handler.watch.why_unfair(bill, handler.head, handler.stored_bytes, self._wall_ms()):
             text = f"this member did not sign a bill of service {record.name}: {reason}"
             self._node.fault_log.write(logging.INFO, proposer.hex()[:8], text, kind="bill")
         elif record.seat_of(self._node.node_id):

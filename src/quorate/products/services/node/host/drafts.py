@@ -56,7 +56,7 @@ class SlotDrafts:
     """Tracks the current draft and the members' results. `size` limits the messages in this member's next draft."""
 
     def __init__(self, ctx: MemberContext, replica: ServiceReplica) -> None:
-        self._place = ctx
+        self._ctx = ctx
         self._replica = replica
         self._now = ctx.node.now
         self.size = SLOT_MESSAGES_MAX
@@ -79,22 +79,21 @@ class SlotDrafts:
         known, slot = self._draft, drafted.slot
         if known is None or known.said.slot != slot:
             attempt = known.attempt + 1 if known is not None and known.said.slot.before == slot.before else 1
-            is_late = self._place.node.ports.clock.now_ms() - slot.time_ms > TIME_OFF_MS_MAX
+            is_late = self._ctx.node.ports.clock.now_ms() - slot.time_ms > TIME_OFF_MS_MAX
             statement = draft_rules.describe_draft(drafted.term, slot)
             self._draft = _Draft(drafted, statement, attempt, is_late, taken_ms=self._now(), said_ms=self._now())
 
     def is_vouched_for(self, drafted: SlotDrafted) -> bool:
         """Return whether enough members have run this draft to prove that it comes from the leader."""
         return (
-            len(self._find_results(draft_rules.describe_draft(drafted.term, drafted.slot)))
-            > self._place.record.liars_max
+            len(self._find_results(draft_rules.describe_draft(drafted.term, drafted.slot))) > self._ctx.record.liars_max
         )
 
     def propose(self, drafted: SlotDrafted, turn: Turn) -> None:
         """Send the leader's own draft to the other members."""
         self.take(drafted)
         self.admit()
-        self._place.send(self._place.other_seats, drafted, turn)
+        self._ctx.send(self._ctx.other_seats, drafted, turn)
 
     def admit(self) -> None:
         """Record that the current draft is valid and may follow this member's head."""
@@ -111,7 +110,7 @@ class SlotDrafts:
 
     def draft_ran(self, sender: NodeId, ran: DraftRan, turn: Turn) -> None:
         """Store a member's latest result. Only the leader, which forwards it, has to verify the signature."""
-        ctx, signed, known = self._place, ran.signed, self._results.get(sender)
+        ctx, signed, known = self._ctx, ran.signed, self._results.get(sender)
         seat, result = ctx.record.seat_of(sender), signed.result
         if seat is None or signed.by.member != sender or result.term != ctx.record.term:
             return
@@ -122,7 +121,7 @@ class SlotDrafts:
 
     def run(self, turn: Turn) -> None:
         """Run the current draft, which must be admitted and follow the replica's head, and send the result."""
-        ctx, replica, draft = self._place, self._replica, self._draft
+        ctx, replica, draft = self._ctx, self._replica, self._draft
         assert draft is not None
         own, results = replica.ends.own, self._find_results(draft.statement)
         # Run a late draft anyway if so many members have run it that an honest one must have received it in time.
@@ -166,7 +165,7 @@ class SlotDrafts:
             return draft.block
         slot, runs = draft.said.slot, self._find_results(draft.statement)
         results = [ran.signed.result for ran in runs]
-        if (agreement := draft_rules.find_agreement(self._place.record, results, len(slot.messages))) is None:
+        if (agreement := draft_rules.find_agreement(self._ctx.record, results, len(slot.messages))) is None:
             return None
         if draft.quorum_ms is None:
             draft.quorum_ms = self._now()
@@ -174,7 +173,7 @@ class SlotDrafts:
             return None
         ends = agreement.ends
         equal = [ran for ran in runs if ran.signed.result.ends[: len(ends)] == ends]
-        logs = min(equal, key=lambda ran: (ran.signed.by.member != self._place.own, ran.signed.by.member)).logs
+        logs = min(equal, key=lambda ran: (ran.signed.by.member != self._ctx.own, ran.signed.by.member)).logs
         block = draft_rules.build_block(slot, ends, logs[:count])
         draft.block = block, tuple(ran.signed for ran in runs)
         self.size = draft_rules.choose_draft_size(self.size, block)
@@ -182,7 +181,7 @@ class SlotDrafts:
 
     def is_justified(self, opened: SlotOpened, *, has_vowed: bool) -> bool:
         """Return whether this member accepts the decision in the leader's block now."""
-        record, slot = self._place.record, opened.slot
+        record, slot = self._ctx.record, opened.slot
         if self._judged is None or self._judged[0] is not opened:
             statement = draft_rules.describe_draft(record.term, slot)
             judgement = draft_rules.judge_block(record, slot, statement, filter(self._is_genuine, opened.results))
@@ -208,11 +207,11 @@ class SlotDrafts:
         known = self._results.get(signed.by.member)
         if known is not None and known[0].signed == signed:
             return True
-        return has_signed(self._place.record.seat_of(signed.by.member), signed.result, signed.by.signature)
+        return has_signed(self._ctx.record.seat_of(signed.by.member), signed.result, signed.by.signature)
 
     def repeat(self, turn: Turn) -> None:
         """Periodically resend the current draft and this member's result for it."""
-        ctx, draft = self._place, self._draft
+        ctx, draft = self._ctx, self._draft
         assert draft is not None
         if self._now() - draft.said_ms < AGAIN_MS:
             return

@@ -20,7 +20,7 @@ from quorate.model.services.service_replication import LetterSent, MessageServed
 from quorate.model.services.service_slot import SeatSignature, SlotEntry
 from quorate.model.units import DAY_MS, Digest, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.products.services.node.host.hosted_service import HostContext, HostedService
 from quorate.products.services.node.host.rows import UNSENT
 from quorate.products.services.node.record_cache import ServiceRecords
@@ -56,8 +56,8 @@ class InterServiceMessages:
         self._names: dict[str, tuple[int, asyncio.Future[ServiceRecord | None]]] = {}
         self._collected: dict[Digest, OrderedDict[NamedLetter, dict[NodeId, bytes]]] = {}
         context.listeners.append(self._on_commit)
-        context.node.read(LetterSent, self._arrived)
-        context.node.read(MessageServed, self._answered)
+        context.node.read(LetterSent, self._on_letter)
+        context.node.read(MessageServed, self._on_served)
 
     # Sending
 
@@ -101,7 +101,7 @@ class InterServiceMessages:
                     delivery.to = to
                     sent = LetterSent(to.service, named, self._key.sign(named))
                     self._node.put(partial(hosted.place.send, [seat.member for seat in to.seats], sent))
-                await set_within(delivery.done, 1000 * pause_s)
+                await wait_for_event(delivery.done, 1000 * pause_s)
                 pause_s = min(2 * pause_s, AGAIN_S_MAX)
         finally:
             del self._deliveries[key]
@@ -109,10 +109,10 @@ class InterServiceMessages:
     async def _service_named(self, name: str) -> ServiceRecord | None:
         """Look up a service by name. Letters to the same name share one ledger request."""
         if name not in self._names or self._node.now() - self._names[name][0] > NAME_MS:
-            self._names[name] = self._node.now(), asyncio.ensure_future(self._asked(name))
+            self._names[name] = self._node.now(), asyncio.ensure_future(self._look_up(name))
         return await asyncio.shield(self._names[name][1])
 
-    async def _asked(self, name: str) -> ServiceRecord | None:
+    async def _look_up(self, name: str) -> ServiceRecord | None:
         try:
             return next(iter(await self._records.ask(name=name)), None)
         except NoNetwork:
@@ -120,7 +120,7 @@ class InterServiceMessages:
                 raise
             return known
 
-    def _answered(self, letter: Message, turn: Turn) -> None:
+    def _on_served(self, letter: Message, turn: Turn) -> None:
         delivery = self._deliveries and self._deliveries.get(decode(letter.body, MessageServed).answered.message)
         if delivery and delivery.to and delivery.to.seat_of(letter.sender):
             delivery.answered.add(letter.sender)
@@ -129,7 +129,7 @@ class InterServiceMessages:
 
     # Receiving
 
-    def _arrived(self, letter: Message, turn: Turn) -> None:
+    def _on_letter(self, letter: Message, turn: Turn) -> None:
         sent = decode(letter.body, LetterSent)
         hosted, named = self._services.get(sent.to), sent.named
         if hosted is None or named.letter.to != hosted.record.name:

@@ -38,7 +38,7 @@ class MessageIntake:
         self.waiting = WaitingMessages()
         self.is_passed_over = False
         self.waited_ms: dict[Digest, int] = {}  # for the messages of the last slot
-        self._place = ctx
+        self._ctx = ctx
         self._replica = replica
         self._now = ctx.node.now
         self._new: list[WaitingMessage] = []
@@ -48,9 +48,9 @@ class MessageIntake:
 
     def why_halted(self) -> str:
         """Return why the service is halted, or "". The result looks a minute ahead, so it is cached for a second."""
-        record = self._place.record
+        record = self._ctx.record
         head = self._replica.head
-        now_ms = self._place.node.ports.clock.now_ms()
+        now_ms = self._ctx.node.ports.clock.now_ms()
         if (case := (record, head, now_ms // 1000)) != self._halted[0]:
             self._halted = case, describe_halt(record, head, now_ms)
         return self._halted[1]
@@ -61,7 +61,7 @@ class MessageIntake:
         return not self._replica.history.has_message(key) and (is_checked or self._check_sender(message) is None)
 
     def _check_sender(self, message: ServiceMessage) -> WebReply | None:
-        node, record = self._place.node, self._place.record
+        node, record = self._ctx.node, self._ctx.record
         if protocol_of(message) > node.members.protocol or not self._is_warranted(message):
             return NOT_WARRANTED
         if message.origin != "visitor":
@@ -71,21 +71,21 @@ class MessageIntake:
         return NOT_WARRANTED if message.warrant else None
 
     def _member_keys(self, gateway: NodeId) -> KeyBundle | None:
-        node = self._place.node
+        node = self._ctx.node
         return node.evidence.directory.get(gateway) if gateway in node.members.ids else None
 
     def _is_warranted(self, message: ServiceMessage) -> bool:
         """Check a message's authorization. For another service's message, refresh that service's cached record."""
-        node, senders = self._place.node, list[Digest]()
+        node, senders = self._ctx.node, list[Digest]()
         records = node.part(ServiceRecords)
 
         def record_of(service: Digest) -> ServiceRecord | None:
             senders.append(service)
             return records.known(service)
 
-        is_proved = is_warranted(self._place.record, node.network, message, record_of)
+        is_proved = is_warranted(self._ctx.record, node.network, message, record_of)
         if senders:  # forged messages share one rate limit, so they cannot block the refresh for a valid message
-            records.refresh(senders[0], senders[0] if is_proved else self._place.record.service)
+            records.refresh(senders[0], senders[0] if is_proved else self._ctx.record.service)
         return is_proved
 
     def sent(self, sender: NodeId, message: ServiceMessage, turn: Turn) -> None:
@@ -94,13 +94,13 @@ class MessageIntake:
         if entry := self._replica.history.entry_of_message(key):
             self._reply(entry, {key: [sender]}, turn)
         elif refusal := self.take(sender, key, message):
-            turn.send(sender, MessageRefused(self._place.record.service, key, refusal), after_save=False)
+            turn.send(sender, MessageRefused(self._ctx.record.service, key, refusal), after_save=False)
         elif len(gateways := self.waiting[key].gateways) < GATEWAYS_MAX:
             gateways.add(sender)
 
     def take(self, sender: NodeId, key: Digest, message: ServiceMessage) -> WebReply | None:
         """Queue a message, or return the error reply that rejects it."""
-        ctx, now = self._place, self._now()
+        ctx, now = self._ctx, self._now()
         if waiting := self.waiting.get(key):
             # On a follower, only the first sender renews a message, or members would keep it alive forever.
             waiting.sent_ms = now if ctx.leads or sender == waiting.sender else waiting.sent_ms
@@ -117,7 +117,7 @@ class MessageIntake:
         """Return the error reply if this member cannot accept the new message now, or else None."""
         if reason := self.why_halted():
             return sentence(503, reason)
-        if not self._place.votes:
+        if not self._ctx.votes:
             return sentence(503, "this member only reads")
         return self._check_sender(message)
 
@@ -130,11 +130,9 @@ class MessageIntake:
 
     def pass_on(self, turn: Turn) -> None:
         new, self._new = self._new, []
-        for waiting in () if self._place.leads else new:
+        for waiting in () if self._ctx.leads else new:
             waiting.passed_on_ms = self._now()
-            turn.send(
-                self._place.record.leader, MessageSent(self._place.record.service, waiting.message), after_save=False
-            )
+            turn.send(self._ctx.record.leader, MessageSent(self._ctx.record.service, waiting.message), after_save=False)
 
     def served(self, entry: SlotEntry, turn: Turn) -> None:
         keys = (outcome.answered.message for outcome in entry.outcomes)
@@ -143,7 +141,7 @@ class MessageIntake:
         self._answer(entry, turn)
         oldest = next(iter(self.waiting.values()), None)
         # The leader is not blamed for the time that the slot took to run.
-        slot_age_ms = max(0, self._place.node.ports.clock.now_ms() - entry.slot.time_ms)
+        slot_age_ms = max(0, self._ctx.node.ports.clock.now_ms() - entry.slot.time_ms)
         waited_ms = self._now() - slot_age_ms - oldest.since_ms if oldest else 0
         if entry.slot.decision is None:
             self.is_passed_over = waited_ms > (UNANSWERED_MS if has_room(entry.slot) else CROWDED_OUT_MS)
@@ -169,7 +167,7 @@ class MessageIntake:
 
     def tick(self, turn: Turn) -> None:
         """Expire or resend waiting messages, and answer those whose entries arrived by a state transfer."""
-        if self._protocol != (protocol := self._place.node.members.protocol):
+        if self._protocol != (protocol := self._ctx.node.members.protocol):
             self._protocol = protocol
             self.drop_refused()
         now, is_halted = self._now(), bool(self.waiting) and bool(self.why_halted())
@@ -203,4 +201,4 @@ class MessageIntake:
         for index, outcome in enumerate(entry.outcomes):
             if receivers := gateways.get(outcome.answered.message):
                 proof = build_leaf_proof(entry.agreed, tree, index) if entry.agreed else None
-                self._place.send(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)
+                self._ctx.send(receivers, MessageServed(outcome.answered, outcome.reply, proof), turn)

@@ -39,7 +39,7 @@ from quorate.model.services.service_slot import SENT_BYTES_MAX, ServiceHead, Slo
 from quorate.model.services.web import READ_REPLY_BYTES_MAX, READING_METHODS, WebReply, WebRequest
 from quorate.model.units import Digest, Millis, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.products.services.node.body_transfer import BodyTransfer
 from quorate.products.services.node.host.event_streams import MemberStreams
@@ -217,7 +217,7 @@ class MemberReading:
         least = req.again.at.count if req.again else max(1, req.least, hosted.replica.target.count)
         until = now() + BEHIND_MS
         while hosted.head.count < least and now() < until:
-            await set_within(reads.moved, LOOK_MS)
+            await wait_for_event(reads.moved, LOOK_MS)
         if hosted.head.count < (least if req.again else max(1, req.least)):
             return "behind"
         with suppress(TimeoutError):

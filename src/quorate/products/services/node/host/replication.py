@@ -35,7 +35,7 @@ from quorate.products.services.rules import voting_rules
 from quorate.products.services.rules.admission import TIME_OFF_MS_MAX, is_tick_due, may_follow
 from quorate.products.services.rules.failure_detector import BEAT_MS, WRONG_RESULTS_MAX
 from quorate.products.services.rules.slot_execution import tick_after, tick_due_ms
-from quorate.products.services.rules.voting_rules import Keeping
+from quorate.products.services.rules.voting_rules import VotingState
 
 log = logging.getLogger("quorate.node")
 
@@ -47,7 +47,7 @@ _SAVED = b"keeping"
 
 
 class _Saved(msgspec.Struct, frozen=True):
-    state: Keeping
+    state: VotingState
     opened: SlotOpened | None
 
 
@@ -65,12 +65,12 @@ class SlotOrder:
         rows: ServiceRows,
         make_progress: Work,
     ) -> None:
-        self._place = ctx
+        self._ctx = ctx
         self._replica = replica
         self._intake = intake
         self._rows = rows
         self._make_progress = make_progress
-        self._now, self._civil = ctx.node.now, ctx.node.ports.clock.now_ms
+        self._now, self._wall_ms = ctx.node.now, ctx.node.ports.clock.now_ms
         row = rows.load(OWN, _SAVED)
         if row is None and rows.has(OWN, _SAVED):
             raise WorldError(
@@ -102,20 +102,20 @@ class SlotOrder:
 
     @property
     def is_awake(self) -> bool:
-        is_required = voting_rules.required_slot(self.state, self._place.record) is not None
+        is_required = voting_rules.required_slot(self.state, self._ctx.record) is not None
         is_open = self.state.open is not None or self.draft is not None
         return is_open or is_required or self._now() - self._awake_ms < AWAKE_MS
 
     def tick_in_ms(self) -> int | None:
         head = self._replica.head
         due_ms = tick_due_ms(head, self._replica.program.release(head))
-        return None if due_ms is None or self._intake.why_halted() else due_ms - self._civil()
+        return None if due_ms is None or self._intake.why_halted() else due_ms - self._wall_ms()
 
     def is_tick_near(self, within_ms: int) -> bool:
         return (tick_ms := self.tick_in_ms()) is not None and tick_ms <= within_ms
 
     def enter(self, turn: Turn) -> None:
-        self.state = voting_rules.entered(self._place.record)
+        self.state = voting_rules.entered(self._ctx.record)
         self._offered = None
         self._results = {}
         self.drafts.enter()
@@ -131,7 +131,7 @@ class SlotOrder:
     # Messages from other members
 
     def slot_opened(self, sender: NodeId, opened: SlotOpened, turn: Turn) -> None:
-        record, lead = self._place.record, opened.signed.lead
+        record, lead = self._ctx.record, opened.signed.lead
         is_known = self._offered is not None and self._offered[0].signed == opened.signed
         if opened.signed == self.state.open or is_known:
             self._repeat_result([sender], turn)
@@ -149,12 +149,12 @@ class SlotOrder:
         self._compare(opened.signed)
         position = opened.signed.lead.before
         if position == self.state.base and (opened.slot.before, opened.slot.number) == (position.head, position.count):
-            self._offered, self._awake_ms = (opened, self._civil()), self._now()
+            self._offered, self._awake_ms = (opened, self._wall_ms()), self._now()
         elif position.count < self.state.base.count:
             self._beat([sender], turn)
 
     def slot_drafted(self, sender: NodeId, drafted: SlotDrafted, turn: Turn) -> None:
-        ctx, slot = self._place, drafted.slot
+        ctx, slot = self._ctx, drafted.slot
         if drafted.term != ctx.record.term or slot.decision is not None or ctx.leads or not ctx.votes:
             return
         if sender == ctx.record.leader or self.drafts.is_vouched_for(drafted):
@@ -165,7 +165,7 @@ class SlotOrder:
                 self._beat([sender], turn)
 
     def slot_ran(self, sender: NodeId, ran: SlotRan, turn: Turn) -> None:
-        record = self._place.record
+        record = self._ctx.record
         result = ran.result
         before = self._results.get(sender)
         if ran == before and result.after.count <= self.state.base.count:
@@ -190,7 +190,7 @@ class SlotOrder:
         known = self._replica.proof(agreed.result.slot)
         if known is not None and known.result.term >= agreed.result.term:
             self.state = voting_rules.advanced(self.state, known)  # the proof may have arrived before its term began
-        elif is_agreed(self._place.record, agreed):
+        elif is_agreed(self._ctx.record, agreed):
             self._agree(agreed)
 
     def _compare(self, signed: SignedLead) -> None:
@@ -203,7 +203,7 @@ class SlotOrder:
         equal = [SeatSignature(who, one.signature) for who, one in self._results.items() if one.result == ran.result]
         if (proof := self._replica.proof(ran.result.slot)) and proof.result.term == ran.result.term:
             self._judge(member, ran.result, proof.result)
-        elif len(equal) >= self._place.record.needed:
+        elif len(equal) >= self._ctx.record.needed:
             self._agree(AgreedSlot(ran.result, tuple(equal)))
 
     def _agree(self, agreed: AgreedSlot) -> None:
@@ -223,7 +223,7 @@ class SlotOrder:
         before = self.state
         self._sign(turn)
         if self.state.open is None:
-            (self._lead if self._place.leads else self._follow)(turn)
+            (self._lead if self._ctx.leads else self._follow)(turn)
         return self.state is not before
 
     def _is_ready(self) -> bool:
@@ -231,17 +231,17 @@ class SlotOrder:
         return replica.at == self.state.base and replica.history.knows_last_day(replica.head)
 
     def _lead(self, turn: Turn) -> None:
-        state, record = self.state, self._place.record
+        state, record = self.state, self._ctx.record
         if state.has_vowed:
             return
         required = voting_rules.required_slot(state, record)
         slot, results = (self._replica.slot(required), ()) if required else self._decide_next_slot(turn)
         if slot is not None and all(map(self._replica.has_body, slot.messages)) and self._replica.has_ends(slot):
             lead = SlotLead(record.service, state.term, state.base, required or slot_digest(slot))
-            opened = SlotOpened(SignedLead(lead, self._place.key.sign(lead)), slot, state.agreed, results)
+            opened = SlotOpened(SignedLead(lead, self._ctx.key.sign(lead)), slot, state.agreed, results)
             self._replica.offer(lead.slot, slot)
             self._hold(opened, turn)
-            self._place.send(self._place.others, opened, turn, after_save=True)
+            self._ctx.send(self._ctx.others, opened, turn, after_save=True)
 
     def _decide_next_slot(self, turn: Turn) -> tuple[MessageSlot | None, tuple[SignedDraftResult, ...]]:
         """Return the slot that can be proposed now, if any, and the signed results that support its decision."""
@@ -263,7 +263,7 @@ class SlotOrder:
         return self.drafts.decide() or (None, ())
 
     def _next_slot(self) -> MessageSlot | None:
-        replica, time_ms = self._replica, Millis(max(self._civil(), self._replica.head.time_ms))
+        replica, time_ms = self._replica, Millis(max(self._wall_ms(), self._replica.head.time_ms))
         is_due = is_tick_due(replica.head, replica.program.release(replica.head), time_ms)
         if not (self._intake.waiting or is_due) or not self._is_ready() or self._intake.why_halted():
             return None
@@ -278,7 +278,7 @@ class SlotOrder:
 
     def _follow_draft(self, turn: Turn) -> None:
         draft, replica = self.draft, self._replica
-        if draft is None or not self._is_ready() or voting_rules.required_slot(self.state, self._place.record):
+        if draft is None or not self._is_ready() or voting_rules.required_slot(self.state, self._ctx.record):
             return
         if self.drafts.has_admitted(draft) or (
             self._admits(draft) and replica.program.find_native(replica.head, draft.messages) is not None
@@ -290,7 +290,7 @@ class SlotOrder:
         self._follow_draft(turn)
         if self._offered is None:
             return
-        (opened, arrived_ms), record = self._offered, self._place.record
+        (opened, arrived_ms), record = self._offered, self._ctx.record
         if not voting_rules.may_hold(self.state, record, opened.signed.lead):
             return
         # A slot that the ledger requires came from view-change votes, so an honest member has already validated it.
@@ -322,9 +322,9 @@ class SlotOrder:
             ticking = None if replica.follows_undone_tick() else ticking
         return (
             self._is_ready()
-            and slot.time_ms <= self._civil() + TIME_OFF_MS_MAX
+            and slot.time_ms <= self._wall_ms() + TIME_OFF_MS_MAX
             # The leader checked at the slot's timestamp, and a halt may have begun or ended since.
-            and not (self._intake.why_halted() and describe_halt(self._place.record, replica.head, slot.time_ms))
+            and not (self._intake.why_halted() and describe_halt(self._ctx.record, replica.head, slot.time_ms))
             and may_follow(replica.head, ticking, slot, self._intake.is_new)
             and all(map(replica.can_run, slot.messages))
         )
@@ -332,7 +332,7 @@ class SlotOrder:
     def _hold(self, opened: SlotOpened, turn: Turn) -> None:
         self.state, self.opened = voting_rules.held(self.state, opened.signed), opened
         self._awake_ms = self._sent_ms = self._now()
-        if self._place.votes:
+        if self._ctx.votes:
             self._save(turn)
             turn.after.append(partial(self._on_saved, opened.signed))
 
@@ -344,10 +344,10 @@ class SlotOrder:
         if self.state.open == signed:
             self._durable = signed
             if not self._replica.is_running:
-                self._place.node.put(self._make_progress)
+                self._ctx.node.put(self._make_progress)
 
     def _sign(self, turn: Turn) -> None:
-        ctx, replica, signed = self._place, self._replica, self.state.open
+        ctx, replica, signed = self._ctx, self._replica, self.state.open
         head = replica.ran.head if replica.ran else replica.head
         if signed is None or signed != self._durable or signed == self._late or not ctx.votes:
             return
@@ -360,13 +360,13 @@ class SlotOrder:
 
     def _own_result(self) -> SlotRan | None:
         """Return this member's signed result for the open slot, if it has one."""
-        ran = self._results.get(self._place.own)
+        ran = self._results.get(self._ctx.own)
         return ran if ran is not None and ran.signed == self.state.open else None
 
     # Retransmission
 
     def tick(self, turn: Turn) -> None:
-        ctx, now = self._place, self._now()
+        ctx, now = self._ctx, self._now()
         if now - self._beat_ms >= (
             BEAT_MS if ctx.leads and (self.is_awake or self._intake.waiting) else SLEEPING_BEAT_MS
         ):
@@ -388,13 +388,13 @@ class SlotOrder:
 
     def _without_result(self, slot: Digest) -> list[NodeId]:
         have = {member for member, ran in self._results.items() if ran.result.slot == slot}
-        return [member for member in self._place.other_seats if member not in have]
+        return [member for member in self._ctx.other_seats if member not in have]
 
     def _repeat_result(self, members: list[NodeId], turn: Turn) -> None:
         if ran := self._own_result():
-            self._place.send(members, ran, turn)
+            self._ctx.send(members, ran, turn)
         elif self.state.open is None:
             self._beat(members, turn)
 
     def _beat(self, members: list[NodeId], turn: Turn) -> None:
-        self._place.send(members, SeatBeat(self._place.record.service, self.state.term, self.state.agreed), turn)
+        self._ctx.send(members, SeatBeat(self._ctx.record.service, self.state.term, self.state.agreed), turn)

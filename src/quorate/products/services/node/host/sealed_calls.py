@@ -51,7 +51,7 @@ ORDER_S = 120
 TRIAL_POLL_S = 5
 
 
-class SealedQuestions:
+class SealedCallHandler:
     """Dispatches calls to the handlers registered with `add`. If one raises QuorateError, the caller gets its text."""
 
     def __init__(self, node: Node) -> None:
@@ -64,7 +64,7 @@ class SealedQuestions:
         self.add(PiecesGiven, self._upload)
         self.add(AskPrepared, self._prepare)
         self.add(AskTrial, self._trial)
-        self.add(AskOrdered, self._ordered)
+        self.add(AskOrdered, self._order)
         self.add(AskAttested, partial(attested, node))
 
     def add(
@@ -148,7 +148,7 @@ class SealedQuestions:
         except QuorateError as error:
             return CallDeclined(error.message[:LINE_CHARACTERS_MAX])
 
-    async def _ordered(self, hosted: HostedService, req: AskOrdered) -> MessageDone:
+    async def _order(self, hosted: HostedService, req: AskOrdered) -> MessageDone:
         node, key = self._node, message_id(req.message)
         for _ in range(ORDER_S):
             if not hosted.history.has_message(key) and (refusal := hosted.intake.take(node.node_id, key, req.message)):

@@ -49,7 +49,7 @@ from quorate.products.services.node.host.hosted_service import HostContext, Host
 from quorate.products.services.node.host.inter_service_messages import InterServiceMessages
 from quorate.products.services.node.host.reads import MemberReading
 from quorate.products.services.node.host.rows import RECORD, SCAN_ROWS, SEALED_KINDS, keys_of
-from quorate.products.services.node.host.sealed_calls import SealedQuestions
+from quorate.products.services.node.host.sealed_calls import SealedCallHandler
 from quorate.products.services.node.host.traffic import MemberTraffic
 from quorate.products.services.node.member_calls import MemberCalls
 from quorate.products.services.node.record_cache import ServiceRecords
@@ -89,7 +89,7 @@ class ServiceHost(ProviderPlugin):
         self.slot_key = SlotKey(seal_key)
         self.offer = HostingOffer(self.slot_key.public, *map(MicroCredits, prices))
         self.services: dict[Digest, HostedService] = {}
-        self.questions = SealedQuestions(node)
+        self.questions = SealedCallHandler(node)
         self._context = HostContext(node, self.slot_key, runner, [])
         self.listeners = self._context.listeners
         self.traffic = MemberTraffic(node, self.services)
@@ -112,7 +112,7 @@ class ServiceHost(ProviderPlugin):
         node.part(MemberCalls)
         node.read(GiveServiceKey, self._key_given)
         node.read(AskServiceKey, self._key_asked)
-        node.read(SealedCall, self._called)
+        node.read(SealedCall, self._on_call)
         node.read(MessageSent, self._message_sent)
         node.read(UploadReport, self._upload_reported)
         self._read(SlotOpened, lambda msg: msg.signed.lead, lambda hosted: hosted.order.slot_opened)
@@ -185,7 +185,7 @@ class ServiceHost(ProviderPlugin):
             service, hosted = self._pending.popitem()
             self.node.attempt(service, hosted.make_progress, turn)
 
-    def _called(self, message: Message, turn: Turn) -> None:
+    def _on_call(self, message: Message, turn: Turn) -> None:
         call = decode(message.body, SealedCall)
         if (hosted := self.services.get(call.service)) is None:
             turn.send(message.sender, SealedReply(call.service, call.nonce, b""), after_save=False)

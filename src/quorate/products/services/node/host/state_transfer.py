@@ -36,7 +36,7 @@ ASK_S = 3.0
 TURN_MS = 3_000
 PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
 ENTRIES_A_SAVE = 64
-NOT_THERE = (NoNetwork, NotServing, PeerError)
+MEMBER_ERRORS = (NoNetwork, NotServing, PeerError)
 """The errors that a request to a member can raise."""
 
 
@@ -183,7 +183,7 @@ class StateTransfer:
         others = self._node.contacts.list_reachable(members)
         for _ in others:
             self._asked += 1
-            with suppress(*NOT_THERE):
+            with suppress(*MEMBER_ERRORS):
                 return await work(others[self._asked % len(others)])
         raise NotServing(
             "this provider cannot catch up with the service, because no other member has the data that it is missing",

@@ -49,7 +49,7 @@ class UploadIntake:
 
     def __init__(self, ctx: MemberContext, replica: ServiceReplica, intake: MessageIntake, make_progress: Work) -> None:
         self.under_way: dict[Digest, _Upload] = {}
-        self._place = ctx
+        self._ctx = ctx
         self._replica = replica
         self._intake = intake
         self._make_progress = make_progress
@@ -68,14 +68,14 @@ class UploadIntake:
         else:
             refusal = self._admit(sender, key, message)
         if refusal:
-            turn.send(sender, MessageRefused(self._place.record.service, key, refusal), after_save=False)
+            turn.send(sender, MessageRefused(self._ctx.record.service, key, refusal), after_save=False)
         elif len(gateways := self.under_way[key].gateways) < GATEWAYS_MAX:
             gateways[sender] = None
 
     def receive_report(self, sender: NodeId, report: UploadReport, turn: Turn) -> None:
         """Record a replica's report. The size is not checked, as that replica may run a release with another limit."""
         key = message_id(report.message)
-        if not self._place.record.seat_of(sender) or self._replica.history.has_message(key):
+        if not self._ctx.record.seat_of(sender) or self._replica.history.has_message(key):
             return
         if not report.has_body and key not in self.under_way:
             return  # or replicas would keep an abandoned upload alive for each other
@@ -95,7 +95,7 @@ class UploadIntake:
             return refusal
         bodies = self._replica.history.bodies
         held = ExitStack()
-        is_member = self._place.record.seat_of(sender) is not None
+        is_member = self._ctx.record.seat_of(sender) is not None
         if bodies.unordered_bytes > UNORDERED_BYTES_MAX:
             return NO_ROOM
         if not self._transfer.incoming.take(sender, body.size_bytes, held, is_member=is_member):
@@ -110,7 +110,7 @@ class UploadIntake:
 
         try:
             if not self._replica.history.bodies.has(upload.body):
-                self._place.node.disk.require_room()
+                self._ctx.node.disk.require_room()
                 chunks = await self._transfer.fetch(upload.body, list_sources, partial(self._ask, key, upload))
                 await self._replica.others.store_body(upload.body, chunks)
         except QuorateError:
@@ -118,7 +118,7 @@ class UploadIntake:
         else:
             upload.stored_ms = self._now()
             upload.reported_ms = None
-            self._place.node.put(self._make_progress)
+            self._ctx.node.put(self._make_progress)
 
     async def _ask(self, key: Digest, upload: _Upload, source: NodeId, digests: tuple[Digest, ...]) -> Sequence[bytes]:
         if source in upload.reports and upload.reports[source][0]:
@@ -144,14 +144,14 @@ class UploadIntake:
     def _report(self, upload: _Upload, turn: Turn) -> None:
         if upload.reported_ms is None or self._now() - upload.reported_ms >= REPORT_MS:
             upload.reported_ms = self._now()
-            report = UploadReport(self._place.record.service, upload.message, upload.stored_ms is not None)
-            self._place.send(self._place.other_seats, report, turn)
+            report = UploadReport(self._ctx.record.service, upload.message, upload.stored_ms is not None)
+            self._ctx.send(self._ctx.other_seats, report, turn)
 
     def _queue(self, key: Digest, upload: _Upload) -> None:
         if upload.stored_ms is None:
             return
         now = self._now()
-        ctx = self._place
+        ctx = self._ctx
         reports = {
             seat: has_body
             for seat, (has_body, at_ms) in upload.reports.items()

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import logging
 
-from quorate.hosting.view_change import compute_takeover, is_valid_vow
+from quorate.hosting.view_change import compute_takeover, is_valid_view_change_vote
 from quorate.model.effects import Post
 from quorate.model.serialization.codec import Value
 from quorate.model.services.service import NameLeader
@@ -40,7 +40,7 @@ class ViewChange(Asker):
     """The view change of one service. It `is_under_way` while any member suspects another or has voted."""
 
     def __init__(self, ctx: MemberContext, order: SlotOrder, intake: MessageIntake, replica: ServiceReplica) -> None:
-        self._place = ctx
+        self._ctx = ctx
         self._order = order
         self._intake = intake
         self._replica = replica
@@ -59,15 +59,15 @@ class ViewChange(Asker):
         self._votes: dict[NodeId, SignedVow] = {}
         self._since_ms: int | None = None
         self._sent_ms = self._posted_ms = 0
-        heard = self._place.heard
-        self._place.heard = {member: heard.get(member, self._now()) for member in self._place.others}
+        heard = self._ctx.heard
+        self._ctx.heard = {member: heard.get(member, self._now()) for member in self._ctx.others}
 
     @property
     def is_under_way(self) -> bool:
         return bool(self._suspicions or self._votes)
 
     def doubted(self, sender: NodeId, doubt: LeaderDoubted, turn: Turn) -> None:
-        if doubt.term == self._place.record.term and self._place.record.seat_of(sender):
+        if doubt.term == self._ctx.record.term and self._ctx.record.seat_of(sender):
             self._suspicions[sender] = doubt.without, self._now()
 
     def vow_given(self, sender: NodeId, given: VowGiven, turn: Turn) -> None:
@@ -75,12 +75,12 @@ class ViewChange(Asker):
         if (
             signed.by.member == sender
             and signed != self._votes.get(sender)
-            and is_valid_vow(self._place.record, signed)
+            and is_valid_view_change_vote(self._ctx.record, signed)
         ):
             self._votes[sender] = signed
 
     def tick(self, turn: Turn) -> None:
-        ctx, now = self._place, self._now()
+        ctx, now = self._ctx, self._now()
         if now - self._ticked_ms > SILENCE_MS // 2 or not self._expects_progress():
             self._since_ms = None  # if this member was itself stalled, the leader's silence proves nothing
         self._ticked_ms = now
@@ -99,13 +99,11 @@ class ViewChange(Asker):
 
     def _expects_progress(self) -> bool:
         order = self._order
-        is_open = (
-            order.state.open is not None or voting_rules.required_slot(order.state, self._place.record) is not None
-        )
+        is_open = order.state.open is not None or voting_rules.required_slot(order.state, self._ctx.record) is not None
         return is_open or order.draft is not None or bool(self._intake.waiting) or order.is_tick_near(BEAT_MS)
 
     def _doubts(self) -> bool:
-        ctx, now = self._place, self._now()
+        ctx, now = self._ctx, self._now()
         if self._since_ms is None or self._order.state.twice:
             return bool(self._order.state.twice)
         heard_ms = now if ctx.leads else ctx.heard.get(ctx.record.leader, 0)
@@ -116,13 +114,13 @@ class ViewChange(Asker):
 
     def _unwanted(self) -> NodeId | None:
         """Return the first member that should be replaced. The sole member of a service is never replaced."""
-        seats, now = self._place.record.seats, self._now()
+        seats, now = self._ctx.record.seats, self._now()
         members = (seat.member for seat in seats if len(seats) > 1)
         untried = (one for one in members if one not in self._tried or now - self._tried[one] > REPLACE_AGAIN_MS)
         return next(filter(self._should_go, untried), None)
 
     def _should_go(self, member: NodeId) -> bool:
-        ctx, now = self._place, self._now()
+        ctx, now = self._ctx, self._now()
         if sum(now - when < HOUR_MS for when in self._order.wrong.get(member, ())) >= WRONG_RESULTS_MAX:
             return True
         if member == ctx.own:
@@ -131,7 +129,7 @@ class ViewChange(Asker):
         return is_leaving or now - ctx.heard.get(member, now) > ABSENT_MS or member not in ctx.node.members.ids
 
     def make_progress(self, turn: Turn) -> None:
-        ctx, order = self._place, self._order
+        ctx, order = self._ctx, self._order
         if not ctx.votes or not (self.is_under_way or order.state.has_vowed):
             return
         if not order.state.has_vowed:
@@ -147,7 +145,7 @@ class ViewChange(Asker):
         self._post(turn)
 
     def _send_vote(self, vote: Vow, turn: Turn) -> None:
-        ctx, own = self._place, self._votes.get(self._place.own)
+        ctx, own = self._ctx, self._votes.get(self._ctx.own)
         if own is None or own.vow != vote:
             own = self._votes[ctx.own] = SignedVow(vote, SeatSignature(ctx.own, ctx.key.sign(vote)))
         elif self._now() - self._sent_ms < 2 * BEAT_MS:
@@ -156,7 +154,7 @@ class ViewChange(Asker):
         ctx.send(ctx.other_seats, VowGiven(own), turn, after_save=True)
 
     def _post(self, turn: Turn) -> None:
-        node, record = self._place.node, self._place.record
+        node, record = self._ctx.node, self._ctx.record
         if self._is_posting or self._now() - self._posted_ms < POST_AGAIN_MS:
             return
         votes = tuple(self._votes[member] for member in sorted(self._votes))
@@ -167,5 +165,5 @@ class ViewChange(Asker):
     def on_ledger_response(self, key: bytes, transaction: Value, answer: Answer, turn: Turn) -> None:
         """Refresh the record after posting votes, in case the event that starts the next term was lost."""
         self._is_posting = False
-        if any(one.vow.term == self._place.record.term for one in getattr(transaction, "vows", ())):
-            self._place.node.part(ServiceRecords).refresh(self._place.record.service)
+        if any(one.vow.term == self._ctx.record.term for one in getattr(transaction, "vows", ())):
+            self._ctx.node.part(ServiceRecords).refresh(self._ctx.record.service)

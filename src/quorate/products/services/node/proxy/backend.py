@@ -64,7 +64,7 @@ class NetworkBackend:
         self._second, self._looked_up = 0, dict[str, WebReply]()
         self._sites, self._feeds = SiteCache(), StreamFeeds(node)
         self._records.listeners.append(self._on_record)
-        node.read(OutlookShown, self._shown)
+        node.read(OutlookShown, self._on_outlook)
 
     async def read(self, name: str, request: WebRequest, mark: str) -> Served:
         return await self._forward(name, lambda upstream: self._read(upstream, request, mark))
@@ -186,7 +186,7 @@ class NetworkBackend:
             if record.name in self._named:
                 self._refresh(self._named[record.name])
 
-    def _shown(self, message: Message, turn: Turn) -> None:
+    def _on_outlook(self, message: Message, turn: Turn) -> None:
         shown = decode(message.body, OutlookShown)
         if upstream := self._by_id.get(shown.service):
             upstream.shown(message.sender, shown)

@@ -11,7 +11,7 @@ from quorate.model.services.service_slot import StreamEvent
 from quorate.model.services.web import sentence
 from quorate.model.units import KIB, Digest, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.products.services.node.event_ring import EventRing
 from quorate.products.services.node.proxy.upstream import Upstream
@@ -77,7 +77,7 @@ class StreamFeeds:
     def __init__(self, node: Node) -> None:
         self._node = node
         self._feeds: dict[tuple[Digest, str], _Feed] = {}
-        node.read(EventsShown, self._shown)
+        node.read(EventsShown, self._on_events)
 
     async def listen(self, upstream: Upstream, stream: str, after: int | None) -> Served:
         service = upstream.record.service
@@ -87,7 +87,7 @@ class StreamFeeds:
             feed = self._feeds[service, stream] = _Feed(upstream, stream)
             self._node.spawn_contained(service, self._follow(feed))
         feed.read_ms = self._node.now()
-        await set_within(feed.begun, BEGIN_MS)
+        await wait_for_event(feed.begun, BEGIN_MS)
         if (reached := feed.merger.reached) is None:
             return Served(TOO_FEW)
         return feed.ring.follow(stream, max(reached, feed.merger.count) - 1 if after is None else after)
@@ -107,7 +107,7 @@ class StreamFeeds:
             del self._feeds[feed.upstream.record.service, feed.stream]
             feed.ring.close()
 
-    def _shown(self, message: Message, turn: Turn) -> None:
+    def _on_events(self, message: Message, turn: Turn) -> None:
         shown = decode(message.body, EventsShown)
         if feed := self._feeds.get((shown.service, shown.stream)):
             feed.shown(message.sender, shown)

@@ -24,7 +24,7 @@ from quorate.model.services.service_replication import MessageRefused, MessageSe
 from quorate.model.services.service_traffic import ReadWithdrawn
 from quorate.model.units import DIGEST_BYTES, NodeId
 from quorate.node.loop.loop_turn import Turn
-from quorate.node.loop.timers import set_within
+from quorate.node.loop.timers import wait_for_event
 from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests, Request
 from quorate.products.services.rules.draft_rules import compute_call_wait_ms
@@ -137,7 +137,7 @@ class Upstream:
         until = self._polled_ms + LOOK_MS
         while (now := self.node.now()) >= self._confirmed_ms + CURRENT_MS and now < until:
             self._shown.clear()
-            await set_within(self._shown, until - now)
+            await wait_for_event(self._shown, until - now)
         if now >= self._confirmed_ms + CURRENT_MS:
             self.refresh()
 

@@ -70,7 +70,7 @@ async def _await_reply(upstream: Upstream, message: ServiceMessage, within_ms: i
             upstream.send(upstream.seats if is_for_all else [leader], sent)
             until = min(now() + wait_ms, deadline)
             while now() < until and (got := await request.answer(until - now())):
-                if served := _believed(upstream.record, claims, *got):
+                if served := _verify_reply(upstream.record, claims, *got):
                     return _record_reply(upstream, served, None if is_upload else now() - began)
                 if not is_for_all:
                     break
@@ -89,7 +89,7 @@ def _record_reply(upstream: Upstream, served: Served, took_ms: int | None) -> Se
     return served
 
 
-def _believed(record: ServiceRecord, claims: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
+def _verify_reply(record: ServiceRecord, claims: dict[NodeId, Value], member: NodeId, answer: Value) -> Served | None:
     """Return the reply once it is proved, or enough replicas agree on it. `claims` collects unproved replies."""
     if isinstance(answer, MessageServed):
         answered, proof = answer.answered, answer.proof

@@ -41,7 +41,7 @@ from quorate.products.services.runtime.native.template_jail import (
     LimitExceeded,
     TemplateJail,
 )
-from quorate.products.services.runtime.piece_exchange import AskedPieces
+from quorate.products.services.runtime.piece_exchange import RemoteChunks
 from quorate.products.services.runtime.runner_interface import IMPORT_FAILED
 
 CACHE_BYTES = 4 * MIB
@@ -49,7 +49,7 @@ CACHE_BYTES = 4 * MIB
 OWN_BYTES = 32 * MIB
 """The approximate memory use of the supervisor itself."""
 IDLE_POLL_S = 0.25
-CONFLICTS_TOLD = 8
+CONFLICTS_LOGGED_MAX = 8
 FAILURE_BYTES = 400
 LOST = "the process that holds the imported app ended or stopped answering, twice"
 
@@ -61,7 +61,7 @@ class AppSupervisor:
 
     def __init__(self, setup: NativeSetup, parent: ToParent) -> None:
         self._setup = setup
-        self._pieces = AskedPieces(parent, CACHE_BYTES)
+        self._pieces = RemoteChunks(parent, CACHE_BYTES)
         self._files = JailFiles(setup, self._pieces)
         self._jail: TemplateJail | None = None
         self._opens: ImportOpens | None = None
@@ -112,7 +112,7 @@ class AppSupervisor:
             if (output := self._read_output(call, code)) != AGAIN:
                 break
         conflicts = list_conflicts(self._pieces, Layers(self._setup.files, call.folder))
-        for conflict in islice(conflicts, CONFLICTS_TOLD):
+        for conflict in islice(conflicts, CONFLICTS_LOGGED_MAX):
             self._log.add(f"quorate: {conflict}\n".encode())
         if more := sum(1 for _ in conflicts):
             self._log.add(f"quorate: state and release differ at {more:,} more paths\n".encode())

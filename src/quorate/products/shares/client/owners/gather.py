@@ -30,7 +30,7 @@ from quorate.privacy.tier import PlanInputs
 from quorate.products.shares.client.drafts import plan_draft
 from quorate.products.shares.client.owners.inputs import opened
 from quorate.products.shares.client.owners.join import Joiner, require_aligned
-from quorate.products.shares.client.owners.proposal_folder import JOB, LOOK_S, FolderName, ProposalFolder, require_time
+from quorate.products.shares.client.owners.proposal_folder import JOB, POLL_S, FolderName, ProposalFolder, require_time
 
 T = TypeVar("T")
 WAIT_S, KEYS_MINUTES, DRAW_WAIT_MS = 300, 30, 500
@@ -233,7 +233,7 @@ class Gatherer:
             if not logged:
                 self._report(f"up to {wait_s:g} s for these owners to {doing}: {self._list_names(found.silent)}")
             logged = True
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
 
     def _require_enough(self, answers: _Answers[T], done: str) -> dict[str, str]:
         """Raise unless enough owners have responded. Return why each remaining owner is left out, by name."""

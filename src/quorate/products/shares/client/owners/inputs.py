@@ -20,7 +20,7 @@ from quorate.tables import FILE_BYTES_MAX, Column, DataTable, table
 from quorate.tables.rounding import FOUND_PLACES_MAX, PlacesAdvice
 
 NO_ROWS = Digest(bytes(DIGEST_BYTES))
-ASK = "or ask the proposer for another proposal"
+OR_ASK = "or ask the proposer for another proposal"
 AVERAGE_PLACES = 6
 QUIET_ROUNDING_MAX = 0.001
 """Rounding to the default places may change a vector by this fraction of its length without a warning."""
@@ -72,7 +72,7 @@ def numbers_of(work: ProposedWork, position: int, source: Any) -> OwnNumbers:
         text = f"the table does not have the proposed number of rows: it has {given.rows:,}" + (
             f" after {given.dropped:,} were dropped" if given.dropped else ""
         )
-        raise OwnerShape(text, field=given.name, limit=f"{length:,}", fix=f"select the rows with --rows, {ASK}")
+        raise OwnerShape(text, field=given.name, limit=f"{length:,}", fix=f"select the rows with --rows, {OR_ASK}")
     keys = given.texts(key) if key else []
     if len(set(keys)) < len(keys):
         raise RowsNotAligned(
@@ -88,7 +88,7 @@ def _read_columns(given: DataTable, columns: list[Column], key: str, rounded: Co
     names = [column.name for column in columns]
     for name in filter(None, (key, *names)):
         if not given.titles(name):
-            fix = f"pass --header-row or --sheet, {ASK}"
+            fix = f"pass --header-row or --sheet, {OR_ASK}"
             raise OwnerShape(
                 f"the table has no column {name}; its columns are {', '.join(given)[:200]}", field=given.name, fix=fix
             )
@@ -123,7 +123,7 @@ def _integers(given: DataTable, asked: Column) -> Any:
     for at in np.flatnonzero((integers < asked.low) | (integers > asked.high))[:1]:
         text = f"the value {given[name].values[at]} is outside the proposed range"
         raise OwnerRange(
-            text, field=given.place(name, at), limit=str(asked), fix=f"leave out the row with --skip-rows, {ASK}"
+            text, field=given.place(name, at), limit=str(asked), fix=f"leave out the row with --skip-rows, {OR_ASK}"
         )
     return integers
 
@@ -143,7 +143,7 @@ def _read_vector(path: str, length: int, decimal: str) -> Any:
                 "the vector has more numbers than the proposal specifies",
                 field="vector",
                 limit=f"{length:,}",
-                fix=f"correct the vector, {ASK}",
+                fix=f"correct the vector, {OR_ASK}",
             )
         try:
             numbers.append(float(word[0] if decimal == "." else word[0].translate(_SWAPPED_MARKS)))
@@ -168,7 +168,7 @@ def _vector(source: Any) -> Any:
 def _encode_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNumbers:
     if vector.size != length:
         text = f"the vector has {vector.size:,} numbers, which differs from the proposal"
-        raise OwnerShape(text, field="vector", limit=f"{length:,}", fix=f"correct the vector, {ASK}")
+        raise OwnerShape(text, field="vector", limit=f"{length:,}", fix=f"correct the vector, {OR_ASK}")
     scaled = vector * 10.0**asked.places
     whole = np.rint(scaled)
     if clip and np.isfinite(norm := np.linalg.norm(scaled)):
@@ -179,7 +179,7 @@ def _encode_vector(vector: Any, asked: Column, length: int, clip: int) -> OwnNum
         raise BadTable(text, field="vector", fix="ask the proposer for more --places, or agree on a smaller unit")
     for at in np.flatnonzero(~((whole >= max(asked.low, -(2**62))) & (whole <= min(asked.high, 2**62))))[:1]:
         text = f"the value {vector[at]:g} is outside the proposed range"
-        raise OwnerRange(text, field=f"vector[{at}]", limit=str(asked), fix=f"correct the vector, {ASK}")
+        raise OwnerRange(text, field=f"vector[{at}]", limit=str(asked), fix=f"correct the vector, {OR_ASK}")
     lost, size = np.linalg.norm(whole - scaled), np.linalg.norm(scaled)
     if asked.places == AVERAGE_PLACES and lost > QUIET_ROUNDING_MAX * size:
         print_warning(

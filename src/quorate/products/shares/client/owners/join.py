@@ -36,7 +36,7 @@ from quorate.products.shares.client.owners.inputs import OwnNumbers, numbers_of
 from quorate.products.shares.client.owners.noise import EPSILON_BUDGET, epsilon_of_all
 from quorate.products.shares.client.owners.proposal_folder import (
     JOB,
-    LOOK_S,
+    POLL_S,
     FolderName,
     ProposalFolder,
     put,
@@ -126,7 +126,7 @@ class Joiner:
             self._keyring.keep_paper(self.papers.id, "joined", self._seal(numbers, allow))
         if numbers:
             self._require_same(numbers)
-        put(self.papers.folder, f"{self.name}.joined", self._kept().file)
+        put(self.papers.folder, f"{self.name}.joined", self._load_join().file)
 
     def check(self, source: Any) -> None:
         """Raise the error that `join` would raise for the vector of an average without noise. Write nothing."""
@@ -141,7 +141,7 @@ class Joiner:
             self._require_unused(numbers, "refuse the request; the same numbers can be added to only one sum")
 
     def _require_same(self, numbers: OwnNumbers) -> None:
-        kept = self._kept()
+        kept = self._load_join()
         if numbers.prints != kept.prints or kept.numbers not in (b"", _digest_of(numbers)):
             raise errors.InvalidField(
                 "you have already joined this proposal with different data",
@@ -149,7 +149,7 @@ class Joiner:
                 fix="omit the table, or withdraw from the proposal",
             )
 
-    def _kept(self) -> _KeptJoin:
+    def _load_join(self) -> _KeptJoin:
         return msgspec.msgpack.decode(self._keyring.paper(self.papers.id, "joined"), type=_KeptJoin)
 
     def _seal(self, numbers: OwnNumbers, allow: Collection[str]) -> bytes:
@@ -190,9 +190,9 @@ class Joiner:
         return epsilon_of_all(each) if (each := self._epsilons()) else 0
 
     def _epsilons(self) -> list[int]:
-        return [int(self._keyring.paper(one, "epsilon")) for one in self._standing("epsilon")]
+        return [int(self._keyring.paper(one, "epsilon")) for one in self._list_active("epsilon")]
 
-    def _standing(self, step: str) -> list[Digest]:
+    def _list_active(self, step: str) -> list[Digest]:
         """Return the proposals that have a saved record of `step`, except those that this user withdrew from."""
         return [one for one in self._keyring.proposals_with(step) if self._keyring.paper(one, "decided") != WITHDRAWN]
 
@@ -222,7 +222,7 @@ class Joiner:
 
     def _require_unused(self, numbers: OwnNumbers, fix: str) -> None:
         for mark in _list_marks(numbers):
-            for earlier in self._standing(mark):
+            for earlier in self._list_active(mark):
                 if earlier != self.papers.id:
                     text = (
                         f"you already contributed this data to proposal {earlier.hex()[:12]}, and subtracting the two "
@@ -241,14 +241,14 @@ class Joiner:
             if now_s() >= until_s:
                 return ""
             self._require_active()
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)
         return self.give_keys()
 
     def give_keys(self) -> str:
         """Release the keys. Raises NotAsProposed for an invalid job or draw, and KeysGiven for a second one."""
         self._require_active()
         self.papers.require_open()
-        kept = self._kept()
+        kept = self._load_join()
         try:
             job, job_id, drawn = self._verify_job(decode(kept.file, JoinedFile).signed.consent)
         except errors.QuorateError as error:
@@ -265,7 +265,7 @@ class Joiner:
                 "could reveal your data"
             )
             raise errors.KeysGiven(text, field="job", fix="ask the proposer why there is a second job")
-        self._say(
+        self._publish(
             "keys", owner_wraps(job, drawn.agreement, self._draw_verifier.identity.node_id, kept.key, drawn.offers)
         )
         return job_id.hex()
@@ -310,7 +310,7 @@ class Joiner:
         if (decided := self._keyring.keep_paper(self.papers.id, "decided", WITHDRAWN)) != WITHDRAWN:
             text = f"your keys were already released to job {decided.hex()[:12]}, and cannot be taken back"
             raise errors.KeysGiven(text, field="proposal", fix="ask the proposer to cancel the job")
-        self._say("withdrawn", ())
+        self._publish("withdrawn", ())
 
     def _require_active(self) -> None:
         if self._keyring.paper(self.papers.id, "decided") == WITHDRAWN:
@@ -318,7 +318,7 @@ class Joiner:
                 "you have withdrawn from this proposal", field="proposal", fix="ask the proposer for a new proposal"
             )
 
-    def _say(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
+    def _publish(self, suffix: str, wraps: tuple[bytes, ...]) -> None:
         """Write this owner's signed final response: its encrypted keys, or none for a withdrawal."""
         word = LastWord(self.papers.id, wraps)
         file = LastWordFile(word, *signed_by(self._draw_verifier.identity, self._draw_verifier.network, word))

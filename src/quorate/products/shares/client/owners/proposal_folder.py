@@ -31,7 +31,7 @@ from quorate.privacy.tiers.shares.owners import OwnedInputs
 V = TypeVar("V", bound=Value)
 FolderName = str | os.PathLike[str]
 PROPOSAL, JOB = "proposal", "job"
-LOOK_S = 0.2
+POLL_S = 0.2
 """The interval at which a waiting party polls the directory."""
 
 

@@ -8,7 +8,7 @@ from fractions import Fraction
 
 from quorate.errors import BadProposal, OwnerRange, RevealingPlan
 from quorate.model.users.grant import did_of
-from quorate.products.shares.client.owners.inputs import ASK
+from quorate.products.shares.client.owners.inputs import OR_ASK
 from quorate.products.shares.client.owners.join import Joiner
 
 EXACT_DIGITS = 15
@@ -59,6 +59,6 @@ class ExactAverage:
                 reason = "is outside the proposed range"
             else:
                 continue
-            fix = f"refuse the request, {ASK}"
+            fix = f"refuse the request, {OR_ASK}"
             raise OwnerRange(f"the value {number} {reason}", field=f"number {position}", limit=str(column), fix=fix)
         return [float(number) for number in numbers]
