@@ -1,4 +1,4 @@
-"""`quorate api`: runs scripts and models for programs on this machine that have only HTTP, until it is interrupted."""
+"""`quorate api`: serves a local HTTP API through which other programs run scripts and models, until interrupted."""
 
 from __future__ import annotations
 

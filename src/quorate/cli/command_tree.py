@@ -103,7 +103,7 @@ COMMANDS: dict[str, list[Command]] = {
     ],
     "Reference": [Command("errors", "cli.errors", "List every error with its exit code and HTTP status.")],
 }
-"""The groups of commands in their order, with the commands of the kernel. `cli/products.py` has the others."""
+"""The core commands by group, in the order of the help page. `cli/products.py` lists the products' commands."""
 GROUPS = {title: Group(title, sort_key=place) for place, title in enumerate(COMMANDS | products.COMMANDS)}
 OPTIONS = Parameter(negative="", negative_iterable=(), show_default=lambda value: value or None)
 
@@ -134,7 +134,7 @@ Exit codes:
 
 
 class RootApp(App):
-    """The command `quorate`. cyclopts asks it for the help page of every command below it."""
+    """The root command `quorate`. cyclopts calls it to print the help page of every subcommand."""
 
     shows_all_help = False
     """Whether the user typed `--help-all`. `cli/main.py` passes that flag on as `--help`."""
@@ -250,7 +250,7 @@ def everywhere(
     if purpose is not None:
         from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_folder
 
-        pseudonym_folder(purpose)  # an empty word must not fall back to the first identity
+        pseudonym_folder(purpose)  # validates the name: an empty one must not select the default identity
         os.environ[AS_VARIABLE] = purpose
     if home is not None:
         os.environ["QUORATE_HOME"] = str(Path(home_path(str(home))))

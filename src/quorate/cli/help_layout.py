@@ -25,7 +25,7 @@ from quorate.cli.options.usage_errors import TAKE_PROGRAMS
 
 EXAMPLES_MAX = 6
 DESCRIPTION_CHARACTERS_MAX = 720
-"""The short page ends its description before the paragraph that would exceed this."""
+"""The short page omits the paragraphs that would make the description longer than this, but always keeps two."""
 COMMON_COMMANDS = (
     *("demo", "run", "publish", "verify", "rerun", "localnet"),
     *("runtime", "list", "result", "receipt", "doctor"),
@@ -42,7 +42,8 @@ COMMON_OPTIONS = {
     "node join": "--role --name --runtimes --unit --listen --cpu-cores --storage-mib --no-start",
     "node start": "--foreground --cpu-cores --storage-mib --door --keep --containers --runs-jobs",
 } | products.COMMON_OPTIONS
-"""What `--help` shows of a long command, besides its arguments and required options. Other commands show all."""
+"""The options that `--help` shows for these commands, besides arguments and required options. Other commands show
+all."""
 
 
 @dataclass
@@ -64,7 +65,7 @@ class HelpParts:
         self.usage = usage
 
     def render_description(self, console: Console, options: ConsoleOptions, description: Any) -> None:
-        """Do nothing: `list_paragraphs` has the description."""
+        """Do nothing, because the description comes from `list_paragraphs`."""
 
 
 def list_paragraphs(command: App) -> list[str]:
@@ -86,7 +87,6 @@ def split_epilogue(epilogue: str) -> tuple[list[str], str]:
 
 
 def print_full_page(console: Console, parts: HelpParts, command: App) -> None:
-    """Print the page of `--help-all`."""
     examples, exit_codes = split_epilogue(command.help_epilogue or "")
     _print_head(console, parts, list_paragraphs(command), examples)
     for panel in parts.panels:
@@ -114,8 +114,8 @@ def print_short_page(console: Console, parts: HelpParts, command: App, path: Seq
 
 
 def print_mode_page(console: Console, parts: HelpParts, mode: Mode) -> None:
-    """Print the page of `run --help MODE`, which describes the options of its example, and names all that apply."""
-    from quorate.cli.options.option_checks import list_honoured  # other pages should not wait for the options of jobs
+    """Print the page of `run --help MODE`: describe the options in the example, and list all options of the mode."""
+    from quorate.cli.options.option_checks import list_honoured  # a slow import that the other pages do not need
 
     text = MODES[mode]
     console.print(Text(f"These options apply {text.condition}.\n\nExample:\n  quorate {text.example}\n"))
@@ -136,7 +136,7 @@ def _print_head(console: Console, parts: HelpParts, paragraphs: Sequence[str], e
 
 
 def _print_options(console: Console, panels: Sequence[HelpPanel], common: Sequence[str]) -> None:
-    """Print the subcommands, and one panel with the arguments and options. If `common` is empty, that has them all."""
+    """Print the subcommands, then a panel of the arguments and `common` options (all options if `common` is empty)."""
     entries: list[HelpEntry] = []
     for panel in panels:
         if panel.format == "command":

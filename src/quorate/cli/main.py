@@ -36,11 +36,11 @@ INTERNAL = 70
 INTERRUPTED = 130
 _GLOBAL_OPTIONS = ("--home", "--as")
 _NO_OPTIONS = ("job", "program", "script", "here", "QUORATE_HOME")
-"""Fields that add nothing to the message of a job's error."""
+"""Error fields that are omitted from a job command's error line, because they add no information."""
 
 
 def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> int:
-    """Run one command, and return its exit code. The warm process passes the `place` that has its workers."""
+    """Run one command, and return its exit code. The preloaded ("warm") process passes its workers in `place`."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
     broken_pipe.outlive_readers()
@@ -56,7 +56,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
 
 
 def interrupted(given: list[str]) -> int:
-    """Tells the user what Ctrl-C has left behind; the answer is the exit code."""
+    """Print what was left running or unfinished after Ctrl-C or a termination signal, and return the exit code."""
     number = get_termination_signal()
     return _end(128 + number if number else INTERRUPTED, "Interrupted", get_interruption_message(), given)
 
@@ -102,15 +102,15 @@ def _dispatch(words: list[str], place: Place | None) -> int:
     from quorate.cli.command_tree import app
     from quorate.cli.options.global_options import HELP_ALL
 
-    # Commands that are loaded late do not inherit help flags, so cyclopts sees only the one that all of them know.
+    # Lazily loaded commands do not inherit custom help flags, so pass --help-all to cyclopts as --help.
     own = _own(words)
     app.shows_all_help = HELP_ALL in own
     words = ["--help" if word == HELP_ALL else word for word in own] + words[len(own) :]
     read: dict[str, Any] = {"exit_on_error": False, "print_error": False, "result_action": "return_value"}
-    # `app.meta` only takes --home and --as out, and doubles the time of reading the command line.
+    # `app.meta` only extracts --home and --as, and doubles the parsing time, so skip it if neither is present.
     if any(word.partition("=")[0] in _GLOBAL_OPTIONS for word in own):
         words = app.meta(_global_options_first(words), **read)
-        if words is None:  # it has printed the help or the version
+        if words is None:  # cyclopts has printed the help or the version
             return 0
     if words[:1] == ["run"]:
         from quorate.cli.jobs.run import run, run_from
@@ -123,7 +123,10 @@ def _dispatch(words: list[str], place: Place | None) -> int:
 
 
 def _global_options_first(words: list[str]) -> list[str]:
-    """An invitation may be `-`, so cyclopts would take a --home before it for the invitation."""
+    """Move --home and --as to the front of a `node join` or `ledger join` command.
+
+    The invitation argument may be `-`, so cyclopts would mistake a preceding --home for the invitation.
+    """
     options, rest = list[str](), list[str]()
     each = iter(own := _own(words))
     for word in each:
@@ -137,7 +140,7 @@ def _global_options_first(words: list[str]) -> list[str]:
 
 
 def _own(given: list[str]) -> list[str]:
-    """The words before `--`. The others belong to the user's program."""
+    """Return the arguments before `--`. The rest belong to the user's program."""
     return given[: given.index("--")] if "--" in given else given
 
 
@@ -147,7 +150,7 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
 
     problem = problem_of(error)
     field = error.field
-    if not os.path.lexists(field):  # the field may be the user's file, which keeps its name
+    if not os.path.lexists(field):  # a field that names the user's file is not translated to an option
         field = OPTION_OF_FIELD.get(field, field)
     more: dict[str, object] = {"field": field, "limit": error.limit, "fix": error.advice.for_command_line()}
     more["detail"] = error.message
@@ -165,13 +168,14 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
 
 
 def _format_error(error: QuorateError, field: str, given: list[str]) -> str:
-    """Return the line for a person, who needs the field of a job's error only if it is an option or a file."""
+    """Format the error line. For a job command, show the field as the option that was typed, or omit it if
+    redundant."""
     from quorate.cli.jobs.script_arguments import find_job_command
 
     fix = error.advice.for_command_line()
     at = find_job_command(given)
     option = f"--{field.replace('_', '-')}"
-    # If a caller has extended the fix, something has begun that must not run twice, such as a job that goes on.
+    # Suggest --here only if no caller has extended the fix. An extended fix means that a job may already be running.
     if at is not None and isinstance(error, NoNetwork) and field == "QUORATE_HOME" and len(error.advice.parts) == 1:
         fix = _advise_here(fix, given[:at], given[at], given[at + 1 :])
     if isinstance(error, JobError) and field == "job":
@@ -196,7 +200,7 @@ def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> st
 
     typed = _list_options(after)
     data = (value for option, value in pairwise(after) if option == "--data")
-    names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # those are kept by a node
+    names_data_set = "--data" in typed and not all(map(os.path.exists, [*data] or [""]))  # data sets need a node
     if names_data_set or (name == "run" and "--here" in typed):
         return fix
     refused = {spell_option(name) for name, scope in SCOPES.items() if not scope.modes & WITHOUT_NETWORK}
@@ -208,9 +212,9 @@ def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> st
 
 
 def _end(code: int, title: str, said: str, given: list[str], **more: object) -> int:
-    """Prints one line on standard error and, with --json, the same as JSON on standard output."""
-    broken_pipe.outlive_readers()  # the front of a warm command comes here without `main`
-    line = render.printable(join_lines(f"quorate: {said}"))  # it may quote a stranger's file
+    """Print an error line on standard error, and with --json also as JSON on standard output. Return `code`."""
+    broken_pipe.outlive_readers()  # the client side of a command run by the warm process bypasses `main`
+    line = render.printable(join_lines(f"quorate: {said}"))  # the message may quote an untrusted file
     if "--json" in _own(given):
         told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
         render.say_json({"error": {"title": title, "exit_code": code, **told}})
@@ -219,7 +223,7 @@ def _end(code: int, title: str, said: str, given: list[str], **more: object) -> 
 
 
 def of_the_world(error: OSError) -> QuorateError:
-    """Turns an error of the operating system that no other code has handled into a QuorateError."""
+    """Convert an operating system error that no other code has handled into a QuorateError."""
     kind = DiskFull if error.errno in DISK_FULL_CODES else WorldError
     fixes = {
         errno.EACCES: "choose a directory that you may write to; see --home",

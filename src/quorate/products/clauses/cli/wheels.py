@@ -1,4 +1,4 @@
-"""Locks the wheels of a clause's native steps. That happens once: later signers and the agent only read the list."""
+"""Locks the wheels of a clause's native steps. This happens once: later signers and the agent only read the list."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from quorate.scripts.steps.locking import lock_packages
 
 
 def files_of_script(file: Path, step: Step) -> set[str]:
-    """The script and what it imports, beside runtime and wheels. Raises a UserError."""
+    """Return the paths of the script and of the files that it imports, except those of the runtime and wheels."""
     read = _read(file, step)
     fix = f'if a wheel provides the module, write runtime = "native" in step {step.name}'
     with ReplaceFix(MissingPackage, fix=fix):
@@ -37,7 +37,7 @@ def _read(file: Path, step: Step) -> ReadScript:
 
 
 def new_wheel_lists(file: Path, clause: Clause) -> dict[str, bytes]:
-    """The lists that are missing, or whose script has changed, by their paths. Checks the others."""
+    """Return new wheel lists, by path, for steps that have none or whose script changed. Validate the other lists."""
     lists = {}
     for step in (step for step in clause.all_steps if step.wheels):
         read, path = _read(file, step), file.parent / step.wheels

@@ -63,7 +63,7 @@ _ARGUMENT = re.compile(r"[a-z_]{2,}=\S+")
 
 
 def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None:
-    """`name` is that of a model or a task. None if it means a function of an operator's own package."""
+    """Return the runner for a model or task name, or None if the name refers to an operator's own function."""
     name = resolve_name(name, options.arg)
     named = resolve_model(name)
     models = [named] if named else list_models(name, options.arg)
@@ -84,13 +84,13 @@ def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None
     except QuorateError:
         if name not in catalogue():
             raise
-        return ModelRunner(models[0])  # mistakes in the input come first, and the purchase checks the build
+        return ModelRunner(models[0])  # input errors are reported first; the purchase checks the build
     if name in catalogue() and takes_any_build:
         return ModelRunner(models[0])
     if models[0].task == "chat" and name == models[0].name and has_schema(options.arg):
-        return ModelRunner(models[0])  # the purchase refuses an earlier build, which would be paid for an error
+        return ModelRunner(models[0])  # the purchase refuses older builds, which would charge and then fail
     if sold.means_other(name):
-        if name not in catalogue():  # the client warns of a model's name
+        if name not in catalogue():  # for a model's name, the client prints the warning
             render.note_field(
                 "warning", f"on this network, {name} is the operators' own function, not a model from the catalogue"
             )
@@ -103,7 +103,7 @@ def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None
         )
     if name in catalogue():
         return ModelRunner(models[0])
-    require_honoured(Mode.MODEL, list_typed(options))  # the choice needs a draft, which such an option would spoil
+    require_honoured(Mode.MODEL, list_typed(options))  # an unsupported option would break the draft below
     asked = draft_of(Plan(models[0], "", (), ()), Piece(bytes, 0), terms_of(models[0], options, ""))
     needed = SMALL_QUORUM.replicas if "proof" in asked.left_open else method_of(asked.proof).places
     counts = narrow_sellers(name, options.arg, sold.models + sold.others if takes_any_build else sold.buyable)
@@ -212,11 +212,11 @@ def _run_here(plan: Plan, terms: Terms, output: OutputOptions) -> Answer:
 async def _print_quote(
     client: Client, plan: Plan, terms: Terms, share: int, details: bool, output: OutputOptions
 ) -> int:
-    """The amounts are those of all pieces, and the odds those of each."""
+    """Print the quote. Its amounts cover all pieces of the input together, and its odds apply to each piece."""
     purchase = _purchase(client, plan, terms)
     try:
         quotes = await purchase.quotes()
-    except CohortTooLarge:  # the plain quote says who was left out
+    except CohortTooLarge:  # the ordinary quote explains which providers were excluded
         if code := await print_quote_of(client, purchase.draft(0), share, details, output):
             return code
         raise
@@ -234,10 +234,9 @@ async def _print_quote(
 
 
 def given_input(task: str, words: Sequence[str], options: JobOptions) -> Saved:
-    """Find the input of a model among the words, --file, --input and standard input. Nothing that was given is
-    ignored.
+    """Collect a model's input from the arguments, --file, --input and standard input. No input is silently ignored.
 
-    The file of a recording or a photo, or else the text itself.
+    Return the file for a recording or photo, and the text itself for all other tasks.
     """
     if misplaced := [word for word in words if _ARGUMENT.fullmatch(word) and not os.path.exists(word)]:
         raise InvalidField(
@@ -248,7 +247,7 @@ def given_input(task: str, words: Sequence[str], options: JobOptions) -> Saved:
     named = [word for word in words if task in MEDIA or _names_file(word, is_alone=len(words) == 1)]
     typed = [word for word in words if word not in named]
     paths = [*named, *(str(placed(file)[1]) for file in options.file), *map(str, filter(None, [options.input]))]
-    # A loop such as `ls | while read` shares its pipe with each command that it names a file to.
+    # If a file is named, only chat also reads stdin: in `ls | while read`, the command would consume the loop's pipe.
     if "-" not in paths and (task == "chat" or not paths) and _has_standard_input(may_be_empty=not (paths or typed)):
         paths.append("-")
     sources: list[Saved] = [sys.stdin.buffer if path == "-" else path for path in paths]
@@ -269,7 +268,10 @@ def given_input(task: str, words: Sequence[str], options: JobOptions) -> Saved:
 
 
 def _names_file(word: str, is_alone: bool) -> bool:
-    """A mistyped name must not be translated, and a word of an unquoted question must not send a file."""
+    """Return whether a command-line argument is a file name, as opposed to text for the model.
+
+    A mistyped file name must not be treated as text, and a word of an unquoted question must not upload a file.
+    """
     if word == "-":
         return is_alone
     if os.path.isfile(word):
@@ -293,7 +295,7 @@ def _text(source: Saved) -> str:
 
 
 def _prompt(question: str, sources: Sequence[Saved]) -> str:
-    """The question comes last, where small models heed it best."""
+    """Join the files and the question into a prompt. The question comes last, where small models follow it best."""
     parts = []
     for source in sources:
         if not (text := _text(source).strip("\n")):
@@ -303,7 +305,7 @@ def _prompt(question: str, sources: Sequence[Saved]) -> str:
 
 
 def terms_of(model: CatalogueModel, options: JobOptions, key: str) -> Terms:
-    """Turn the options of a job into the terms of a model's pieces."""
+    """Convert the job options into the terms for the jobs that run the model, one for each piece of the input."""
     each = dataclasses.replace(options, budget=None)
     return Terms(
         budget_micro=job_draft.budget_of(options.budget),
@@ -320,7 +322,7 @@ def arguments_of(options: JobOptions) -> tuple[str, ...]:
 
 
 def _read_schema_file(word: str) -> str:
-    """Replaces `schema=FILE` by the text of the file. A value that begins with a brace is the schema itself."""
+    """Replace the file name in `schema=FILE` by the file's text. A value that begins with a brace is left as it is."""
     value = word.removeprefix(SCHEMA)
     if value in (word, "") or value.lstrip().startswith("{"):
         return word

@@ -119,7 +119,7 @@ NO_OPTIONS = ScriptOptions()
 
 
 class _RequestMaker(BundleMaker):
-    """Makes the bundle on the mock data at a temporary `path`, and then the request from it."""
+    """Writes a bundle of the run on the mock data to a temporary `path`, and builds the request from that bundle."""
 
     def __init__(self, path: Path, owners: Sequence[Published], wanted: RequestOptions) -> None:
         super().__init__(path, (), lambda label, line: None)
@@ -189,7 +189,7 @@ class _RequestMaker(BundleMaker):
 
 
 def advise_on_types(asked: Sequence[str], rules: ReleaseRules) -> str:
-    """Return what to do about the outputs whose types an owner does not release, or an empty string."""
+    """Return advice about requested outputs whose file types the owner does not release, or "" if there are none."""
     others = [name for name in asked if not check_unread(name, 0, rules).is_type_allowed]
     if not others:
         return ""
@@ -237,7 +237,7 @@ def new(
 
 
 def _require_valid_options(wanted: RequestOptions) -> None:
-    """Raise InvalidField before anything is run. A request may replace only an earlier one of the same analyst."""
+    """Validate the options before anything runs. --out may overwrite only an earlier request of the same analyst."""
     purpose = wanted.purpose
     is_text = purpose.encode(errors="replace").decode() == purpose
     if not (purpose.strip() and is_text and len(purpose) <= documents.PURPOSE_CHARACTERS_MAX):

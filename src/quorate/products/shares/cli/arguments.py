@@ -1,4 +1,4 @@
-"""Turns the options of a job on shares into tables, secrets and public values."""
+"""Converts the options of a job on secret shares into tables, secrets and public values."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MODEL_BYTES_MAX = 64 * MIB
 
 
 def named(entries: Iterable[str], option: str, example: str) -> dict[str, str]:
-    """Reads options of the form NAME=value."""
+    """Parse option values of the form NAME=value into a dictionary."""
     found: dict[str, str] = {}
     for entry in entries:
         name, equals, value = entry.partition("=")
@@ -37,14 +37,14 @@ def named(entries: Iterable[str], option: str, example: str) -> dict[str, str]:
 
 
 def names_of(text: str) -> list[str]:
-    """A name with a comma stands in double quotes, as in CSV."""
+    """Split a comma-separated list of names. A name that contains a comma is written in double quotes, as in CSV."""
     with contextlib.suppress(csv.Error):
         return [name.strip() for name in next(csv.reader([text], skipinitialspace=True, strict=True)) or [""]]
     return [name.strip() for name in text.split(",")]
 
 
 def titles_of(table: DataTable, text: str) -> list[str]:
-    """The columns that a list names. A name with a comma needs quotes only if its pieces are columns too."""
+    """Return the titles of the listed columns. A name with a comma needs quotes only if its parts are columns too."""
     pieces = text.split(",")
     endings: dict[int, list[str]] = {len(pieces): []}
     most = 1 + max((title.count(",") for title in table), default=0)
@@ -56,7 +56,7 @@ def titles_of(table: DataTable, text: str) -> list[str]:
 
 
 def value_of(text: str) -> Any:
-    """A number, JSON or a text. Commas make a list."""
+    """Parse the text as a number, as JSON or as a comma-separated list. Return any other text unchanged."""
     for read in (int, float, json.loads):
         with contextlib.suppress(ValueError, RecursionError):
             return read(text)
@@ -64,7 +64,7 @@ def value_of(text: str) -> Any:
 
 
 def argument_of(name: str, text: str) -> Any:
-    """`value_of`, unless the marks may group thousands."""
+    """Parse the text like `value_of`, but reject a number whose comma or point could be a thousands separator."""
     if re.fullmatch(r"-?[1-9]\d{0,2}(\.000|(,\d{3})*,0\d\d(,\d{3})*(\.\d+)?)", text.strip()):
         raise InvalidField(
             "the value is ambiguous: its comma or point could be a thousands separator",
@@ -86,7 +86,7 @@ def numbers_of(text: str, option: str) -> list[float]:
 
 
 def levels_of(text: str) -> list[float]:
-    """The q of quantiles, each as 0.9 or as 90%."""
+    """Parse a list of quantile levels, each written like 0.9 or 90%."""
     levels = [value_of(f"{part[:-1].strip()}e-2" if part.endswith("%") else part) for part in names_of(text)]
     if not all(type(level) in (int, float) and 0 <= level <= 1 for level in levels):
         raise InvalidField(
@@ -99,7 +99,7 @@ def levels_of(text: str) -> list[float]:
 
 
 def reading_of(options: TableFileOptions) -> dict[str, Any]:
-    """The keywords of `qs.table` that are given."""
+    """Return the keyword arguments for `qs.table` that the user has set."""
     names = (field.name for field in dataclasses.fields(TableFileOptions))
     return {name: getattr(options, name) for name in names if getattr(options, name) not in (None, "", ())}
 
@@ -107,7 +107,7 @@ def reading_of(options: TableFileOptions) -> dict[str, Any]:
 def secrets_of(
     paths: Sequence[str | Path], values: dict[str, str], options: TableOptions
 ) -> tuple[list[DataTable], dict[str, Column]]:
-    """The tables and the secret values, each with what the options state for its names."""
+    """Load the tables and secret values, and apply --places, --range and --categories to them."""
     each = (entry if "=" in entry else f"*={entry}" for entry in options.places)
     places = {name: value_of(text) for name, text in named(each, "places", "cost=2").items()}
     usual = places.pop("*", None)
@@ -162,8 +162,8 @@ def layers_of(path: Path) -> list[tuple[Any, Any]]:
 
 
 def keys_of(table: DataTable, name: str, wanted: str) -> tuple[Column, Column]:
-    """A column of texts as numbers, and the number of `wanted`. The ranges are the same whether it occurs or not."""
-    # An accent may be part of its letter, or a character of its own.
+    """Encode a text column and the text `wanted` as numbers. Their ranges do not reveal whether `wanted` occurs."""
+    # Unicode can store an accent as part of its letter or as a separate character, so normalize before comparing.
     wanted, *texts = (unicodedata.normalize("NFC", text) for text in (wanted, *table.texts(name)))
     numbers, within = {text: number for number, text in enumerate(texts, 1)}, (0, table.rows)
     keys = column_of([numbers[text] for text in texts], name, 0, within)

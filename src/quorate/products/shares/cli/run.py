@@ -59,7 +59,10 @@ def _script(options: JobOptions, words: Sequence[str]) -> Path:
 
 
 def _bound(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, Any]]:
-    """A table goes to the parameter that has its name, or else to the first one that is free."""
+    """Load the function and bind its arguments.
+
+    A table without NAME= goes to the parameter that is named like its file, or else to the first unbound parameter.
+    """
     title, program = function_in(path, options.entry)
     files = [
         entry.split("=", 1) if "=" in entry and not Path(entry).exists() else ["", entry] for entry in options.file
