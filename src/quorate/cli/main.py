@@ -58,7 +58,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
 def interrupted(given: list[str]) -> int:
     """Print what was left running or unfinished after Ctrl-C or a termination signal, and return the exit code."""
     number = get_termination_signal()
-    return _end(128 + number if number else INTERRUPTED, "Interrupted", get_interruption_message(), given)
+    return _report_error(128 + number if number else INTERRUPTED, "Interrupted", get_interruption_message(), given)
 
 
 def _run(given: list[str], place: Place | None) -> int:
@@ -73,9 +73,9 @@ def _run(given: list[str], place: Place | None) -> int:
         words = divided(given) or ["--help"]
         return _dispatch(words, place)
     except CycloptsError as error:
-        return _end(USAGE, "Usage", f"error: {usage_line(error)}", given)
+        return _report_error(USAGE, "Usage", f"error: {usage_line(error)}", given)
     except WrongUsage as error:
-        return _end(USAGE, "Usage", f"error: {error}", given)
+        return _report_error(USAGE, "Usage", f"error: {error}", given)
     except BadTable as error:
         from quorate.cli.jobs.table_questions import ask_for_options
 
@@ -91,11 +91,11 @@ def _run(given: list[str], place: Place | None) -> int:
     except Exception as error:
         if os.environ.get("QUORATE_DEBUG"):
             raise
-        said = (
+        message = (
             f"error: Quorate has a bug, which raised {type(error).__name__}; fix: rerun with QUORATE_DEBUG=1 to see "
             "the traceback, and report it"
         )
-        return _end(INTERNAL, type(error).__name__, said, given)
+        return _report_error(INTERNAL, type(error).__name__, message, given)
 
 
 def _dispatch(words: list[str], place: Place | None) -> int:
@@ -103,13 +103,13 @@ def _dispatch(words: list[str], place: Place | None) -> int:
     from quorate.cli.options.global_options import HELP_ALL
 
     # Lazily loaded commands do not inherit custom help flags, so pass --help-all to cyclopts as --help.
-    own = _own(words)
+    own = _own_arguments(words)
     app.shows_all_help = HELP_ALL in own
     words = ["--help" if word == HELP_ALL else word for word in own] + words[len(own) :]
-    read: dict[str, Any] = {"exit_on_error": False, "print_error": False, "result_action": "return_value"}
+    settings: dict[str, Any] = {"exit_on_error": False, "print_error": False, "result_action": "return_value"}
     # `app.meta` only extracts --home and --as, and doubles the parsing time, so skip it if neither is present.
     if any(word.partition("=")[0] in _GLOBAL_OPTIONS for word in own):
-        words = app.meta(_global_options_first(words), **read)
+        words = app.meta(_global_options_first(words), **settings)
         if words is None:  # cyclopts has printed the help or the version
             return 0
     if words[:1] == ["run"]:
@@ -118,8 +118,8 @@ def _dispatch(words: list[str], place: Place | None) -> int:
 
         if call := bind_named_options(run, words[1:]):
             return run_from(place, *call.args, **call.keywords) if place else call()
-    answer = app(words, **read)
-    return answer if isinstance(answer, int) else 0
+    result = app(words, **settings)
+    return result if isinstance(result, int) else 0
 
 
 def _global_options_first(words: list[str]) -> list[str]:
@@ -128,7 +128,7 @@ def _global_options_first(words: list[str]) -> list[str]:
     The invitation argument may be `-`, so cyclopts would mistake a preceding --home for the invitation.
     """
     options, rest = list[str](), list[str]()
-    each = iter(own := _own(words))
+    each = iter(own := _own_arguments(words))
     for word in each:
         if word in _GLOBAL_OPTIONS:
             if (value := next(each, None)) is None:
@@ -139,7 +139,7 @@ def _global_options_first(words: list[str]) -> list[str]:
     return [*options, *rest, *words[len(own) :]] if rest[:2] in (["node", "join"], ["ledger", "join"]) else words
 
 
-def _own(given: list[str]) -> list[str]:
+def _own_arguments(given: list[str]) -> list[str]:
     """Return the arguments before `--`. The rest belong to the user's program."""
     return given[: given.index("--")] if "--" in given else given
 
@@ -160,11 +160,11 @@ def ended_with(error: QuorateError, given: list[str]) -> int:
         more |= describe_choices(error)
     if error.failed_job:
         more |= {"job": error.failed_job, "paid_micro": error.paid_micro, "due_micro": error.due_micro}
-        if "--json" not in _own(given):
+        if "--json" not in _own_arguments(given):
             from quorate.client.formatting.run_endings import describe_price
 
             render.note_field("paid", describe_price(error))
-    return _end(exit_code(error), problem.title, f"error: {_format_error(error, field, given)}", given, **more)
+    return _report_error(exit_code(error), problem.title, f"error: {_format_error(error, field, given)}", given, **more)
 
 
 def _format_error(error: QuorateError, field: str, given: list[str]) -> str:
@@ -189,7 +189,7 @@ def _format_error(error: QuorateError, field: str, given: list[str]) -> str:
 
 
 def _list_options(words: list[str]) -> list[str]:
-    return [word.partition("=")[0] for word in _own(words) if word.startswith("--")]
+    return [word.partition("=")[0] for word in _own_arguments(words) if word.startswith("--")]
 
 
 def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> str:
@@ -205,19 +205,19 @@ def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> st
         return fix
     refused = {spell_option(name) for name, scope in SCOPES.items() if not scope.modes & WITHOUT_NETWORK}
     refused |= {"--privacy", "--colluders", "--details"}
-    if in_the_way := [option for option in typed if option in refused]:
-        return f"{fix}; quorate run --here needs no network, but does not accept {' or '.join(in_the_way)}"
+    if conflicts := [option for option in typed if option in refused]:
+        return f"{fix}; quorate run --here needs no network, but does not accept {' or '.join(conflicts)}"
     command = command_of([*before, "run", *([] if "--here" in typed else ["--here"]), *after])
     return f"run it on this machine: {command}; or, for a network: {fix}"
 
 
-def _end(code: int, title: str, said: str, given: list[str], **more: object) -> int:
+def _report_error(code: int, title: str, message: str, given: list[str], **more: object) -> int:
     """Print an error line on standard error, and with --json also as JSON on standard output. Return `code`."""
     broken_pipe.outlive_readers()  # the client side of a command run by the warm process bypasses `main`
-    line = render.printable(join_lines(f"quorate: {said}"))  # the message may quote an untrusted file
-    if "--json" in _own(given):
-        told = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
-        render.say_json({"error": {"title": title, "exit_code": code, **told}})
+    line = render.printable(join_lines(f"quorate: {message}"))  # the message may quote an untrusted file
+    if "--json" in _own_arguments(given):
+        fields = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}
+        render.say_json({"error": {"title": title, "exit_code": code, **fields}})
     render.note(line)
     return code
 

@@ -46,11 +46,11 @@ def new_wheel_lists(file: Path, clause: Clause) -> dict[str, bytes]:
             read.report(read.sources.problems_of(is_native=True), lambda line: None)
             read_wheel_list(named_file(file, clause, step.wheels), step.wheels)
         else:
-            lists[step.wheels] = _locked(read)
+            lists[step.wheels] = _lock_wheels(read)
     return lists
 
 
-def _locked(read: ReadScript) -> bytes:
+def _lock_wheels(read: ReadScript) -> bytes:
     locked = lock_packages(JobNeeds(folder=None, steps=(read,)), render.note)
     if locked.lock.conda:
         fix = f"allow Python {PYTHON_VERSION} in the script's metadata block"

@@ -104,8 +104,8 @@ def runner_for(name: str, options: JobOptions, here: bool) -> ModelRunner | None
     if name in catalogue():
         return ModelRunner(models[0])
     require_honoured(Mode.MODEL, list_typed(options))  # an unsupported option would break the draft below
-    asked = draft_of(Plan(models[0], "", (), ()), Piece(bytes, 0), terms_of(models[0], options, ""))
-    needed = SMALL_QUORUM.replicas if "proof" in asked.left_open else method_of(asked.proof).places
+    draft = draft_of(Plan(models[0], "", (), ()), Piece(bytes, 0), terms_of(models[0], options, ""))
+    needed = SMALL_QUORUM.replicas if "proof" in draft.left_open else method_of(draft.proof).places
     counts = narrow_sellers(name, options.arg, sold.models + sold.others if takes_any_build else sold.buyable)
     return ModelRunner(best_sold(name, counts, needed))
 
@@ -126,19 +126,19 @@ class ModelRunner:
         out = OutFile(result.out, self.model.task, options.arg) if result.out else None
         if out:
             options = dataclasses.replace(options, arg=out.arguments)
-        plan, terms = self._planned(options, words, key, output)
+        plan, terms = self._make_plan(options, words, key, output)
         if result.out is None and not output.json:
             require_no_terminal(plan.media_type)
         began = time.monotonic()
         if here:
             answer = _run_here(plan, terms, output)
         else:
-            answer = foreground.with_client(lambda client: _bought(client, plan, terms, output))
+            answer = foreground.with_client(lambda client: _buy_answer(client, plan, terms, output))
         shown.write_answer(plan, answer, round(1000 * (time.monotonic() - began)), out, output)
         return 0
 
     def submit(self, options: JobOptions, words: Sequence[str], key: str, output: OutputOptions) -> int:
-        plan, terms = self._planned(options, words, key, output, piece_size=sys.maxsize)
+        plan, terms = self._make_plan(options, words, key, output, piece_size=sys.maxsize)
         if len(plan.pieces) > 1:
             fix = "use quorate run with a --key; if it is interrupted, repeat the command to resume"
             raise TooLarge(
@@ -152,10 +152,10 @@ class ModelRunner:
         self, options: JobOptions, words: Sequence[str], colluders: str, details: bool, output: OutputOptions
     ) -> int:
         share = per_mille(colluders)
-        plan, terms = self._planned(options, words, "", output)
+        plan, terms = self._make_plan(options, words, "", output)
         return foreground.with_client(lambda client: _print_quote(client, plan, terms, share, details, output))
 
-    def _planned(
+    def _make_plan(
         self, options: JobOptions, words: Sequence[str], key: str, output: OutputOptions, piece_size: int | None = None
     ) -> tuple[Plan, Terms]:
         terms = terms_of(self.model, options, key)
@@ -172,7 +172,7 @@ def _purchase(client: Client, plan: Plan, terms: Terms) -> Purchase:
     return Purchase(client, plan, terms, partial(fitted_soon, client))
 
 
-async def _bought(client: Client, plan: Plan, terms: Terms, output: OutputOptions) -> Answer:
+async def _buy_answer(client: Client, plan: Plan, terms: Terms, output: OutputOptions) -> Answer:
     purchase = _purchase(client, plan, terms)
     if not output.json and await purchase.is_begun():
         render.note_field("again", "jobs already paid for with this --key are reused")

@@ -161,9 +161,9 @@ class _RequestMaker(BundleMaker):
         if not output.json:
             if unknown:
                 render.note_field("note", f"an owner must allow these packages by name: {some(unknown)}")
-            for said in dict.fromkeys(advise_on_types(asked, owner.description.rules) for owner in self._owners):
-                if said:
-                    render.note_field("note", said)
+            for message in dict.fromkeys(advise_on_types(asked, owner.description.rules) for owner in self._owners):
+                if message:
+                    render.note_field("note", message)
             if bare := [name for name in asked if name not in described]:
                 render.note_field("note", f"checkers get no description of {some(bare)}; add --describe NAME=TEXT")
             shown = [file.path for file in (*opened.report.code, *opened.report.data)]
@@ -180,11 +180,11 @@ class _RequestMaker(BundleMaker):
             fix = f"pass --ask one of {some([STDOUT_NAME, *files])}"
             raise errors.InvalidField(f"the run on the mock data gave no output {some(absent)}", field="ask", fix=fix)
         if not asked:
-            said = "there is nothing to ask for, because the script printed nothing and wrote no file"
-            raise errors.InvalidField(said, field="ask", fix="let the script print or save its results")
+            message = "there is nothing to ask for, because the script printed nothing and wrote no file"
+            raise errors.InvalidField(message, field="ask", fix="let the script print or save its results")
         if len(asked) > documents.ASKED_MAX:
-            said = f"the request would ask for {len(asked):,} outputs"
-            raise errors.AboveCap(said, field="ask", limit=str(documents.ASKED_MAX), fix="choose some with --ask")
+            message = f"the request would ask for {len(asked):,} outputs"
+            raise errors.AboveCap(message, field="ask", limit=str(documents.ASKED_MAX), fix="choose some with --ask")
         return asked
 
 
@@ -197,8 +197,8 @@ def advise_on_types(asked: Sequence[str], rules: ReleaseRules) -> str:
     fix = "save the results as one of those types"
     if any(Path(name).name.startswith("Rplots") for name in others):
         fix = 'call png("figure%d.png") before the first plot'
-    said = f"the owner releases only files of the types {some(sorted(rules.types), 10)}, so not {some(others)}"
-    return f"{said}; {fix}, or ask the owner to add {some(suffixes)} to the types in [rules]"
+    message = f"the owner releases only files of the types {some(sorted(rules.types), 10)}, so not {some(others)}"
+    return f"{message}; {fix}, or ask the owner to add {some(suffixes)} to the types in [rules]"
 
 
 @app.default
@@ -217,8 +217,8 @@ def new(
     folders = [Path(word) for word in takewhile(os.path.isdir, words)]
     program = words[len(folders) :]
     if not folders or not program:
-        said = "the command needs the directory that the owner published, and then a script"
-        raise errors.InvalidField(said, field="arguments", fix="write it like quorate request new clinic/ study.py")
+        message = "the command needs the directory that the owner published, and then a script"
+        raise errors.InvalidField(message, field="arguments", fix="write it like quorate request new clinic/ study.py")
     _require_valid_options(wanted)
     owners = list({owner.signed.digest: owner for owner in map(read_published, folders)}.values())
     if len(owners) < len(folders) or len(owners) > documents.OWNERS_MAX:
@@ -245,8 +245,8 @@ def _require_valid_options(wanted: RequestOptions) -> None:
         raise errors.InvalidField("the purpose is empty, too long or not UTF-8", field="purpose", limit=limit)
     for word in wanted.describe:
         if not word.partition("=")[2].strip() or not word.isprintable():
-            said = f"{word[:80]!r} is not a name and one line of text"
-            raise errors.InvalidField(said, field="describe", fix='write it like "table.csv=Patients by age group"')
+            message = f"{word[:80]!r} is not a name and one line of text"
+            raise errors.InvalidField(message, field="describe", fix='write it like "table.csv=Patients by age group"')
     if not 1 <= wanted.days <= DAYS_MAX:
         raise errors.InvalidField(f"{wanted.days} days are out of range", field="days", limit=f"1 to {DAYS_MAX}")
     key = load_signing_key()
@@ -259,6 +259,6 @@ def _require_valid_options(wanted: RequestOptions) -> None:
         )
     try:
         require_free_place(wanted.out, key)
-    except errors.InvalidField as fault:
-        fault.field = "out"
+    except errors.InvalidField as error:
+        error.field = "out"
         raise

@@ -30,8 +30,8 @@ def named(entries: Iterable[str], option: str, example: str) -> dict[str, str]:
     for entry in entries:
         name, equals, value = entry.partition("=")
         if not (name and equals) or name in found:
-            said = f"{name} was passed twice" if name in found else "the value is not of the form NAME=value"
-            raise InvalidField(said, field=option, fix=f"pass each name once, such as --{option} {example}")
+            message = f"{name} was passed twice" if name in found else "the value is not of the form NAME=value"
+            raise InvalidField(message, field=option, fix=f"pass each name once, such as --{option} {example}")
         found[name] = value
     return found
 
@@ -47,9 +47,9 @@ def titles_of(table: DataTable, text: str) -> list[str]:
     """Return the titles of the listed columns. A name with a comma needs quotes only if its parts are columns too."""
     pieces = text.split(",")
     endings: dict[int, list[str]] = {len(pieces): []}
-    most = 1 + max((title.count(",") for title in table), default=0)
+    parts_max = 1 + max((title.count(",") for title in table), default=0)
     for start in reversed(range(len(pieces))):
-        for end in range(start + 1, start + most + 1):
+        for end in range(start + 1, start + parts_max + 1):
             if end in endings and table.titles(name := ",".join(pieces[start:end]).strip()):
                 endings.setdefault(start, [name, *endings[end]])
     return [table.title(name) for name in endings.get(0) or names_of(text)]
@@ -110,7 +110,7 @@ def secrets_of(
     """Load the tables and secret values, and apply --places, --range and --categories to them."""
     each = (entry if "=" in entry else f"*={entry}" for entry in options.places)
     places = {name: value_of(text) for name, text in named(each, "places", "cost=2").items()}
-    usual = places.pop("*", None)
+    default_places = places.pop("*", None)
     ranges = {name: numbers_of(text, "range") for name, text in named(options.range, "range", "age=0,120").items()}
     listed = {name: names_of(text) for name, text in named(options.categories, "categories", "ward=a,b").items()}
     for name in () if paths else reading_of(options):
@@ -125,23 +125,23 @@ def secrets_of(
             field="rows" if options.rows else "skip-rows",
             fix="use --where, or load each table in Python with qs.table(..., rows=...)",
         )
-    tables = [qs.table(path, places=usual, **reading_of(options)) for path in paths]
+    tables = [qs.table(path, places=default_places, **reading_of(options)) for path in paths]
     for option, stated, others in (("places", places, values), ("range", ranges, values), ("categories", listed, {})):
         for name in stated:
             if name not in others and not any(table.titles(name) for table in tables):
                 fix = f"choose one of {', '.join(title for table in tables for title in table)[:200]}"
                 raise InvalidField(f"there is no column {name!r}", field=option, fix=fix)
     for table in tables:
-        table.state(_of(table, places), _of(table, ranges), _of(table, listed))
+        table.state(_for_table(table, places), _for_table(table, ranges), _for_table(table, listed))
     secrets = {}
     for name, text in values.items():
         value = argument_of(name, text)
-        secrets[name] = column_of(value, name, places.get(name, usual), ranges.get(name))
+        secrets[name] = column_of(value, name, places.get(name, default_places), ranges.get(name))
         require_weights_kept(secrets[name], value)
     return tables, secrets
 
 
-def _of(table: DataTable, stated: dict[str, Any]) -> dict[str, Any]:
+def _for_table(table: DataTable, stated: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in stated.items() if table.titles(name)}
 
 

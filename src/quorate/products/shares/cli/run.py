@@ -38,14 +38,14 @@ def call_of(options: JobOptions, words: Sequence[str]) -> ReadyCall:
     path = _script(options, words)
     terms = job_draft.terms_on_shares(options)
     with as_script(path):
-        program, arguments = _bound(path, options)
+        program, arguments = _bind_arguments(path, options)
         terms["name"] = program.stated.get("name", path.name)
         return ready(program, arguments, terms, ", ".join(entry.partition("=")[0] for entry in options.arg))
 
 
 def _preview(options: JobOptions, words: Sequence[str], output: OutputOptions) -> int:
     with as_script(path := _script(options, words)):
-        program, arguments = _bound(path, options)
+        program, arguments = _bind_arguments(path, options)
         value = program.preview(**arguments)
     return previewed(value, tables_in(arguments), output)
 
@@ -58,7 +58,7 @@ def _script(options: JobOptions, words: Sequence[str]) -> Path:
     return Path(program)
 
 
-def _bound(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, Any]]:
+def _bind_arguments(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, Any]]:
     """Load the function and bind its arguments.
 
     A table without NAME= goes to the parameter that is named like its file, or else to the first unbound parameter.
@@ -75,18 +75,18 @@ def _bound(path: Path, options: JobOptions) -> tuple[SharesProgram, dict[str, An
     others = (name for name in free if name not in [Path(file).stem for given, file in files if not given])
     names = [name or (Path(file).stem if Path(file).stem in free else next(others, file)) for name, file in files]
     given = [*public, *hidden, *names]
-    faults = [f"the function has no parameter for {name}" for name in given if name not in parameters]
-    faults += [f"the argument {name} was passed twice" for name in given if given.count(name) > 1]
-    faults += [
+    problems = [f"the function has no parameter for {name}" for name in given if name not in parameters]
+    problems += [f"the argument {name} was passed twice" for name in given if given.count(name) > 1]
+    problems += [
         f"the argument {name} is missing"
         for name, one in parameters.items()
         if name not in given and one.default is one.empty
     ]
-    if faults:
+    if problems:
         fix = (
             "pass each argument once, with --file NAME=TABLE, --secret NAME=value, or --arg NAME=value (visible to "
             "operators)"
         )
-        raise WrongArguments(faults[0], field=f"{title}({', '.join(parameters)})", fix=fix)
+        raise WrongArguments(problems[0], field=f"{title}({', '.join(parameters)})", fix=fix)
     values = {name: argument_of(name, text) for name, text in public.items()}
     return program, dict(zip(names, tables, strict=True)) | secrets | values
