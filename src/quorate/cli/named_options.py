@@ -1,7 +1,6 @@
-"""Reads the usual command line of `quorate run` without describing the options that it does not name.
+"""Fast path for parsing `quorate run`: cyclopts gets a signature with only the options that were typed.
 
-cyclopts describes and converts each of a hundred options, which takes longer than drafting, sealing and sending a
-small job. Here it gets a signature with only the named ones. Help and every mistake are left to the whole command.
+Processing all hundred options takes longer than sending a small job. Help and errors are left to the full parser.
 """
 
 from __future__ import annotations
@@ -22,12 +21,12 @@ from quorate.errors import QuorateError
 
 
 def bind_named_options(command: Callable[..., int], words: Sequence[str]) -> partial[int] | None:
-    """Return the call of `command` with these words, or None if the whole command has to read them."""
+    """Return `command` bound to the parsed arguments, or None if the full parser is needed."""
     positional, *parameters = inspect.signature(command, eval_str=True).parameters.values()
     own_words = words[: words.index("--")] if "--" in words else words
     names = {word.partition("=")[0] for word in own_words if word.startswith("-")}
     options = {spell_option(option.name): option for parameter in parameters for option in _list_options(parameter)}
-    if not names <= options.keys() - TIMES:  # how a time is read depends on the other options of the command
+    if not names <= options.keys() - TIMES:  # parsing a time depends on the command's other options
         return None
 
     def narrowed() -> None: ...
@@ -42,7 +41,7 @@ def bind_named_options(command: Callable[..., int], words: Sequence[str]) -> par
 
 
 def _list_options(parameter: inspect.Parameter) -> list[inspect.Parameter]:
-    """A parameter is one option, or a dataclass with an option for each field."""
+    """Return the options of a parameter: one for each field if it is a dataclass, or else the parameter itself."""
     if not dataclasses.is_dataclass(parameter.default):
         return [parameter]
     fields = dataclasses.fields(parameter.default)

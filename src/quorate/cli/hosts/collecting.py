@@ -1,4 +1,4 @@
-"""Brings the results of a detached run to the user's machine, and signs its bundle there."""
+"""Downloads the results of a detached run (--on or --slurm) to the user's machine, and signs its bundle there."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
 
 
 def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None, *, is_json: bool) -> dict[str, Any]:
-    """Save the results in their places, or else in `out`, and return further fields for --json."""
+    """Save the results in `out`, or by default at their original paths. Return extra fields for --json."""
     if not (out or os.path.isdir(ticket.directory)):
         said = f"the run was started in {ticket.directory}, which is gone"
         raise errors.InvalidField(said, field="out", fix=f"move it back, or {_USE_OUT.format(ticket.id)}")
@@ -44,7 +44,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
     targets = {path: _find_target(path, ticket, out) for path in results if not _is_made(path)}
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     needed = messages.list_changed(results, present)
-    is_new = PROJECT in ticket.places and not (out or ticket.is_collected)  # only then does the lock follow the results
+    is_new = PROJECT in ticket.places and not (out or ticket.is_collected)  # only then is the project record updated
     opening = open_project_record(print_progress(is_json=is_json)) if is_new else contextlib.nullcontext()
     make_private_folder(parent := cache_folder() / "fetched")
     with (
@@ -55,17 +55,17 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
         record = opened or ProjectRecord()
         record.withheld = ticket.withheld
         connection.fetch(needed, folder := Path(name))
-        if messages.OWN_FILES in needed:  # first, so that no interruption leaves a result that passes for an input
+        if messages.OWN_FILES in needed:  # first, or an interruption could leave results that look like inputs
             record.import_own_files((folder / messages.OWN_FILES).read_bytes())
         _save({path: one for path, one in targets.items() if path in needed}, folder, results, ticket, record)
-        ticket.is_collected = True  # if the user refuses to publish, a corrected command must be able to start
+        ticket.is_collected = True  # set now, so that a new run can start if the user declines to publish
         ticket.save()
         if ticket.report:
             _save_report(folder / messages.REPORT, ticket, out, is_json=is_json)
         if ticket.owes_bundle and not code:
             return {"bundle": _publish(folder / messages.BUNDLE, ticket, is_json=is_json)}
         if ticket.bundle and ticket.bundle_id and messages.SIGNATURE in needed:
-            from quorate.publishing.adoption import adopt_signature  # a plain run should not wait for this
+            from quorate.publishing.adoption import adopt_signature  # slow import
 
             adopt_signature(Path(ticket.bundle), ticket.bundle_id, (folder / messages.SIGNATURE).read_bytes())
             if not is_json:
@@ -75,7 +75,7 @@ def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None,
 
 
 def _save_report(fetched: Path, ticket: Ticket, out: Path | None, *, is_json: bool) -> None:
-    from quorate.publishing.reruns.rerun_report import save_report  # a plain run should not wait for this
+    from quorate.publishing.reruns.rerun_report import save_report  # slow import
 
     if not fetched.exists():
         render.note_field("note", f"--report has written nothing, because the rerun on {ticket.title} has no verdict")
@@ -103,7 +103,7 @@ def _is_made(path: str) -> bool:
 
 
 def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
-    """Return the place of a result. No host can make it leave the project, or enter git's directory."""
+    """Return the local path for a result. Reject a path from the host that leaves the project or enters .git."""
     top, _, inner = path.partition("/")
     if path_problem(path) or top not in ticket.places or not inner or ".git" in inner.lower().split("/"):
         raise errors.WorldError(
@@ -112,7 +112,7 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
     root = out.absolute() if out else Path(ticket.places[top])
 
     def allow_link(link: Path) -> None:
-        with contextlib.chdir(ticket.directory):  # a permission belongs to the project's directory
+        with contextlib.chdir(ticket.directory):  # permissions are stored per project directory
             require_link_permission(Path(os.path.relpath(link)), confirmation.asker(default=False))
 
     with errors.ReplaceFix(errors.InvalidField, fix=_USE_OUT.format(ticket.id), fields=("out",)):
@@ -123,10 +123,10 @@ def _find_target(path: str, ticket: Ticket, out: Path | None) -> Path:
 def _save(
     targets: Mapping[str, Path], folder: Path, results: Mapping[str, FileEntry], ticket: Ticket, record: ProjectRecord
 ) -> None:
-    """The host has decided what a result may replace. That holds only for a file that is still as it was sent."""
+    """Save the fetched results. If a local file changed after it was sent, save its result under a numbered name."""
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     replaceable = present.keys() - messages.list_changed(present, ticket.sent).keys()
-    if ticket.is_collected:  # a later run may have written the same bytes again
+    if ticket.is_collected:  # the files may be a later run's results, even if their bytes are unchanged
         replaceable = set()
     elif OUT in ticket.places:  # `rerun --out` replaces files
         replaceable = set(present)
@@ -153,7 +153,7 @@ def _save(
 
 
 def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:
-    from quorate.cli.terminal.bundle_summary import announce_bundle  # a plain run should not wait for these
+    from quorate.cli.terminal.bundle_summary import announce_bundle  # slow imports
     from quorate.publishing.adoption import LocalProject, adopt_bundle
 
     path = Path(os.path.relpath(ticket.bundle))
@@ -168,6 +168,6 @@ def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:
     decisions = read_decisions(ticket.withheld, ticket.disclosed)
     consent = Consent(ticket.withheld, ticket.disclosed, decisions, confirmation.asker(), confirmation.selector())
     made = adopt_bundle(fetched, path, LocalProject(sent, ticket.named), consent, print_progress(is_json=is_json))
-    ticket.bundle = ""  # a later look at this run must not replace a newer bundle
+    ticket.bundle = ""  # collecting this run again must not overwrite a newer bundle
     ticket.save()
     return announce_bundle(made, is_json=is_json)

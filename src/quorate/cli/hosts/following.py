@@ -1,4 +1,4 @@
-"""Shows a detached run, and ends it: `status`, `logs`, `result` and `cancel`."""
+"""Implements `status`, `logs`, `result` and `cancel` for a detached run (--on or --slurm)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def describe_detachment(ticket: Ticket) -> str:
 def finish(
     connection: Connection, ticket: Ticket, *, is_json: bool, out: Path | None = None, saves: bool = True
 ) -> int:
-    """Show the run until its end, save its results, and return its exit code. Raises a QuorateError."""
+    """Print the run's output until it ends, save its results if `saves` is set, and return its exit code."""
     status, stdout, stderr = _follow(connection, ticket, waits=True, shows=(not is_json, True))
     code = _require_end(ticket, status)
     facts = collect(connection, ticket, code, out, is_json=is_json) if saves else {}
@@ -94,7 +94,7 @@ def cancel(ticket: Ticket, *, is_json: bool) -> int:
 def _follow(
     connection: Connection, ticket: Ticket, *, waits: bool, shows: tuple[bool, bool]
 ) -> tuple[Status, bytes, bytes]:
-    """Return the last status, the standard output and the standard error. `shows` says which of them are printed."""
+    """Return the run's last status, stdout and stderr. `shows` selects which of the two streams are also printed."""
     foreground.on_interruption(describe_detachment(ticket))
     stdout, stderr = bytearray(), bytearray()
     while True:
@@ -112,7 +112,7 @@ def _follow(
 
 
 def _require_end(ticket: Ticket, status: Status) -> int:
-    """Return the exit code of a run that has come to its own end. Raises JobFailed for any other."""
+    """Return the run's exit code. Raise JobFailed if it has none, for example because it was cancelled or killed."""
     if status.exit_code is None:
         said = f"the run on {ticket.title} has no result, because {_ENDS.get(status.state)}"
         raise errors.JobFailed(said, field="job", fix=_REPEAT)

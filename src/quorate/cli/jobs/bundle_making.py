@@ -1,4 +1,4 @@
-"""`quorate run --bundle` and `quorate receipt --bundle`: call `quorate.publishing` and print."""
+"""The command-line side of project runs, `run --bundle` and `receipt --bundle`. `quorate.publishing` does the work."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class _ShownRunner(LocalRunner):
         if draft.module != self._announced:
             announce(draft, self._output)
         self._announced = draft.module
-        if draft.origin and TEXLIVE in (draft.origin.packages or ()):  # TeX prints other lines if it runs again
+        if draft.origin and TEXLIVE in (draft.origin.packages or ()):  # TeX's output changes when it is rerun
             self.live.wait_for_end()
 
     def follow(self, work: Callable[[Watch], Coroutine[Any, Any, _Done]]) -> _Done:
@@ -95,15 +95,15 @@ def run_project(
     clock_ms: int | None,
     on_drafted: Callable[[], None] = lambda: None,
 ) -> int:
-    """Run the project's steps in the place that the options name, and write their bundle if they name one."""
+    """Run the project's steps locally, on a host or at providers, and write a bundle if the options request one."""
     if options.runtime not in ("", NATIVE):
         return _bundle_in_webassembly(words, options, result_options, output)
     if not result_options.is_detached:
         choices = ProjectChoices(clock_ms, on_drafted=lambda draft: on_drafted())
         return run_steps(words, options, result_options, output, choices)
-    from quorate.cli.hosts.starting import start_run  # other runs should not wait for this
+    from quorate.cli.hosts.starting import start_run  # slow import
 
-    destination(result_options.out)  # a mistake should not cost a login
+    destination(result_options.out)  # validate the options before logging in to the host
     parse_array(result_options.seeds, "", options.seed)
     remember_links(options.dir)
     options = forced_here(options)
@@ -118,7 +118,7 @@ def run_steps(
     output: OutputOptions,
     choices: ProjectChoices,
 ) -> int:
-    """Run the project's steps from this process, which may be that of a host, and return the exit code."""
+    """Run the project's steps from this process, on the user's machine or on a host. Return the exit code."""
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     options = options if options.away else forced_here(options)
     request = request_of(options, words, "project")
@@ -137,7 +137,7 @@ def run_steps(
     maker = None
     if result_options.bundle:
         from quorate.publishing.projects.project_bundles import (
-            ProjectBundleMaker,  # a plain run should not wait for this
+            ProjectBundleMaker,  # slow
         )
 
         maker = ProjectBundleMaker(result_options.bundle, _gather_consent(result_options), runner.progress)
@@ -161,7 +161,7 @@ def run_steps(
             assert maker is not None
             made, run = maker.publish_run(project, first)
             runs.append(run)
-            if run is not first and saves:  # the project must show the results of the bundle
+            if run is not first and saves:  # the saved results must match the bundle
                 save(RunRecord(run.draft.origin, run.ran.elements), run.ran.elements)
             return {} if hosted else {"bundle": announce_bundle(made, is_json=output.json)}
 
@@ -170,7 +170,7 @@ def run_steps(
 
 
 def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:
-    """Have providers run the project's steps as one job and vote, and deliver its result like that of any job."""
+    """Submit the project's steps to providers as one job, and deliver its result like that of any other job."""
     from quorate.cli.jobs.submission import reporting_cost, run_as_job
     from quorate.publishing.projects import project_jobs
     from quorate.publishing.projects.tex_files import list_lacked_by_products
@@ -179,7 +179,7 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
     if withheld := (*decisions.withheld, *decisions.private_outputs):  # any other file may derive from these
         said = f"{SAVED_COMMAND_FILE} withholds {some(withheld)}, so the project cannot go to providers"
         raise errors.PolicyRefused(said, field="away", fix="omit --away")
-    refuse_withheld([os.curdir, options.input or os.curdir], "away")  # a project above this one may withhold them
+    refuse_withheld([os.curdir, options.input or os.curdir], "away")  # an enclosing project may withhold them
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
     def submit(run: ProjectRun) -> int:
@@ -190,7 +190,7 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
             nonlocal run
             record.require_complete(draft.on_unsent)
             run = project_jobs.add_result(run, parts[0], project.record)
-            project.offer_outside_files(run, ask=None)  # no question, because a second run costs money
+            project.offer_outside_files(run, ask=None)  # do not prompt: a second run would cost money
             if lacked := sorted(map(name_of, list_lacked_by_products(run))):
                 said = f"the job did not see {some(lacked)}, which TeX has left earlier; --file makes that an input"
                 project.runner.progress("note", ImportantNote(said))
@@ -206,7 +206,7 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
 
 
 def _gather_consent(options: RunResultOptions) -> Consent:
-    """A host asks and saves nothing, because the user's machine does both before it signs."""
+    """Return the publishing consent. A host neither prompts nor saves answers: the user's machine does that later."""
     if isinstance(options, HostedResultOptions):
         decisions = Decisions(options.lasting, options.private_outputs)
         return Consent(options.withhold, options.disclose, decisions, ask=lambda question: True, is_hosted=True)
@@ -222,8 +222,8 @@ class _WebAssemblyMaker(BundleMaker):
 def _bundle_in_webassembly(
     words: Sequence[str], options: JobOptions, result_options: RunResultOptions, output: OutputOptions
 ) -> int:
-    """Make a bundle from the files that the script's text names, because only the native sandbox observes reads."""
-    require_honoured(Mode.WASM_BUNDLE, list_typed(result_options))  # only now, as quorate.toml may name the runtime
+    """Bundle the files that are named in the script's source, because only the native sandbox can trace file reads."""
+    require_honoured(Mode.WASM_BUNDLE, list_typed(result_options))  # checked late: quorate.toml may set the runtime
     if not result_options.bundle:
         raise errors.ContradictoryOptions(
             "a saved command needs the runtime native", field="runtime", fix="omit --runtime"
@@ -246,7 +246,7 @@ def run_and_publish(
     where: Destination,
     output: OutputOptions,
 ) -> int:
-    """Show the first run of `maker`, and call `publish` if it succeeds. `publish` returns further fields for --json."""
+    """Run `maker` and print the output. On success, call `publish`, which returns extra fields for --json."""
     options = forced_here(options)
     runner = _ShownRunner(options, where, output)
     with holding_notes(), contextlib.ExitStack() as stack:

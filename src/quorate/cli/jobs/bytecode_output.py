@@ -17,10 +17,7 @@ if TYPE_CHECKING:
 
 
 def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], dict[str, Any], JobFailed | None]:
-    """Decode the outcome of a bytecode call, and print its logs and notes if `with_notes` is set.
-
-    Return the run with one output line per result, the outcome as data for JSON, and the error for a trap, if any.
-    """
+    """Decode a bytecode call. Return the run with one output line per result, JSON data, and a trap's error or None."""
     if not run.written:
         return (run,), {}, None
     outcome = decode(run.written, CallOutcome)
@@ -69,7 +66,6 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
 
 
 def outcome_as_data(outcome: CallOutcome) -> dict[str, Any]:
-    """Return the outcome as data for JSON, with bytes in hexadecimal."""
     changes = [(change.key.hex(), None if change.value is None else change.value.hex()) for change in outcome.changes]
     return {
         "status": outcome.status,

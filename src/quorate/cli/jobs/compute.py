@@ -1,7 +1,4 @@
-"""Defines and registers the job commands. `quorate status` and `quorate compute status` are the same command.
-
-Each command calls the client and prints its answer.
-"""
+"""Defines and registers the job commands. `quorate status` and `quorate compute status` are the same command."""
 
 from __future__ import annotations
 
@@ -113,7 +110,7 @@ def status(
 
 
 async def _find_error(client: Client, view: JobView) -> errors.QuorateError | None:
-    """Return the error of a job that has failed. It points to the log only if this client has found one."""
+    """Return the job's error, if any. The error refers to the log only if this client could read a log."""
     log = b""
     if view.program_failed:
         with contextlib.suppress(errors.QuorateError):  # Showing the state of a job must not need its key.
@@ -122,10 +119,7 @@ async def _find_error(client: Client, view: JobView) -> errors.QuorateError | No
 
 
 async def _at_work(client: Client, view: JobView) -> Live | None:
-    """Return what the job's members are doing, or None if the job has ended.
-
-    A missing key also gives None, because showing the state of a job must not need a key.
-    """
+    """Return the members' live progress, or None if the job has ended or its key is missing (status needs no key)."""
     try:
         return None if view.ended else await client.live(view.job)
     except errors.MissingKey:
@@ -311,10 +305,7 @@ for _name, _help in JOB_COMMANDS.items():
 
 
 def __getattr__(name: str) -> App:
-    """Return the command `run` for the name `command_run`, and so on.
-
-    `cli/command_tree.py` uses this to register the same commands at the top level.
-    """
+    """Resolve `command_NAME` to the job command NAME, so that `cli/command_tree.py` can register it at top level."""
     if not name.startswith("command_"):
         raise AttributeError(name)
     return app[name.removeprefix("command_")]

@@ -63,10 +63,7 @@ def _said(statement: EvmStatement | None) -> str:
 
 
 def _offer_source(path: Path) -> bool:
-    """Write the contract's source unless `path` exists, and return whether the file now contains that source.
-
-    A source that the user has changed is not replaced.
-    """
+    """Write the contract's source unless `path` exists, and return whether the file now contains that source."""
     source = contract_source().encode()
     if not path.exists():
         write_whole(path, source, secret=False)

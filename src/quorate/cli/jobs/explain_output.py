@@ -1,4 +1,4 @@
-"""Prints explanations and quotes for people: amounts with units, rows as tables, reasons as sentences."""
+"""Prints the human-readable output of `quorate explain` and `quorate quote`."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def print_quote(found: Quote, *, as_friend: bool = False, kind: str = "") -> Non
         render.say_wrapped(sentence)
     if found.session and found.session.sentence:
         render.say_wrapped(found.session.sentence)
-    if found.risk and not found.session:  # these odds are those of a vote, and on shares one operator can stop the run
+    if found.risk and not found.session:  # vote odds do not apply to secret shares: one operator can stop the run
         _print_risk(found.risk, _is_proved(found))
     _print_checks(found)
     render.title("Privacy tiers, with the price of this job in credits")
@@ -213,7 +213,7 @@ def refusal(found: Quote) -> QuorateError | None:
 
 
 def _find_lacking_option(cause: str) -> str:
-    """Return the option that no provider can meet. The quote of a released node names it only in words."""
+    """Infer from the error text which option no provider can meet. Released nodes send no field for this."""
     if "proof stark" in cause:
         return "proof"
     return "operators" if "operator" in cause or "neighbourhood" in cause else "program"

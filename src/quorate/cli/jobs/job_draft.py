@@ -1,7 +1,7 @@
-"""Turns the words and options of `run`, `submit` and `quote` into a draft.
+"""Converts the arguments and options of `run`, `submit` and `quote` into a draft of a job.
 
-`mode_choice.py` has refused the options that the mode does not honour. A wrong value is refused here or by the builder,
-before anything is sealed or sent. The error names the option.
+`mode_choice.py` has already rejected the options that the mode does not support. Invalid values are rejected here or by
+the builder, before anything is sealed or sent, with an error that names the option.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def draft_of(options: JobOptions, words: Sequence[str] = ()) -> Draft:
 
 def draft_call(options: JobOptions, words: Sequence[str]) -> Draft:
     """Return the draft of a job that calls a bytecode function. Raise a UserError for wrong arguments."""
-    from quorate.cli.proofs.arguments import named_values  # other jobs should not wait for this
+    from quorate.cli.proofs.arguments import named_values  # slow import
 
     program, arguments = find_program(options, words)
     if len(arguments) > 1:
@@ -72,7 +72,7 @@ def draft_call(options: JobOptions, words: Sequence[str]) -> Draft:
 
 
 def draft_request(options: JobOptions, request: RunRequest, budget_micro: int | None) -> Draft:
-    """Return the draft of a request with the options of the command, but with this budget."""
+    """Return the draft of a request with the command's options, using `budget_micro` in place of --budget."""
     return with_options(builder_of(request), dataclasses.replace(options, budget=budget_micro), request)
 
 
@@ -104,7 +104,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     builder.privacy(*tier_asked(options).privacy)
     if operators := operators_of(options.operators):
         builder.operators(*operators)
-    has_model = is_model(request.program)  # --one-in is then the client's own check
+    has_model = is_model(request.program)  # for a model, the client does the --one-in check itself
     _give_proof(builder, dataclasses.replace(options, one_in=None) if has_model else options, has_model)
     if options.profile and is_function(request.program):
         raise ContradictoryOptions(
@@ -113,7 +113,8 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
             fix="omit --profile",
         )
     draft = dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
-    if draft.program.function and options.one_in and not options.proof:  # the offers decide between rerun and spot
+    # rerun or spot is chosen later, from the offers
+    if draft.program.function and options.one_in and not options.proof:
         return dataclasses.replace(draft, left_open=draft.left_open | {"profile"})
     return draft
 
@@ -123,10 +124,7 @@ def is_proved(options: JobOptions) -> bool:
 
 
 def _refuse_hiding(options: JobOptions) -> None:
-    """Raise ContradictoryOptions if an option would hide the data of a proved job.
-
-    The statement of a proof contains the arguments and the results, so neither can be hidden.
-    """
+    """Raise ContradictoryOptions if an option would hide a proved job's data, which the proof itself reveals."""
     for name, is_given in (
         ("privacy", options.privacy is not None and tier_called(options.privacy).wraps_keys),
         ("private", options.private),
@@ -186,7 +184,7 @@ def labels_given(options: JobOptions) -> dict[str, str]:
 
 
 def operators_of(names: str | None) -> tuple[str, ...]:
-    """Parse the value of --operators. An empty one is refused: `--operators "$TRUSTED"` must not allow everybody."""
+    """Parse --operators. Reject an empty value, so that `--operators "$UNSET"` cannot allow every operator."""
     return () if names is None else operators_named(names)
 
 
@@ -195,7 +193,7 @@ def budget_of(micro: int | None) -> int | None:
 
 
 def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "job") -> RunRequest:
-    """Return the recipe of the command, with what only the command line can give. This may read standard input."""
+    """Build the RunRequest from the command line, including prompts and inputs. This may read standard input."""
     readers = _readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
     program, arguments = find_program(options, words)
@@ -312,14 +310,14 @@ def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) 
         )
     only_one = (options.replication, options.proof, options.one_in, options.threshold) == (1, None, None, None)
     if only_one and (options.container or has_model):
-        builder.replication(1)  # the builder knows whether a second provider could check it
+        builder.replication(1)  # the builder decides whether a second provider can check the result
         return
     replicas = None if options.replication == 1 else options.replication
     if options.proof in (None, QUORUM.method) and options.replication is None and options.one_in is None:
         if options.threshold is None:
             if options.proof:
                 builder.proof(options.proof)
-            return  # `Client.fit` chooses
+            return  # `Client.fit` chooses the replication later
         replicas = QUORUM.replicas
     try:
         proof = choose_proof(options.proof, replicas, options.threshold or 0, options.one_in)
