@@ -36,11 +36,11 @@ _USE_OUT = "save the results elsewhere with quorate result {} --out DIR"
 def collect(connection: Connection, ticket: Ticket, code: int, out: Path | None, *, is_json: bool) -> dict[str, Any]:
     """Save the results in `out`, or by default at their original paths. Return extra fields for --json."""
     if not (out or os.path.isdir(ticket.directory)):
-        said = f"the run was started in {ticket.directory}, which is gone"
-        raise errors.InvalidField(said, field="out", fix=f"move it back, or {_USE_OUT.format(ticket.id)}")
+        message = f"the run was started in {ticket.directory}, which is gone"
+        raise errors.InvalidField(message, field="out", fix=f"move it back, or {_USE_OUT.format(ticket.id)}")
     out = out and out.absolute()
     results = connection.list_results()
-    _note_edits(ticket, results)
+    _warn_of_edits(ticket, results)
     targets = {path: _find_target(path, ticket, out) for path in results if not _is_made(path)}
     present = messages.describe_files({path: one for path, one in targets.items() if one.is_file()}, ticket.sent)
     needed = messages.list_changed(results, present)
@@ -90,7 +90,7 @@ def _save_report(fetched: Path, ticket: Ticket, out: Path | None, *, is_json: bo
         render.note_field("report", os.path.relpath(place))
 
 
-def _note_edits(ticket: Ticket, results: Mapping[str, FileEntry]) -> None:
+def _warn_of_edits(ticket: Ticket, results: Mapping[str, FileEntry]) -> None:
     names = (path for path in ticket.sent if path.startswith(f"{PROJECT}/") and "/.git/" not in path)
     places = {path: Path(ticket.places[PROJECT], path.partition("/")[2]) for path in names if path not in results}
     now = messages.describe_files({path: one for path, one in places.items() if one.is_file()}, ticket.sent)
@@ -132,14 +132,14 @@ def _save(
         replaceable = set(present)
     taken = set(targets.values())
     shared = record.state.files.keys() - find_private_results(record)
-    beside = []
+    renamed = []
     for path, target in targets.items():
         place = target
         if os.path.lexists(target) and path not in replaceable:
             names = (target.with_name(f"{target.stem}.{number}{target.suffix}") for number in count(1))
             free = (one for one in names if not one.exists() or filecmp.cmp(one, folder / path, shallow=False))
             place = next(one for one in free if one not in taken and not one.is_symlink())
-            beside.append(os.path.relpath(place))
+            renamed.append(os.path.relpath(place))
         place.parent.mkdir(parents=True, exist_ok=True)
         top, _, inner = path.partition("/")
         is_shared = top == PROJECT and os.path.relpath(Path(ticket.places[top], inner)) in shared
@@ -148,8 +148,8 @@ def _save(
             shutil.copyfileobj(source, file)
         (folder / path).unlink()
         os.utime(place, ns=(results[path].modified_ns,) * 2)
-    if beside:
-        render.note_field("note", f"you have changed files since the run began, so their results are {some(beside)}")
+    if renamed:
+        render.note_field("note", f"you have changed files since the run began, so their results are {some(renamed)}")
 
 
 def _publish(fetched: Path, ticket: Ticket, *, is_json: bool) -> dict[str, Any]:

@@ -114,8 +114,8 @@ def _follow(
 def _require_end(ticket: Ticket, status: Status) -> int:
     """Return the run's exit code. Raise JobFailed if it has none, for example because it was cancelled or killed."""
     if status.exit_code is None:
-        said = f"the run on {ticket.title} has no result, because {_ENDS.get(status.state)}"
-        raise errors.JobFailed(said, field="job", fix=_REPEAT)
+        message = f"the run on {ticket.title} has no result, because {_ENDS.get(status.state)}"
+        raise errors.JobFailed(message, field="job", fix=_REPEAT)
     if status.exit_code and not (ticket.bundle_id or ticket.is_json or "quorate: " in status.last_line):
         render.note_field("note", f"if no cause is shown above, check the free space and your quota on {ticket.title}")
     return status.exit_code

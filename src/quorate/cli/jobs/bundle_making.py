@@ -177,8 +177,8 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
 
     decisions = read_decisions()
     if withheld := (*decisions.withheld, *decisions.private_outputs):  # any other file may derive from these
-        said = f"{SAVED_COMMAND_FILE} withholds {some(withheld)}, so the project cannot go to providers"
-        raise errors.PolicyRefused(said, field="away", fix="omit --away")
+        message = f"{SAVED_COMMAND_FILE} withholds {some(withheld)}, so the project cannot go to providers"
+        raise errors.PolicyRefused(message, field="away", fix="omit --away")
     refuse_withheld([os.curdir, options.input or os.curdir], "away")  # an enclosing project may withhold them
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
@@ -192,8 +192,8 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
             run = project_jobs.add_result(run, parts[0], project.record)
             project.offer_outside_files(run, ask=None)  # do not prompt: a second run would cost money
             if lacked := sorted(map(name_of, list_lacked_by_products(run))):
-                said = f"the job did not see {some(lacked)}, which TeX has left earlier; --file makes that an input"
-                project.runner.progress("note", ImportantNote(said))
+                message = f"the job did not see {some(lacked)}, which TeX has left earlier; --file makes that an input"
+                project.runner.progress("note", ImportantNote(message))
             review_old_results(project.record, run, where.folder, project.runner.progress)
 
         def save(record: RunRecord, parts: Sequence[Element]) -> list[SavedFile]:

@@ -24,7 +24,7 @@ def shown_call(run: Element, *, with_notes: bool) -> tuple[tuple[Element, ...], 
     for name, text in _notes(outcome) if with_notes else ():
         render.note_field(name, text)
     lines = "".join(f"{result}\n" for result in outcome.results).encode()
-    return (dataclasses.replace(run, written=lines),), {"call": outcome_as_data(outcome)}, _trap(outcome)
+    return (dataclasses.replace(run, written=lines),), {"call": outcome_as_data(outcome)}, _trap_error(outcome)
 
 
 def _notes(outcome: CallOutcome) -> list[tuple[str, str]]:
@@ -43,7 +43,7 @@ def _notes(outcome: CallOutcome) -> list[tuple[str, str]]:
     return notes
 
 
-def _trap(outcome: CallOutcome) -> JobFailed | None:
+def _trap_error(outcome: CallOutcome) -> JobFailed | None:
     if outcome.status == "ok":
         return None
     if outcome.trap == "out_of_cycles":
@@ -56,13 +56,13 @@ def _trap(outcome: CallOutcome) -> JobFailed | None:
             fix="run quorate contract deploy, then quorate contract call",
         )
     if abort_texts.may_have_text(outcome.code):
-        said = f"the function aborted with code {outcome.code}"
+        message = f"the function aborted with code {outcome.code}"
         return JobFailed(
-            said, field="job", fix="run it with quorate contract run to see the text of its `assert` or `raise`"
+            message, field="job", fix="run it with quorate contract run to see the text of its `assert` or `raise`"
         )
     where = f"code {outcome.code}" if outcome.trap == "aborted" else f"at code byte {outcome.pc}"
-    said = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
-    return JobFailed(said, field="job", fix="check its arguments; --here without --proof tries them for free")
+    message = f"the function ended with {outcome.trap.replace('_', ' ')}, {where}"
+    return JobFailed(message, field="job", fix="check its arguments; --here without --proof tries them for free")
 
 
 def outcome_as_data(outcome: CallOutcome) -> dict[str, Any]:

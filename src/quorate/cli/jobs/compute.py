@@ -97,7 +97,7 @@ def status(
             if error is not None and not output.json:
                 raise error
             return 0 if error is None else exit_code(error)
-        seen = await _at_work(client, view)
+        seen = await _fetch_progress(client, view)
         if output.json:
             work = {"progress": seen.progress, "members": [one._asdict() for one in seen.members]} if seen else {}
             render.say_json(msgspec.to_builtins(view) | work)
@@ -118,7 +118,7 @@ async def _find_error(client: Client, view: JobView) -> errors.QuorateError | No
     return ending(view) or failed(view, client.genesis.caps.limits, log)
 
 
-async def _at_work(client: Client, view: JobView) -> Live | None:
+async def _fetch_progress(client: Client, view: JobView) -> Live | None:
     """Return the members' live progress, or None if the job has ended or its key is missing (status needs no key)."""
     try:
         return None if view.ended else await client.live(view.job)
@@ -205,7 +205,7 @@ def list_jobs(
             return 0
         if named:
             titles = ("job", "name", "age", "state", "elapsed", "credits")
-            render.say_table(titles, [_listed(view, name) for view, name in named])
+            render.say_table(titles, [_format_row(view, name) for view, name in named])
         else:
             render.note(
                 "you have no jobs yet; quorate run --help shows how to run one"
@@ -219,7 +219,7 @@ def list_jobs(
     return with_client(work)
 
 
-def _listed(view: JobView, name: str) -> tuple[object, ...]:
+def _format_row(view: JobView, name: str) -> tuple[object, ...]:
     age = render.age(now_ms() - view.submitted_ms)
     paid = in_credits(view.paid_micro, unit=False)
     if view.is_lost:
@@ -235,8 +235,8 @@ def _listed(view: JobView, name: str) -> tuple[object, ...]:
     name += f" ({view.privacy})" if is_joint(view) else ""
     name += " (SIMULATED enclave)" if is_simulated(view) else ""
     name += " (REFUTED)" if view.refuted_by else ""
-    says_why = view.has_result or view.state == "cancelled" or not view.detail
-    state = view.line if says_why else f"{view.line} ({view.detail})"
+    is_explained = view.has_result or view.state == "cancelled" or not view.detail
+    state = view.line if is_explained else f"{view.line} ({view.detail})"
     return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), paid)
 
 

@@ -36,12 +36,12 @@ async def write_for_evm(client: Client, job: str, out: Path | None, output: Outp
         return 0
     write_whole(out, data, secret=False)
     contract = out.with_name(CONTRACT_FILE)
-    is_ours = _offer_source(contract)
+    is_ours = _ensure_source(contract)
     if output.json:
         render.say_json({"job": found.job.hex(), "receipt": str(out), "contract": str(contract) if is_ours else None})
         return 0
     signers = render.plural(len(found.signatures), "signer")
-    render.say(f"wrote {out}: {signers} of the ledger signed that {_said(found.statement)}")
+    render.say(f"wrote {out}: {signers} of the ledger signed that {_describe_statement(found.statement)}")
     if is_ours:
         render.say(f"wrote {contract}: deploy it with `constructor` from the JSON file, then send it `calldata`")
     else:
@@ -56,13 +56,13 @@ async def write_for_evm(client: Client, job: str, out: Path | None, output: Outp
     return 0
 
 
-def _said(statement: EvmStatement | None) -> str:
+def _describe_statement(statement: EvmStatement | None) -> str:
     if statement is None:
         return "a jury has refuted the job"
     return f"{render.plural(statement.agreed, 'provider')} gave this output"
 
 
-def _offer_source(path: Path) -> bool:
+def _ensure_source(path: Path) -> bool:
     """Write the contract's source unless `path` exists, and return whether the file now contains that source."""
     source = contract_source().encode()
     if not path.exists():
@@ -77,9 +77,13 @@ def for_evm_tools(found: EvmReceipt) -> dict[str, Any]:
     """Return the receipt as data for JSON. Bytes begin with 0x, and `receipt` uses the contract's field names."""
     plain: dict[str, Any] = {"trust": TRUST, "network": _hex(found.network), "era": len(found.handovers)}
     plain["job"] = _hex(found.job)
-    if said := found.statement:
-        digests = {name: _hex(getattr(said, name)) for name in ("program", "task", "result", "output")}
-        numbers = {"agreed": said.agreed, "height": said.height, "disputableUntil": said.disputable_until_s}
+    if statement := found.statement:
+        digests = {name: _hex(getattr(statement, name)) for name in ("program", "task", "result", "output")}
+        numbers = {
+            "agreed": statement.agreed,
+            "height": statement.height,
+            "disputableUntil": statement.disputable_until_s,
+        }
         plain |= {"receipt": {"job": _hex(found.job), **digests, **numbers}, "stdout": _hex(found.stdout)}
     plain["signatures"] = _hex(b"".join(one.signature for one in found.signatures))
     return plain | {"constructor": _hex(found.constructor), "calldata": _hex(found.calldata)}

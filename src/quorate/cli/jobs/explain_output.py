@@ -82,8 +82,8 @@ def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
 
 
 def _member(row: Member) -> tuple[object, ...]:
-    said = SAID.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
-    return (row.node[:8], row.round, said)
+    status = SAID.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
+    return (row.node[:8], row.round, status)
 
 
 def _clock_time(time_ms: int) -> str:
@@ -161,7 +161,7 @@ def _print_ways(ways: tuple[WayLine, ...]) -> None:
     rows = [
         (
             row.way,
-            ("~" if row.is_estimate else "") + _span(row.least_micro, row.most_micro),
+            ("~" if row.is_estimate else "") + _format_range(row.least_micro, row.most_micro),
             f"within {row.starts_in_ms / 1000:g} s" if row.starts_in_ms else "now",
             row.note,
         )
@@ -181,13 +181,13 @@ def print_tiers(title: str, cells: Mapping[str, str]) -> None:
     render.say_filled(FOOTNOTE)
 
 
-def _span(least_micro: int, most_micro: int) -> str:
+def _format_range(least_micro: int, most_micro: int) -> str:
     """Format a price range in credits, without the unit."""
     return " to ".join(in_credits(micro, unit=False) for micro in sorted({least_micro, most_micro}))
 
 
 def _price_in(row: TierLine) -> str:
-    price = "-" if row.why_not else _span(row.least_micro, row.most_micro)
+    price = "-" if row.why_not else _format_range(row.least_micro, row.most_micro)
     return f"{price} (chosen)" if row.state == "chosen" else price
 
 
@@ -258,8 +258,8 @@ def _proving_rows(found: Quote) -> list[tuple[str, str]]:
     least = found.proving_least_micro
     most = found.proving_most_micro
     return [
-        ("run", f"{_span(max(0, found.least_micro - least), max(0, found.most_micro - most))} of that"),
-        ("proof", f"{_span(least, most)} of that, by the cycles of the run; beta, not audited"),
+        ("run", f"{_format_range(max(0, found.least_micro - least), max(0, found.most_micro - most))} of that"),
+        ("proof", f"{_format_range(least, most)} of that, by the cycles of the run; beta, not audited"),
     ]
 
 

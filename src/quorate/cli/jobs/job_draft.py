@@ -105,7 +105,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     if operators := operators_of(options.operators):
         builder.operators(*operators)
     has_model = is_model(request.program)  # for a model, the client does the --one-in check itself
-    _give_proof(builder, dataclasses.replace(options, one_in=None) if has_model else options, has_model)
+    _set_proof(builder, dataclasses.replace(options, one_in=None) if has_model else options, has_model)
     if options.profile and is_function(request.program):
         raise ContradictoryOptions(
             "--profile applies only to WebAssembly modules, not to a function that providers sell",
@@ -132,9 +132,9 @@ def _refuse_hiding(options: JobOptions) -> None:
         ("secret", bool(options.secret)),
     ):
         if is_given:
-            said = f"--{name} cannot be used with --proof stark, whose proof reveals the arguments"
+            message = f"--{name} cannot be used with --proof stark, whose proof reveals the arguments"
             fix = f"omit --{name}; to hide arguments, run quorate proof make --secret on your own machine"
-            raise ContradictoryOptions(said, field=name, fix=fix)
+            raise ContradictoryOptions(message, field=name, fix=fix)
 
 
 def tier_asked(options: JobOptions) -> Tier:
@@ -194,7 +194,7 @@ def budget_of(micro: int | None) -> int | None:
 
 def request_of(options: JobOptions, words: Sequence[str], purpose: Purpose = "job") -> RunRequest:
     """Build the RunRequest from the command line, including prompts and inputs. This may read standard input."""
-    readers = _readers(options)
+    readers = _describe_readers(options)
     options = dataclasses.replace(options, public=not tier_asked(options).wraps_keys)
     program, arguments = find_program(options, words)
     command = _describe_command(options, os.fspath(program), arguments)
@@ -225,7 +225,7 @@ def _describe_command(options: JobOptions, program: str = "", arguments: Sequenc
     return SavedCommand(program=program, arguments=(*arguments, *options.arg), **typed)
 
 
-def _readers(options: JobOptions) -> str:
+def _describe_readers(options: JobOptions) -> str:
     if options.proof == OWN.method:
         return ""
     tier = tier_asked(options)
@@ -299,7 +299,7 @@ def clocks_of(options: JobOptions) -> dict[str, int]:
     return {field: require_milliseconds(option, seconds) for field, option, seconds in given if seconds is not None}
 
 
-def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:
+def _set_proof(builder: Builder, options: JobOptions, has_model: bool = False) -> None:
     if options.threshold is not None and options.threshold < 1:
         fix = "omit --threshold to use the network's threshold"
         raise InvalidField(
@@ -321,8 +321,8 @@ def _give_proof(builder: Builder, options: JobOptions, has_model: bool = False) 
         replicas = QUORUM.replicas
     try:
         proof = choose_proof(options.proof, replicas, options.threshold or 0, options.one_in)
-    except UserError as fault:
-        fault.field = fault.field.replace("_", "-")
+    except UserError as error:
+        error.field = error.field.replace("_", "-")
         raise
     builder.replication(options.replication or proof.replicas)
     builder.proof(proof.method, threshold=proof.threshold, one_in=options.one_in)
@@ -359,8 +359,8 @@ def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
             until_ms=_ms(options.until, "until"),
             machines=options.machines,
         )
-    except UserError as fault:
-        fault.field = OPTION_OF_TERM.get(fault.field, fault.field)
+    except UserError as error:
+        error.field = OPTION_OF_TERM.get(error.field, error.field)
         raise
 
 
