@@ -15,7 +15,7 @@ from native import PACKAGES, SCRIPTS
 from uv import find_uv_bin
 
 from quorate.client.drafting.request_to_job import builder_of
-from quorate.client.local.local_run import build_task, in_lane_here, open_native_engine
+from quorate.client.local.local_run import build_task, open_native_engine, pack_for_this_machine
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.execute.blocking import run_blocking
 from quorate.model.runs.trap import RunStatus
@@ -61,7 +61,7 @@ def write_steps(count: int, rounds: int) -> list[str]:
 
 async def time_sandbox(script: str, *, is_observed: bool) -> float:
     request = RunRequest(program=script, runtime="native", readers="")
-    draft = with_machine_limits(in_lane_here(builder_of(request).build()))
+    draft = with_machine_limits(pack_for_this_machine(builder_of(request).build()))
     async with open_native_engine(draft) as engine:
         done = await engine.run(msgspec.structs.replace(build_task(draft), is_observed=is_observed))
     if done.status is not RunStatus.SUCCESS:

@@ -12,13 +12,13 @@ import pytest
 
 import quorate
 from quorate.client.draft import Draft
-from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, packed_draft
+from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport, packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.functions import decorator
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.keys.keyring import Keyring
-from quorate.client.submission.network_lanes import NetworkLanes
+from quorate.client.submission.network_lanes import NetworkRuntimes
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import EDITIONS, NEWEST_EDITION, require_edition
@@ -103,7 +103,7 @@ def native_draft(**options: object) -> Draft:
 async def test_a_client_key_names_the_job_of_a_released_edition(fingerprint: str, edition: int) -> None:
     keyring = Keyring(Path("client").absolute())
     keyring.remember("night", bytes(32), bytes.fromhex(fingerprint))
-    chosen = await NetworkLanes(None, keyring, LIMITS_MAX).chosen(native_draft(), "night")
+    chosen = await NetworkRuntimes(None, keyring, LIMITS_MAX).chosen(native_draft(), "night")
     assert (chosen.fingerprint.hex(), require_edition(chosen.program.entry).number) == (fingerprint, edition)
 
 
@@ -144,7 +144,7 @@ async def test_a_script_takes_an_earlier_edition_until_enough_providers_are_upgr
         return ""
 
     draft = native_draft(then=then)
-    packing = await LaneChoice(draft, draft.lanes, LanePlace(offering(newest), prepare, places=3)).packing()
+    packing = await RuntimeChoice(draft, draft.lanes, RuntimeSupport(offering(newest), prepare, places=3)).packing()
     assert require_edition(packed_draft(draft, packing).program.entry).number == edition
 
 

@@ -14,7 +14,7 @@ from quorate.model.services.service_release import Release
 from quorate.model.services.web import WebHeader, WebRequest
 from quorate.model.units import MIB, Fuel, Millis
 from quorate.products.services.runtime.machine import AppMachine
-from quorate.products.services.runtime.messages import release_fault
+from quorate.products.services.runtime.messages import find_release_problem
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppState
 from quorate.products.services.runtime.workers import FIRST_CALL
 
@@ -102,7 +102,7 @@ class UnjailedApps:
 
     async def trial(self, release: Release, pieces: Pieces) -> str:
         _machine(release).pieces = pieces
-        return release_fault(release) or _machine(release).answer(NO_STATE, FIRST_CALL)[1]
+        return find_release_problem(release) or _machine(release).answer(NO_STATE, FIRST_CALL)[1]
 
     async def run(self, release: Release, state: AppState, calls: Sequence[AppCall], pieces: Pieces) -> list[AppEnd]:
         machine, ends = _machine(release), list[AppEnd]()

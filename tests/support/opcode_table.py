@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from quorate.language.opcodes import LOAD_EFFECT, STATE_LOADED, STATE_STORED, STORE_EFFECT, TABLE, Mode, Op, Trap
-from quorate.language.refusal_reasons import BinaryFault
+from quorate.language.refusal_reasons import BinaryDefect
 
 
 def _rows(head: str, rows: list[str]) -> str:
@@ -39,7 +39,7 @@ def traps() -> str:
 
 
 def faults() -> str:
-    return ", ".join(f"`{fault.value}`" for fault in BinaryFault)
+    return ", ".join(f"`{fault.value}`" for fault in BinaryDefect)
 
 
 SECTIONS = {"opcodes": opcodes, "modes": modes, "traps": traps, "faults": faults}

@@ -165,7 +165,7 @@ def stopping_before_jobs(folder: Path) -> Iterator[None]:
         for name in (
             "quorate.cli.terminal.foreground.run",
             "quorate.cli.jobs.each_run.open_results",
-            "quorate.client.local.local_run.in_lane_here",
+            "quorate.client.local.local_run.pack_for_this_machine",
         ):
             patch.setattr(name, _stop)
         yield

@@ -10,7 +10,7 @@ import zenoh
 
 from quorate.adapters.transport import hubs, zenoh_session
 from quorate.adapters.transport.key_names import Channel
-from quorate.adapters.transport.send_queue import Lane
+from quorate.adapters.transport.send_queue import PeerQueue
 from quorate.adapters.transport.zenoh_session import Session
 
 
@@ -36,7 +36,7 @@ def save_threads() -> None:
     """Send and receive frames without threads, and poll less often. No frame may be so large that it blocks."""
     for owner, name, replacement in (
         (Session, "declare", _declare),
-        (Lane, "queue", lambda lane, payload: lane._put(payload)),
+        (PeerQueue, "queue", lambda lane, payload: lane._put(payload)),
         (hubs, "_POLL_S", 3.0),
         (zenoh_session, "_LINKS_VALID_S", 10.0),
     ):

@@ -24,7 +24,7 @@ from quorate.model.responses.governance_views import AppointmentOrder
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.serialization.codec import decode, encode
 from quorate.node.admission.certificate_renewal import Certificates, Renewal
-from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
+from quorate.node.admission.known_desks import KnownEndpoints, request_endpoints
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.admission.trusted_authorities import GRACE_MS, TrustedAuthorities, TrustFiles
 from quorate.node.deployment.duplicate_check import await_absence_at_all
@@ -98,7 +98,7 @@ def test_a_node_without_the_ledger_takes_a_new_key_only_from_the_governor_itself
     async def story(world: World) -> None:
         await world.computers["sequencer"].kill()
         member, founder, other = Member(world, has_certificate=False), desk(world, FOUNDER), desk(world, "p00")
-        other.node.part(KnownDesks).saved = Desks(99, (Governor(founder.node.node_id, NEW, OFFICE.address),))
+        other.node.part(KnownEndpoints).saved = Desks(99, (Governor(founder.node.node_id, NEW, OFFICE.address),))
         member.desks = {OFFICE.address: other}
         with pytest.raises(PolicyRefused, match="does not belong to a current governor"):
             await member.renewal.before_start()
@@ -180,7 +180,7 @@ def test_forged_or_unreadable_messages_about_desks_are_refused(monkeypatch: pyte
             return encode(replace(decode(told, DesksAnswer), desks=Desks(5, ()))) if question else told
 
         with pytest.raises(BadSignature):
-            await ask_for_desks(altered, node.network, node.identity, node.now())
+            await request_endpoints(altered, node.network, node.identity, node.now())
         request = DesksRequest(network=node.network, bundle=node.identity.bundle, now_ms=node.now())
         with pytest.raises(QuorateError, match="signature"):
             read_answer(await ask(signed_request(request, [desk(world, "p00").node.identity])), DesksAnswer)

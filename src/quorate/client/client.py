@@ -54,7 +54,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.results.result import Result, make_result, read_array, read_array_log, read_log, read_output
 from quorate.client.run_counts import RunCounter
 from quorate.client.submission.budget_fit import affordable, may_shrink
-from quorate.client.submission.network_lanes import NetworkLanes
+from quorate.client.submission.network_lanes import NetworkRuntimes
 from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
 from quorate.client.submission.spot_checks import SpotChecks
 from quorate.client.submission.submitter import ClientParts, Submitter
@@ -201,7 +201,7 @@ class Client(ProductNamespaces):
         self._draw = self._submitter.draw
         self._job_keys = self._submitter.keys
         self.placer = self._submitter.placer
-        self.lanes = NetworkLanes(self._submitter, keyring, self.genesis.caps.limits)
+        self.lanes = NetworkRuntimes(self._submitter, keyring, self.genesis.caps.limits)
         self._spot = SpotChecks(self, draw_verifier.identity, api, self.placer, self._job_keys)
         self.proposer = ClientParts(draw_verifier, keyring, api, self._submitter, self._draw)
         self._run_counter = RunCounter(keyring, lambda view: self._opened(view, ()))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import msgspec
 
-from quorate.client.lanes import ScriptLanes
+from quorate.client.lanes import ScriptVariants
 from quorate.client.legacy_policy import FirstDemands
 from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.crypto.digests import blob_digest, digest
@@ -228,7 +228,7 @@ class Draft:
     continues: str = ""
     data: tuple[DataUse, ...] = ()
     choices: tuple[tuple[Program, bytes], ...] = field(default=(), repr=False)
-    lanes: ScriptLanes | None = field(default=None, repr=False, compare=False)
+    lanes: ScriptVariants | None = field(default=None, repr=False, compare=False)
     usual_proof: Proof | None = None
     is_placed: bool = False
     started_ms: Millis | None = None

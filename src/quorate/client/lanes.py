@@ -55,7 +55,7 @@ class Packing(NamedTuple):
         return self._replace(choices=self.rebuild(), rebuild=None)
 
 
-class ScriptLane(NamedTuple):
+class ScriptVariant(NamedTuple):
     """One runtime for a script. `pack` may query a package index, and raises if the runtime cannot run the script.
     `probes` are programs that cost nothing to build and are offered by the same providers, so they can be used to count
     those."""
@@ -64,12 +64,12 @@ class ScriptLane(NamedTuple):
     probes: Choices
 
 
-class ScriptLanes(NamedTuple):
+class ScriptVariants(NamedTuple):
     """Both runtimes of a script. `forced_by` names the option that requires a native run. `packing` is the draft's
     current packing. `native_loss` describes what a script written for WebAssembly would lose in a native run."""
 
-    native: ScriptLane
-    webassembly: ScriptLane
+    native: ScriptVariant
+    webassembly: ScriptVariant
     note: Callable[[str], None]
     prefers_native: bool
     forced_by: str = ""

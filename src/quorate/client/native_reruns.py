@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.lane_choice import open_lanes
+from quorate.client.drafting.lane_choice import unchosen_variants
 from quorate.errors import PeerError, UserError, WorldError
 from quorate.model.program import NATIVE
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 async def find_native_request(client: Client, draft: Draft, view: JobView) -> RunRequest | None:
     """Return a request to rerun `draft` natively, or None. A rerun needs a job that hit the output limit, a user who
     chose neither that limit nor the runtime, and enough providers that offer a higher limit."""
-    lanes = open_lanes(draft)
+    lanes = unchosen_variants(draft)
     if view.outcome != "output_limit" or view.kind == NATIVE or "output_bytes" not in draft.left_open:
         return None
     if lanes is None or lanes.native_loss or draft.request is None:

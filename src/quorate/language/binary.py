@@ -8,7 +8,7 @@
     check      the first 4 bytes of the BLAKE3-256 of everything before
 
 Each contract has exactly one byte form. Its address is the BLAKE3-256 of the whole binary. Fields are checked in the
-order of `BinaryFault`.
+order of `BinaryDefect`.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import msgspec
 from blake3 import blake3
 
 from quorate.language.opcodes import CELL_MAX, LOCALS_MAX
-from quorate.language.refusal_reasons import BinaryFault, refusal
+from quorate.language.refusal_reasons import BinaryDefect, refusal
 
 MAGIC: Final = b"MHRB"
 VERSION: Final = 1
@@ -159,7 +159,7 @@ class _Reader:
 
     def take(self, size: int) -> bytes:
         if size > self.end - self.at:
-            raise refusal(BinaryFault.TRUNCATED, "the contract binary ends too early")
+            raise refusal(BinaryDefect.TRUNCATED, "the contract binary ends too early")
         self.at += size
         return self.data[self.at - size : self.at]
 
@@ -170,7 +170,7 @@ class _Reader:
         raw = self.take(self.byte())
         if not NAME.fullmatch(raw):
             raise refusal(
-                BinaryFault.EXPORT_NAME,
+                BinaryDefect.EXPORT_NAME,
                 "an exported function or parameter has an invalid name",
                 limit="a letter or _, then letters, digits, _; 32 in all",
             )
@@ -180,7 +180,7 @@ class _Reader:
 def _read_parameter(reader: _Reader) -> ExportParameter:
     kind = reader.byte()
     if kind not in (ArgumentKind.INT, ArgumentKind.BYTES):
-        raise refusal(BinaryFault.EXPORT_KIND, f"the contract binary is invalid: {kind} is not a kind of argument")
+        raise refusal(BinaryDefect.EXPORT_KIND, f"the contract binary is invalid: {kind} is not a kind of argument")
     return ExportParameter(reader.name(), ArgumentKind(kind))
 
 
@@ -188,7 +188,7 @@ def _read_export(reader: _Reader) -> Export:
     function, name, count = reader.byte(), reader.name(), reader.byte()
     if count > PARAMETERS_MAX:
         raise refusal(
-            BinaryFault.EXPORT_CELLS,
+            BinaryDefect.EXPORT_CELLS,
             f"an exported function has {count} parameters, which is too many",
             limit=f"{PARAMETERS_MAX}",
         )
@@ -199,65 +199,65 @@ def _check_envelope(data: bytes, address: bytes | None) -> None:
     """Validate the size, magic, version, cost schedule and checksum of a binary, and its `address` if one is given."""
     if len(data) > BINARY_BYTES_MAX:
         raise refusal(
-            BinaryFault.OVERSIZE,
+            BinaryDefect.OVERSIZE,
             f"the contract binary has {len(data)} bytes, which is too large",
             limit=f"{BINARY_BYTES_MAX} bytes",
         )
     if len(data) < _HEADER.size + CHECK_BYTES:
-        raise refusal(BinaryFault.TRUNCATED, "the contract binary is shorter than a header")
+        raise refusal(BinaryDefect.TRUNCATED, "the contract binary is shorter than a header")
     if data[:4] != MAGIC:
-        raise refusal(BinaryFault.BAD_MAGIC, "the file is not a contract binary")
+        raise refusal(BinaryDefect.BAD_MAGIC, "the file is not a contract binary")
     if data[4] != VERSION:
         raise refusal(
-            BinaryFault.BAD_VERSION,
+            BinaryDefect.BAD_VERSION,
             f"the contract binary has version {data[4]}, which is not supported",
             limit=f"version {VERSION}",
         )
     if data[5] != SCHEDULE:
         raise refusal(
-            BinaryFault.BAD_SCHEDULE,
+            BinaryDefect.BAD_SCHEDULE,
             f"the contract binary uses cost schedule {data[5]}, which is not supported",
             limit=f"schedule {SCHEDULE}",
         )
     if data[-CHECK_BYTES:] != check_of(data[:-CHECK_BYTES]):
         raise refusal(
-            BinaryFault.BAD_CHECK, "the bytes were changed: the checksum at the end of the binary does not match"
+            BinaryDefect.BAD_CHECK, "the bytes were changed: the checksum at the end of the binary does not match"
         )
     if address is not None and address_of(data) != address:
         raise refusal(
-            BinaryFault.WRONG_ADDRESS, "this is another contract: its digest differs from the requested address"
+            BinaryDefect.WRONG_ADDRESS, "this is another contract: its digest differs from the requested address"
         )
 
 
 def _check_limits(binary: Binary) -> None:
     if not 1 <= binary.max_cells <= CELLS_MAX:
         raise refusal(
-            BinaryFault.LIMIT_CELLS,
+            BinaryDefect.LIMIT_CELLS,
             f"the contract declares max_cells {binary.max_cells}, which is out of range",
             limit=f"1 to {CELLS_MAX}",
         )
     if binary.max_memory > MEMORY_MAX:
         raise refusal(
-            BinaryFault.LIMIT_MEMORY,
+            BinaryDefect.LIMIT_MEMORY,
             f"the contract declares max_memory {binary.max_memory}, which is too large",
             limit=f"{MEMORY_MAX} bytes",
         )
     if binary.max_state_size > STATE_MAX:
         raise refusal(
-            BinaryFault.LIMIT_STATE,
+            BinaryDefect.LIMIT_STATE,
             f"the contract declares max_state_size {binary.max_state_size}, which is too large",
             limit=f"{STATE_MAX} bytes",
         )
     if not 1 <= binary.max_cycles <= CELL_MAX:
         raise refusal(
-            BinaryFault.LIMIT_CYCLES,
+            BinaryDefect.LIMIT_CYCLES,
             f"the contract declares max_cycles {binary.max_cycles}, which is out of range",
             limit="1 to 2^63 - 1",
         )
     aligned = binary.reserved % ALIGNMENT == 0
     if not aligned or binary.reserved > binary.max_memory:
         raise refusal(
-            BinaryFault.RESERVED_AREA,
+            BinaryDefect.RESERVED_AREA,
             f"the contract reserves {binary.reserved} bytes of memory, which is not a valid size",
             limit="a multiple of 8 up to max_memory",
         )
@@ -268,21 +268,21 @@ def _check_functions(binary: Binary) -> None:
         first = binary.functions[index - 1].start + 1 if index else 0
         if function.start < first or (index == 0 and function.start) or function.start >= len(binary.code):
             raise refusal(
-                BinaryFault.FUNCTION_START,
+                BinaryDefect.FUNCTION_START,
                 f"function {index} starts at {function.start}, which is out of order or outside the code",
             )
         if function.parameters > function.locals or function.locals > LOCALS_MAX:
             raise refusal(
-                BinaryFault.FUNCTION_LOCALS,
+                BinaryDefect.FUNCTION_LOCALS,
                 f"function {index} has {function.locals} locals, which is too many, or fewer than its parameters",
             )
         if function.results > RESULTS_MAX:
             raise refusal(
-                BinaryFault.FUNCTION_RESULTS, f"function {index} has {function.results} results, which is too many"
+                BinaryDefect.FUNCTION_RESULTS, f"function {index} has {function.results} results, which is too many"
             )
         if function.locals + function.stack > binary.max_cells:
             raise refusal(
-                BinaryFault.FRAME_SIZE,
+                BinaryDefect.FRAME_SIZE,
                 f"the contract's function {index} needs more cells than max_cells, the declared limit on its stack "
                 "and local variables",
             )
@@ -293,22 +293,22 @@ def _check_exports(binary: Binary) -> None:
     for export in binary.exports:
         if not previous < export.function < len(binary.functions):
             raise refusal(
-                BinaryFault.EXPORT_ORDER,
+                BinaryDefect.EXPORT_ORDER,
                 f"the export {export.name} refers to function {export.function}, which is out of order or does not "
                 "exist",
             )
         names = [parameter.name for parameter in export.parameters]
         if len(set(names)) != len(names):
-            raise refusal(BinaryFault.EXPORT_NAME, f"the export {export.name} has two parameters with the same name")
+            raise refusal(BinaryDefect.EXPORT_NAME, f"the export {export.name} has two parameters with the same name")
         if export.cells != binary.functions[export.function].parameters:
             raise refusal(
-                BinaryFault.EXPORT_CELLS,
+                BinaryDefect.EXPORT_CELLS,
                 f"the export {export.name} declares {export.cells} cells of arguments, which does not match its "
                 "function",
             )
         previous = export.function
     if len({export.name for export in binary.exports}) != len(binary.exports):
-        raise refusal(BinaryFault.EXPORT_NAME, "the contract has two exports with the same name")
+        raise refusal(BinaryDefect.EXPORT_NAME, "the contract has two exports with the same name")
 
 
 def decode(data: bytes, address: bytes | None = None) -> Binary:
@@ -320,17 +320,17 @@ def decode(data: bytes, address: bytes | None = None) -> Binary:
     _check_limits(declared)
     if data_size > reserved:
         raise refusal(
-            BinaryFault.RESERVED_AREA, f"the contract has {data_size} bytes of data, but reserves only {reserved}"
+            BinaryDefect.RESERVED_AREA, f"the contract has {data_size} bytes of data, but reserves only {reserved}"
         )
     if not 1 <= functions <= FUNCTIONS_MAX:
         raise refusal(
-            BinaryFault.FUNCTION_COUNT,
+            BinaryDefect.FUNCTION_COUNT,
             f"the contract has {functions} functions, which is out of range",
             limit=f"1 to {FUNCTIONS_MAX}",
         )
     if not 1 <= exports <= EXPORTS_MAX:
         raise refusal(
-            BinaryFault.EXPORT_COUNT,
+            BinaryDefect.EXPORT_COUNT,
             f"the contract has {exports} exports, which is out of range",
             limit=f"1 to {EXPORTS_MAX}",
         )
@@ -344,7 +344,7 @@ def decode(data: bytes, address: bytes | None = None) -> Binary:
     )
     if reader.at != reader.end:
         raise refusal(
-            BinaryFault.TRAILING_BYTES, f"the contract binary has {reader.end - reader.at} bytes too many at its end"
+            BinaryDefect.TRAILING_BYTES, f"the contract binary has {reader.end - reader.at} bytes too many at its end"
         )
     _check_functions(binary)
     _check_exports(binary)

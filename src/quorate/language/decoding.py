@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, TABLE, Immediate, Op
-from quorate.language.refusal_reasons import BinaryFault, refusal
+from quorate.language.refusal_reasons import BinaryDefect, refusal
 
 SLEB_BYTES_MAX = 10
 _FIXED_BYTES = {Immediate.NONE: 0, Immediate.TARGET: 2, Immediate.FUNCTION: 1, Immediate.MODE: 1}
@@ -37,9 +37,9 @@ def _decode_sleb(code: bytes, pc: int, end: int) -> tuple[int, int]:
     value, at = 0, pc + 1
     while True:
         if at - pc > SLEB_BYTES_MAX:
-            raise refusal(BinaryFault.WIDE_IMMEDIATE, "the bytecode has an immediate of more than ten bytes", at=pc)
+            raise refusal(BinaryDefect.WIDE_IMMEDIATE, "the bytecode has an immediate of more than ten bytes", at=pc)
         if at >= end:
-            raise refusal(BinaryFault.TRUNCATED_CODE, "the immediate operand of an instruction is truncated", at=pc)
+            raise refusal(BinaryDefect.TRUNCATED_CODE, "the immediate operand of an instruction is truncated", at=pc)
         byte = code[at]
         value |= (byte & 0x7F) << (7 * (at - pc - 1))
         at += 1
@@ -48,10 +48,10 @@ def _decode_sleb(code: bytes, pc: int, end: int) -> tuple[int, int]:
     if byte & 0x40:
         value -= 1 << (7 * (at - pc - 1))
     if not CELL_MIN <= value <= CELL_MAX:
-        raise refusal(BinaryFault.WIDE_IMMEDIATE, "the bytecode has an immediate of more than 64 bits", at=pc)
+        raise refusal(BinaryDefect.WIDE_IMMEDIATE, "the bytecode has an immediate of more than 64 bits", at=pc)
     if at - pc - 1 != len(encode_sleb(value)):
         raise refusal(
-            BinaryFault.LONG_IMMEDIATE, "the bytecode has an immediate that is longer than it has to be", at=pc
+            BinaryDefect.LONG_IMMEDIATE, "the bytecode has an immediate that is longer than it has to be", at=pc
         )
     return value, at
 
@@ -61,14 +61,14 @@ def decode(code: bytes, pc: int, end: int) -> Instruction:
     try:
         op = Op(code[pc])
     except ValueError:
-        raise refusal(BinaryFault.UNKNOWN_OPCODE, f"{code[pc]:#04x} is not an opcode", at=pc) from None
+        raise refusal(BinaryDefect.UNKNOWN_OPCODE, f"{code[pc]:#04x} is not an opcode", at=pc) from None
     kind = TABLE[op].immediate
     if kind is Immediate.CELL:
         value, after = _decode_sleb(code, pc, end)
         return Instruction(pc, op, value, after)
     after = pc + 1 + _FIXED_BYTES[kind]
     if after > end:
-        raise refusal(BinaryFault.TRUNCATED_CODE, "the immediate operand of an instruction is truncated", at=pc)
+        raise refusal(BinaryDefect.TRUNCATED_CODE, "the immediate operand of an instruction is truncated", at=pc)
     return Instruction(pc, op, int.from_bytes(code[pc + 1 : after], "little"), after)
 
 

@@ -26,7 +26,7 @@ from quorate.language.host import (
     Transfer,
 )
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, ID_BYTES, Trap
-from quorate.language.refusal_reasons import BinaryFault, refusal
+from quorate.language.refusal_reasons import BinaryDefect, refusal
 from quorate.language.state import KEY_BYTES_MAX, Change, ContractState
 
 _REQUEST = struct.Struct("<IIIIIIQQ16s16sI32s")
@@ -44,7 +44,7 @@ _NOT_A_CELL: Final = b"\x00"
 _OK, _TRAP, _UNRESOLVED, _NO_ROOM, _NO_FUNCTION, _WRONG_ARGUMENTS, _LARGE_STATE, _BAD_STATE, _REFUSED = range(9)
 _STATUS: Final = {_OK: CallStatus.OK, _TRAP: CallStatus.TRAP, _UNRESOLVED: CallStatus.UNRESOLVED}
 _DEAD, _LOG, _EMIT, _TRANSFER, _ENTRY = range(5)
-_FAULTS: Final = tuple(BinaryFault)
+_FAULTS: Final = tuple(BinaryDefect)
 _TRAPS: Final = frozenset(map(int, Trap)) - {Trap.INDIRECT_CALL}
 
 

@@ -7,7 +7,7 @@ from enum import StrEnum
 from quorate.errors import BadContract
 
 
-class BinaryFault(StrEnum):
+class BinaryDefect(StrEnum):
     """A defect of a binary. Only the first is reported, in the order of the checks in `docs/spec/bytecode.md`: the
     steps of section 3, and then the two passes of section 4, each from the start of the code to its end."""
 
@@ -54,7 +54,7 @@ class BinaryFault(StrEnum):
     MAX_STACK = "max_stack"
 
 
-def refusal(fault: BinaryFault, message: str, *, at: int = -1, limit: str = "") -> BadContract:
+def refusal(fault: BinaryDefect, message: str, *, at: int = -1, limit: str = "") -> BadContract:
     """Return the BadContract error for a defect. `at` is its address in the code, or -1 if it is not in the code."""
     place = f"code byte {at}" if at >= 0 else "binary"
     error = BadContract(message, field=place, limit=limit, fix="build the contract again from its source")

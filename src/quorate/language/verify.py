@@ -26,7 +26,7 @@ from quorate.language.opcodes import (
     cells_after,
     cells_before,
 )
-from quorate.language.refusal_reasons import BinaryFault, refusal
+from quorate.language.refusal_reasons import BinaryDefect, refusal
 
 HEIGHT_MAX: Final = 253
 """The maximum height of an operand stack. Devices store it in one byte, of which two values are reserved."""
@@ -62,7 +62,7 @@ def mode_of(immediate: int) -> Mode | None:
 def _check_immediate(binary: Binary, index: int, instruction: Instruction) -> None:
     if instruction.op is Op.CALL and instruction.immediate >= len(binary.functions):
         raise refusal(
-            BinaryFault.BAD_CALL,
+            BinaryDefect.BAD_CALL,
             f"the instruction calls function {instruction.immediate}, which does not exist",
             at=instruction.pc,
         )
@@ -71,12 +71,12 @@ def _check_immediate(binary: Binary, index: int, instruction: Instruction) -> No
     mode = mode_of(instruction.immediate)
     if mode is None:
         raise refusal(
-            BinaryFault.BAD_MODE, f"{instruction.immediate:#04x} is not a mode of LOAD or STORE", at=instruction.pc
+            BinaryDefect.BAD_MODE, f"{instruction.immediate:#04x} is not a mode of LOAD or STORE", at=instruction.pc
         )
     slots = binary.functions[index].locals
     if mode is Mode.LOCAL and instruction.immediate - Mode.LOCAL >= slots:
         raise refusal(
-            BinaryFault.BAD_LOCAL,
+            BinaryDefect.BAD_LOCAL,
             "the instruction uses a local slot that does not exist",
             at=instruction.pc,
             limit=f"{slots} locals",
@@ -125,11 +125,13 @@ class _Walk:
         known = self.heights.get(pc)
         if known is None:
             if self.height is None:
-                raise refusal(BinaryFault.UNREACHABLE, "this instruction is unreachable from the code before it", at=pc)
+                raise refusal(
+                    BinaryDefect.UNREACHABLE, "this instruction is unreachable from the code before it", at=pc
+                )
             known = self.height
         elif self.height is not None and self.height != known:
             raise refusal(
-                BinaryFault.HEIGHT_MISMATCH,
+                BinaryDefect.HEIGHT_MISMATCH,
                 f"this instruction is reached with {self.height} and with {known} cells on the stack",
                 at=pc,
             )
@@ -140,20 +142,20 @@ class _Walk:
         pops, pushes = effect_of(self.binary, self.index, instruction)
         if instruction.op is Op.RET and height != pops:
             raise refusal(
-                BinaryFault.RETURN_HEIGHT,
+                BinaryDefect.RETURN_HEIGHT,
                 f"the function returns {pops} results with {height} cells on the stack",
                 at=instruction.pc,
             )
         if height < pops:
             raise refusal(
-                BinaryFault.UNDERFLOW,
+                BinaryDefect.UNDERFLOW,
                 f"the instruction takes {pops} cells, but the stack has {height}",
                 at=instruction.pc,
             )
         height += pushes - pops
         if height > HEIGHT_MAX:
             raise refusal(
-                BinaryFault.STACK_HEIGHT,
+                BinaryDefect.STACK_HEIGHT,
                 f"the stack grows to {height} cells, which is too many",
                 at=instruction.pc,
                 limit=f"{HEIGHT_MAX} cells",
@@ -166,18 +168,18 @@ class _Walk:
         start, end = self.binary.functions[self.index].start, self.binary.end_of(self.index)
         if not start <= target < end:
             raise refusal(
-                BinaryFault.JUMP_OUTSIDE, f"the instruction jumps to {target}, outside its function", at=instruction.pc
+                BinaryDefect.JUMP_OUTSIDE, f"the instruction jumps to {target}, outside its function", at=instruction.pc
             )
         if target not in self.code:
             raise refusal(
-                BinaryFault.JUMP_INTO_INSTRUCTION,
+                BinaryDefect.JUMP_INTO_INSTRUCTION,
                 f"the instruction jumps to {target}, which is in the middle of another instruction",
                 at=instruction.pc,
             )
         known = self.heights.setdefault(target, height)
         if known != height:
             raise refusal(
-                BinaryFault.HEIGHT_MISMATCH,
+                BinaryDefect.HEIGHT_MISMATCH,
                 f"the stack at the jump target {target} has {known} cells, not {height}",
                 at=instruction.pc,
             )
@@ -190,7 +192,7 @@ class _Walk:
                 self.jump(instruction, after)
             self.height = None if instruction.op in ENDS else after
         if self.height is not None:
-            raise refusal(BinaryFault.FALLS_OFF, "the function ends without RET, JMP, HALT or ABORT", at=pc)
+            raise refusal(BinaryDefect.FALLS_OFF, "the function ends without RET, JMP, HALT or ABORT", at=pc)
 
 
 def walk_function(binary: Binary, index: int, code: Instructions) -> tuple[dict[int, int], int]:
@@ -209,7 +211,7 @@ def verify(binary: Binary) -> tuple[Instructions, dict[int, int]]:
         declared = binary.functions[index]
         if highest != declared.stack:
             message = f"function {index} declares a stack of {declared.stack} cells and uses {highest}"
-            raise refusal(BinaryFault.MAX_STACK, message, at=declared.start)
+            raise refusal(BinaryDefect.MAX_STACK, message, at=declared.start)
         heights |= known
     return {pc: instruction for code in parts for pc, instruction in code.items()}, heights
 

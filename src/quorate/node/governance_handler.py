@@ -24,7 +24,7 @@ from quorate.model.networks.governance import (
 )
 from quorate.model.responses.admission_views import RemovalOrder, RemovalView, shown_role
 from quorate.model.responses.governance_views import (
-    NO_DESK,
+    NO_ENDPOINT,
     AppointmentOrder,
     ApprovalOrder,
     GovernorsView,
@@ -35,7 +35,7 @@ from quorate.model.responses.governance_views import (
 )
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Millis, NodeId
 from quorate.model.validators import RetireSequencer
-from quorate.node.admission.known_desks import KnownDesks
+from quorate.node.admission.known_desks import KnownEndpoints
 from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
@@ -72,7 +72,7 @@ class Governance:
         governors, now = self._members.governors, node.ports.clock.now_ms()
         rows = tuple(
             GovernorView(one.account.hex(), self._name(one.account), self._organisation(one.account), one.address)
-            for one in node.part(KnownDesks).of_ledger().governors
+            for one in node.part(KnownEndpoints).of_ledger().governors
         )
         proposals = tuple(self.shown(one) for _, one in sorted(self._members.proposals.items()) if one.until_ms > now)
         return GovernorsView(rows, governors.threshold, treasury.account.hex(), treasury.balance_micro, proposals)
@@ -161,12 +161,12 @@ class Governance:
             state = "done" if is_done else "withdrawn"
         names = tuple(sorted(map(self._name, approving)))
         words = self._describe_motion(proposal) + (
-            f"; warning: {NO_DESK}" if self._leaves_no_endpoint(proposal.motion) else ""
+            f"; warning: {NO_ENDPOINT}" if self._leaves_no_endpoint(proposal.motion) else ""
         )
         return ProposalView(proposal.number, words, state, names, lacking, proposal.until_ms)
 
     def _leaves_no_endpoint(self, motion: Motion) -> bool:
-        admitting = {one.account for one in self.node.part(KnownDesks).of_ledger().governors if one.address}
+        admitting = {one.account for one in self.node.part(KnownEndpoints).of_ledger().governors if one.address}
         if motion.appoint:
             return admitting.isdisjoint(motion.appoint.accounts)
         return motion.remove is not None and admitting <= {motion.remove}

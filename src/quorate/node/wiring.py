@@ -72,7 +72,7 @@ from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.validators import SeatKeys
 from quorate.node.admission.certificate_renewal import Certificates
-from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
+from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.admission.trusted_authorities import TrustFiles
 from quorate.node.chosen_address import AddressFollower
 from quorate.node.handlers.peer_versions import Releases
@@ -414,8 +414,8 @@ def certificates_of(config: NodeConfig) -> Certificates:
 def trust_files_of(config: NodeConfig) -> TrustFiles:
     own, path = _read_pem(Path(config.home) / "authority.pem"), config.folder / ROOTS
     roots = certificates_in(_read_pem(path) if path.exists() else own)
-    keep = partial(save_desks, config.folder), partial(replace_file, path)
-    return TrustFiles(own, config.desk, load_desks(config.folder), roots, *keep)
+    keep = partial(save_endpoints, config.folder), partial(replace_file, path)
+    return TrustFiles(own, config.desk, load_endpoints(config.folder), roots, *keep)
 
 
 def _read_pem(path: Path) -> bytes:

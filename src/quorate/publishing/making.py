@@ -34,7 +34,7 @@ from quorate.client.local.local_run import (
     RanHere,
     arun_here,
     core_here,
-    in_lane_here,
+    pack_for_this_machine,
     runnable_here,
     unwatched,
 )
@@ -185,7 +185,7 @@ class BundleMaker:
         first = runner.draft(request)
 
         def attempt(given: Draft) -> FirstRun:
-            draft, recipe = self._fix_recipe(in_lane_here(given), has_named_seed=request.seed is not None)
+            draft, recipe = self._fix_recipe(pack_for_this_machine(given), has_named_seed=request.seed is not None)
             self.review_recipe(recipe)
             if given is first:
                 warn_of_open_edition(recipe.recipe, self._progress)

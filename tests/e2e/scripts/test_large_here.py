@@ -18,7 +18,7 @@ from quorate.api.error_codes import exit_code
 from quorate.cli.main import main
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.local import local_result_folder
-from quorate.client.local.local_run import in_lane_here, run_here
+from quorate.client.local.local_run import pack_for_this_machine, run_here
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.errors import InvalidField
 from quorate.model.units import MIB
@@ -108,7 +108,7 @@ def test_sigterm_removes_the_files_of_a_run() -> None:
 def test_what_a_killed_run_has_left_is_removed_before_the_disk_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(local_result_folder, "_choose_parent", lambda destination: Path("waiting").absolute())
     write({"job.py": COPIES, "waiting/killed/out.bin": "left"})
-    with_machine_limits(in_lane_here(builder_of(RunRequest(program="job.py", readers="")).build()))
+    with_machine_limits(pack_for_this_machine(builder_of(RunRequest(program="job.py", readers="")).build()))
     assert not Path("waiting/killed").exists()
 
 

@@ -18,7 +18,7 @@ from quorate.home.config import load_config
 from quorate.model.networks.desks import Desks, DesksAnswer
 from quorate.model.responses.admission_views import MemberView, RemovalView
 from quorate.model.responses.governance_views import GovernorsView, ProposalView
-from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
+from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.deployment import control, desks, new_network
 from quorate.node.deployment.duplicate_check import identity_under
 
@@ -38,7 +38,7 @@ def home(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
             folder, PROCESSES, rules, new_network.plan_founder_configs(folder, unused_address(), "", rules)[1]
         )
         for name in PROCESSES:
-            save_desks(folder / name, Desks(0, ()))
+            save_endpoints(folder / name, Desks(0, ()))
         yield folder
 
 
@@ -76,7 +76,7 @@ def test_reconnect_stops_the_node_only_for_a_good_answer(run: Cli, home: Path, m
     assert [run("node", "reconnect", line).code for _ in range(2)] == [0, 0]
     assert control.start.call_count == 2
     for name in PROCESSES:
-        assert load_desks(home / name) == told.desks
+        assert load_endpoints(home / name) == told.desks
         assert load_config(home / name / "config.json").connect.count(peer) == 1
 
 

@@ -11,14 +11,14 @@ from tests.support import guests
 
 from quorate import Job
 from quorate.client.draft import Draft
-from quorate.client.lanes import Packing, ScriptLane, ScriptLanes
+from quorate.client.lanes import Packing, ScriptVariant, ScriptVariants
 from quorate.client.local.missing_file_reruns import RunAllowance
 from quorate.client.native_reruns import find_native_request
 from quorate.model.units import MIB
 from quorate.scripts.request import RunRequest
 
-LANE = ScriptLane(lambda: Packing(()), ())
-LANES = ScriptLanes(LANE, LANE, print, prefers_native=False)
+LANE = ScriptVariant(lambda: Packing(()), ())
+LANES = ScriptVariants(LANE, LANE, print, prefers_native=False)
 REQUEST = RunRequest(program="big.py", files=["agreed.csv"])
 
 

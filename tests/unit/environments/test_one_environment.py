@@ -11,7 +11,7 @@ from tests.support.scripts import write
 from tests.support.wheels import install, needing
 
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.lane_choice import LaneChoice, LanePlace
+from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.environments.conda import locking
 from quorate.environments.version_options import UnmetPin, VersionOptions
@@ -46,7 +46,7 @@ async def best_lane(program, **request):
         return ""
 
     draft = draft_of(program, **request)
-    return await LaneChoice(draft, draft.lanes, LanePlace(operators, prepare)).packing()
+    return await RuntimeChoice(draft, draft.lanes, RuntimeSupport(operators, prepare)).packing()
 
 
 def in_webassembly(runtime="", path="job.py", **options):

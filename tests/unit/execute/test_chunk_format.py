@@ -10,7 +10,7 @@ from quorate.guest import chunks
 from quorate.guest.values import pack
 from quorate.model.runs.trap import RunStatus
 from quorate.model.runs.workspace import RunFile
-from quorate.products.services.runtime.messages import release_fault
+from quorate.products.services.runtime.messages import find_release_problem
 
 CHUNK = chunks.pack_chunk([b"one", b""], output_bytes=200, fuel=1 << 40, run_ms=5)
 
@@ -47,4 +47,4 @@ def test_no_service_runs_in_a_runtime_for_chunks_or_in_a_preloaded_one() -> None
     """Members of earlier releases do not know it, and all must give one verdict."""
     for known in runtime_named("python").variants:
         release, _ = wasi_release(kind="python", entry="app:app", runtime=known.program.digest)
-        assert bool(release_fault(release)) == bool(known.runs_chunks or known.preloading)
+        assert bool(find_release_problem(release)) == bool(known.runs_chunks or known.preloading)

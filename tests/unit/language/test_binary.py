@@ -23,7 +23,7 @@ from quorate.language.binary import (
     decode,
     encode,
 )
-from quorate.language.refusal_reasons import BinaryFault
+from quorate.language.refusal_reasons import BinaryDefect
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 
@@ -78,7 +78,7 @@ def test_every_flipped_byte_is_refused():
 def test_hostile_bytes_are_refused_and_nothing_else(data, sealed):
     head = assemble(GOOD)[:64] if sealed else b""
     body = head + data
-    assert fault_of(body + check_of(body)) in set(BinaryFault)
+    assert fault_of(body + check_of(body)) in set(BinaryDefect)
 
 
 @pytest.mark.slow
@@ -89,7 +89,7 @@ def test_a_good_binary_with_a_changed_byte_and_a_right_check_loads_or_is_refused
     body[at] = data.draw(st.integers(0, 255))
     whole = bytes(body) + check_of(bytes(body))
     fault = fault_of(whole)
-    assert fault in set(BinaryFault) or encode(load(whole).binary) == whole
+    assert fault in set(BinaryDefect) or encode(load(whole).binary) == whole
 
 
 @pytest.mark.parametrize(

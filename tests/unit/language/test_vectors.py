@@ -12,7 +12,7 @@ from tests.support.bytecode_vectors.probes import COST, Probe
 from quorate.execute.contracts.vectors import differences, observe
 from quorate.language.host import CallEnd
 from quorate.language.opcodes import TABLE, Op, Trap
-from quorate.language.refusal_reasons import BinaryFault
+from quorate.language.refusal_reasons import BinaryDefect
 
 VECTORS = vectors()
 
@@ -55,7 +55,7 @@ def test_no_opcode_traps_with_what_its_row_does_not_list():
 
 
 def test_every_fault_has_a_vector_of_its_name():
-    for fault in BinaryFault:
+    for fault in BinaryDefect:
         named = [vector for vector, _ in VECTORS if vector["name"].startswith(f"refused/{fault.value}/")]
         assert named, fault
         assert {vector["expect"]["refused"] for vector in named} == {fault.value}

@@ -16,14 +16,14 @@ from quorate.language.decoding import encode as encode_instruction
 from quorate.language.host import Call, Context
 from quorate.language.opcodes import CELL_MAX, CELL_MIN, TABLE, Immediate, Op
 from quorate.language.reference import run
-from quorate.language.refusal_reasons import BinaryFault
+from quorate.language.refusal_reasons import BinaryDefect
 from quorate.language.state import ContractState
 from quorate.language.verify import load
 
 pytestmark = pytest.mark.slow
 
 
-FAULTS_OF_CODE = list(BinaryFault)[list(BinaryFault).index(BinaryFault.UNKNOWN_OPCODE) :]
+FAULTS_OF_CODE = list(BinaryDefect)[list(BinaryDefect).index(BinaryDefect.UNKNOWN_OPCODE) :]
 CONTEXT = Context.of(SELF_ID, SENDER, 1, {SELF_ID: 10})
 
 

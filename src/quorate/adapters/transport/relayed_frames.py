@@ -26,7 +26,7 @@ from quorate.adapters.transport.mesh_settings import MeshSettings
 from quorate.adapters.transport.paced_stream import PIECE_BYTES, PacedStream
 from quorate.adapters.transport.reachability import RETURN_S
 from quorate.adapters.transport.reliable_stream import KEPT_BYTES_MAX, NAME_BYTES, Stream
-from quorate.adapters.transport.send_queue import Lane
+from quorate.adapters.transport.send_queue import PeerQueue
 from quorate.adapters.transport.zenoh_session import Session
 from quorate.crypto.digests import blob_digest
 from quorate.crypto.pair_keys import ASK, GRANT, PairKeys
@@ -142,7 +142,7 @@ class RelayedRoutes(Routes):
         if queue is not None:
             queue.queue(payload)  # all peers share the link, so it may be full even if this peer is reading
 
-    def _pick_queue(self, node: NodeId, channel: Channel) -> Lane | None:
+    def _pick_queue(self, node: NodeId, channel: Channel) -> PeerQueue | None:
         """Return the send queue of the peer's route. A new route is chosen at random, so no hub can block a pair."""
         peer = self._peers[node]
         if not peer.tokens or not self._sessions:

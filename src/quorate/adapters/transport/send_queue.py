@@ -21,7 +21,7 @@ QUEUE_BYTES_MAX = 32 * MIB
 Submit = Callable[[Callable[[], None]], Any]
 
 
-class Lane:
+class PeerQueue:
     """The send queue for one peer. Call `send` and `heard` in the event loop. `put` does the actual, blocking send."""
 
     def __init__(self, put: Callable[[bytes], None], submit: Submit) -> None:

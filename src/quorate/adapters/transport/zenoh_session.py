@@ -27,7 +27,7 @@ import zenoh
 from quorate.adapters.transport.key_names import Channel, KeyNames, node_named
 from quorate.adapters.transport.limits import INBOX_BYTES_MAX
 from quorate.adapters.transport.paced_stream import PIECE_BYTES
-from quorate.adapters.transport.send_queue import Lane
+from quorate.adapters.transport.send_queue import PeerQueue
 from quorate.crypto.wrapping import WRAP_OVERHEAD, SealKey, decrypt_message, encrypt_message
 from quorate.errors import BadSeal, PortTaken, WorldError
 from quorate.model.market.discovery import REPLY_BYTES_MAX
@@ -151,7 +151,7 @@ class Session:
         # Without hubs, each sleeping peer of an earlier release can block a thread. Threads start only when needed.
         threads_max = _SENDER_THREADS if has_hubs else MEMBERS_MAX
         self._senders = [ThreadPoolExecutor(threads_max, "zenoh-send") for _ in Channel]
-        self._queues: dict[tuple[NodeId, int, Channel, bool], Lane] = {}
+        self._queues: dict[tuple[NodeId, int, Channel, bool], PeerQueue] = {}
         self._followed: set[NodeId | None] = set()
         self._links: dict[NodeId, str] = {}
         self._links_valid_until = 0.0
@@ -342,7 +342,7 @@ class Session:
         """
         return any(name == node.hex() for name, _ in self._interrupted)
 
-    def lane(self, peer: NodeId, side: int, channel: Channel, *, attaches_sender: bool = False) -> Lane:
+    def lane(self, peer: NodeId, side: int, channel: Channel, *, attaches_sender: bool = False) -> PeerQueue:
         """Return the send queue for frames to one inbox of the peer.
 
         Zenoh caches a route only for a declared key, and matches any other key against those of all members. So with
@@ -360,7 +360,7 @@ class Session:
                 with self._catch_panic(), contextlib.suppress(zenoh.ZError):
                     self._session.put(key, payload, congestion_control=control, priority=priority, attachment=sender)
 
-            queue = self._queues[peer, side, channel, attaches_sender] = Lane(put, self._senders[channel].submit)
+            queue = self._queues[peer, side, channel, attaches_sender] = PeerQueue(put, self._senders[channel].submit)
         return queue
 
     def _read(self, channel: Channel, frames: zenoh.Handler[zenoh.Sample]) -> None:

@@ -156,14 +156,14 @@ def _run_program(
 
     if place:
         from quorate.cli.jobs.run_here import is_for_node, passing_on, run_without_node
-        from quorate.client.local.local_run import in_lane_here
+        from quorate.client.local.local_run import pack_for_this_machine
     live = passing_on(first, where) if place else None
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
     def attempt(draft: Draft) -> int:
         # A key names one job, so there is no second one with more files.
         reviewed = where if key else where._replace(review=partial(_review, draft, options, where))
-        ready = in_lane_here(draft) if live else draft
+        ready = pack_for_this_machine(draft) if live else draft
         if place and live and not is_for_node(ready):
             return run_without_node(draft, ready, reviewed, output, live, place)
         return run_as_job(ready, options, reviewed, key, output, allowance)

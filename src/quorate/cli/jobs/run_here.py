@@ -120,7 +120,7 @@ def run_without_node(
         work = partial(work, note=partial(render.note_field, "note"))  # these may take long to prepare
     with contextlib.closing(follow_shown(work, live, output)) as ran:
         run = LocalRun(ready, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
-        if (limit := _find_lane_limit(run)) and draft.request and can_move_to_native(draft):
+        if (limit := _find_runtime_limit(run)) and draft.request and can_move_to_native(draft):
             said = "the output printed so far came from the run in WebAssembly, and the native run's is different"
             live.mismatch = JobFailed(said, field="job", fix="run it again with --runtime native")
             reason = f"that run needed more {limit} than WebAssembly has; it runs again natively"
@@ -131,7 +131,7 @@ def run_without_node(
         return hand_out(run, where, output, live)
 
 
-def _find_lane_limit(run: LocalRun) -> str:
+def _find_runtime_limit(run: LocalRun) -> str:
     """Return what a run in WebAssembly has run out of, unless the user has named that limit."""
     draft = run.draft
     if not draft.lanes or not draft.origin or draft.origin.is_native:

@@ -46,10 +46,10 @@ def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, outpu
 
     home = home_folder()
     if address or listen or new_key:
-        desks.check_desk(home, address, listen)
+        desks.check_endpoint(home, address, listen)
         foreground.on_interruption(_INTERRUPTED)
         control.down(home)
-        desks.set_desk(home, address, listen, new_key=new_key)
+        desks.set_endpoint(home, address, listen, new_key=new_key)
         control.start(home, say=render.note)
     own = desks.load_own_endpoint(home)
     if output.json:
@@ -85,7 +85,7 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
     endpoints = desks.fetch_governors_at(home, trusted)
     foreground.on_interruption(_INTERRUPTED)
     control.down(home)
-    desks.adopt_desks(home, endpoints)
+    desks.adopt_endpoints(home, endpoints)
     control.start(home, say=render.note)
     print_node(home, control.await_service(home, render.note), output)
     return 0

@@ -15,7 +15,7 @@ from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.networks.governance import GOVERNORS_MAX
 from quorate.model.responses.governance_views import (
-    NO_DESK,
+    NO_ENDPOINT,
     AppointmentOrder,
     ApprovalOrder,
     GovernorsView,
@@ -117,7 +117,7 @@ def pay(amount: Amount, /, *, to: str, output: OutputOptions = PLAIN) -> int:
 
 def warn_without_admission_endpoint(view: GovernorsView) -> None:
     if not any(one.address for one in view.governors):
-        render.note_field("warning", NO_DESK)
+        render.note_field("warning", NO_ENDPOINT)
 
 
 def _require_within(field: str, number: int, maximum: int, fix: str) -> None:

@@ -25,9 +25,9 @@ from quorate.client.drafting.defaults import (
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
 from quorate.client.drafting.lane_choice import first_packed
-from quorate.client.drafting.proof_choice import AskedProof, unprovable
+from quorate.client.drafting.proof_choice import RequestedProof, unprovable
 from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
-from quorate.client.lanes import ScriptLanes
+from quorate.client.lanes import ScriptVariants
 from quorate.client.legacy_policy import FirstDemands
 from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.client.results.array_elements import Given, packed, with_workspace
@@ -130,7 +130,7 @@ class Builder:
         self._limits: ResourceLimits | None = None
         self._usual: ResourceLimits | None = None
         self._tier: Literal["none", "light", "full"] = "none"
-        self._proof = AskedProof()
+        self._proof = RequestedProof()
         self._timeouts: dict[str, int] = {}
         self._rest: dict[str, Any] = {}
 
@@ -287,7 +287,7 @@ class Builder:
         self,
         origin: Origin,
         on_unsent: OnUnsent | None,
-        lanes: ScriptLanes | None = None,
+        lanes: ScriptVariants | None = None,
         request: RunRequest | None = None,
     ) -> Builder:
         """Record the draft's origin, its handler for missing files, and its possible runtimes. None of this is sent.

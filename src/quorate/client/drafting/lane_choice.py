@@ -16,7 +16,7 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, preparation_ms, processor_ms_of_run
-from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
+from quorate.client.lanes import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import (
@@ -52,7 +52,7 @@ IMPORTS_MS, SLOW_IMPORTS_MS = 1_000, 5_000
 """The usual and the slow time for a native run to import its libraries. In WebAssembly they are preloaded."""
 
 
-class LanePlace(NamedTuple):
+class RuntimeSupport(NamedTuple):
     """Where a job may run. `operators` returns the operators that offer a draft's program, and the job needs `places`
     of them. `prepare` sets up the native runtime if the user's machine must do so, and returns an error if it
     cannot."""
@@ -63,10 +63,10 @@ class LanePlace(NamedTuple):
     is_this_machine: bool = False
 
 
-class LaneChoice:
+class RuntimeChoice:
     """Chooses one draft's runtime. `why_not` is the reason why a script that prefers native does not run natively."""
 
-    def __init__(self, draft: Draft, lanes: ScriptLanes, place: LanePlace) -> None:
+    def __init__(self, draft: Draft, lanes: ScriptVariants, place: RuntimeSupport) -> None:
         self._draft = draft
         self._lanes = lanes
         self._place = place
@@ -224,7 +224,7 @@ class LaneChoice:
         return max(counts)
 
 
-def open_lanes(draft: Draft) -> ScriptLanes | None:
+def unchosen_variants(draft: Draft) -> ScriptVariants | None:
     return draft.lanes if draft.lanes and not draft.lanes.is_chosen else None
 
 
@@ -240,7 +240,7 @@ def first_packed(draft: Draft) -> Draft:
 
 def in_webassembly(draft: Draft) -> Draft:
     """Pack the draft for a feature that needs WebAssembly. A draft forced to native is unchanged, and fails later."""
-    lanes = open_lanes(draft)
+    lanes = unchosen_variants(draft)
     return packed_draft(draft, lanes.webassembly.pack(), is_chosen=True) if lanes and not lanes.forced_by else draft
 
 
@@ -309,7 +309,7 @@ def _parse_problem(line: str) -> UnsupportedMachine:
     return UnsupportedMachine(cause, fix=fix)
 
 
-async def _pack(lane: ScriptLane) -> Packing:
+async def _pack(lane: ScriptVariant) -> Packing:
     return await asyncio.to_thread(lane.pack)
 
 

@@ -33,7 +33,7 @@ def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
     return NotProvable(f"{what} cannot be run with proof stark", field="program", limit=limit, fix=fix)
 
 
-class AskedProof(NamedTuple):
+class RequestedProof(NamedTuple):
     """The proof options that the user set. In the methods, `rest` holds the draft's other fields."""
 
     method: ProofMethod | None = None
@@ -46,12 +46,12 @@ class AskedProof(NamedTuple):
     def is_proved(self) -> bool:
         return self.method is not None and METHODS[self.method].is_proved
 
-    def for_way(self, buy: Buy | None) -> AskedProof:
+    def for_way(self, buy: Buy | None) -> RequestedProof:
         """Default to a single provider if the way of buying calls for that and the user chose no proof or replicas."""
         is_unset = self.replicas is None and self.method is None
         return self._replace(method=TRUST.method) if is_unset and is_of_one(buy) else self
 
-    def for_model(self, one_in: int | None) -> AskedProof:
+    def for_model(self, one_in: int | None) -> RequestedProof:
         """Use a model's `one_in` for the proof if providers check each other. Raises ContradictoryOptions."""
         name = self.method or (QUORUM.method if (self.replicas or 1) > 1 else None)
         if one_in is None or name is None or name not in (QUORUM.method, DEFAULT_FOR_ONE):

@@ -23,14 +23,14 @@ from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
 from quorate.client.drafting.script_lanes import (
     choices_of,
-    has_lanes,
-    lanes_of,
+    has_runtime_choice,
     native_only_error,
+    prepare_runtimes,
     refuse_native_options,
 )
 from quorate.client.drafting.seeds import with_hidden_seed
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
-from quorate.client.lanes import ScriptLanes
+from quorate.client.lanes import ScriptVariants
 from quorate.client.records.draft_origin import SeedKind
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
@@ -81,15 +81,15 @@ PYTHONS = ("python", "python3")
 
 class Runnable(NamedTuple):
     """A builder whose program is set. `name` is the program's first argument, and `files`, such as a script, are sent
-    with it. A `pure` program needs no workspace. Scripts have `steps`; with `has_lanes`, their runtime is not chosen
-    yet, so `files` lacks their packages. `image` holds a container's image if that is large."""
+    with it. A `pure` program needs no workspace. Scripts have `steps`; with `has_runtime_choice`, their runtime is not
+    chosen yet, so `files` lacks their packages. `image` holds a container's image if that is large."""
 
     builder: Builder
     name: str
     files: tuple[RunFile, ...] = ()
     pure: bool = False
     steps: tuple[JobStep, ...] = ()
-    has_lanes: bool = False
+    has_runtime_choice: bool = False
     image: tuple[LocalFile, ...] = ()
 
 
@@ -99,7 +99,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
     is_script = is_step(request.program, request.arguments) or _starts_command(request)
     if request.container or not is_script:
         refuse_script_options(request)
-    if not (is_script and not request.container and has_lanes(request)):
+    if not (is_script and not request.container and has_runtime_choice(request)):
         refuse_native_options(request)
     if request.container:
         request, runnable = _container(request)
@@ -113,7 +113,7 @@ def builder_of(request: RunRequest, runnable: Runnable | None = None) -> Builder
         )
     if runnable is None and is_model(request.program):
         return model_builder(request, prepare_model(request))
-    if runnable is None and is_script and has_lanes(request):
+    if runnable is None and is_script and has_runtime_choice(request):
         request = with_build_step(request)
     read_ns = time.time_ns()
     sees_project = request.is_observed and not request.files  # read before `settle_files` adds more files
@@ -241,7 +241,7 @@ def _read_given_files(
 
 def _build_workspace(
     request: RunRequest, runnable: Runnable, given: Sequence[RunFile], data: GivenData, sieve: Sieve
-) -> tuple[Workspace, JobFolders, ScriptLanes | None, SeedKind]:
+) -> tuple[Workspace, JobFolders, ScriptVariants | None, SeedKind]:
     """Build the job's workspace. A script gets every directory that `sieve` listed, even an empty one."""
     files = {file.path: file for file in given}
     sieve.tell(request.note)
@@ -260,7 +260,7 @@ def _build_workspace(
         request, seed_kind = with_hidden_seed(request, own_code(runnable.steps[0].path, own), data.sets)
     surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
     if runnable.has_lanes:
-        lanes = lanes_of(request, runnable.steps, own, surroundings)
+        lanes = prepare_runtimes(request, runnable.steps, own, surroundings)
     elif runnable.steps and (start := runnable.steps[0].start):
         around = surroundings(request, False)
         job = around.folders
@@ -405,7 +405,7 @@ def _module(request: RunRequest) -> Runnable:
 def python_runnable(request: RunRequest, script: Script | None = None) -> Runnable:
     """Validate a Python script and collect its imports. `script` defaults to the request's program."""
     step = _python_step(request, script or script_of(request.program, request.arguments))
-    if has_lanes(request):
+    if has_runtime_choice(request):
         return _steps_runnable(request, step, published())
     if error := native_only_error(request, step.kind):
         raise error
@@ -433,7 +433,7 @@ def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[Publ
             )
     builder = Builder().any_program(*choices_of(runtimes, request.limits.memory_bytes))
     packed = tuple(RunFile(*file) for file in files.items())
-    return Runnable(builder, first.path, packed, steps=steps, has_lanes=has_lanes(request))
+    return Runnable(builder, first.path, packed, steps=steps, has_lanes=has_runtime_choice(request))
 
 
 def _later_step(request: RunRequest, command: str) -> JobStep:
@@ -457,7 +457,7 @@ def _find_command_kind(request: RunRequest, program: Named, arguments: Sequence[
 def _command_step(request: RunRequest, kind: str, program: Named, arguments: Sequence[str]) -> JobStep:
     if request.is_uploaded:
         raise BadScript("a form accepts only Python scripts and notebooks", field="program", fix="use quorate run")
-    if not has_lanes(request) and (error := native_only_error(request, kind)):
+    if not has_runtime_choice(request) and (error := native_only_error(request, kind)):
         raise error
     return command_step(kind, program, arguments)
 
@@ -475,7 +475,7 @@ def _python_step(request: RunRequest, script: Script) -> JobStep:
     script = script._replace(versions=request.versions)
     sent = [file.path for file in listed(request.files, request.folders)]
     read = read_script(script._replace(needs=(*script.needs, *request.modules)), sent, request.note)
-    if has_lanes(request):
+    if has_runtime_choice(request):
         read.report(read.sources.problems_of(is_native=True), lambda line: None)  # these problems affect both runtimes
     start, parts = start_of(script, read.sources.own)
     kind = "python"

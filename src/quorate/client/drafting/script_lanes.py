@@ -10,7 +10,7 @@ from functools import cache, partial
 from itertools import chain
 
 from quorate.client.drafting.large_inputs import read_pickle_heads
-from quorate.client.lanes import Choices, Packing, ScriptLane, ScriptLanes
+from quorate.client.lanes import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError
@@ -39,7 +39,7 @@ _SAVES = re.compile(r"quorate\.saved?\(")
 _PICKLED = re.compile(rb"(numpy|pandas|pyarrow|scipy|sklearn|statsmodels|networkx|sympy|xgboost|lightgbm)\.[a-z_]")
 
 
-def has_lanes(request: RunRequest) -> bool:
+def has_runtime_choice(request: RunRequest) -> bool:
     """Return whether the request's script may run natively as well as in WebAssembly. Raises a UserError."""
     if request.runtime == NATIVE and host_requirements.is_hidden():
         raise InvalidField(
@@ -71,9 +71,9 @@ def choices_of(runtimes: Sequence[PublishedRuntime], memory_bytes: int | None) -
     return tuple((one.program, one.description) for one in editions)
 
 
-def lanes_of(
+def prepare_runtimes(
     request: RunRequest, steps: Sequence[JobStep], files: Sequence[RunFile], surroundings: Surroundings
-) -> ScriptLanes:
+) -> ScriptVariants:
     """Prepare both runtimes for a job with these `steps` and `files`, without packing either yet."""
     makers = MAKERS if request.same_processor else ("",)
     modules = [*_list_pickled_libraries(chain(files, read_pickle_heads(request.local_files))), *request.modules]
@@ -95,19 +95,19 @@ def lanes_of(
         starter = starter_file(first.start, around.place, {**around.parts, **first.parts}, (*files, *packages))
         return Packing(choices_of(runtimes, request.limits.memory_bytes), (*packages, starter), job=around.folders)
 
-    def lane(pack: Callable[[JobSurroundings, Callable[[str], None]], Packing], probes: Choices) -> ScriptLane:
+    def lane(pack: Callable[[JobSurroundings, Callable[[str], None]], Packing], probes: Choices) -> ScriptVariant:
         notes: list[str] = []
         around: JobSurroundings | UserError
         try:
             around = surroundings(replace(request, note=notes.append), pack is native)
         except UserError as error:
             around = error
-        return ScriptLane(cache(partial(_pack_lane, pack, around, notes, request.note)), probes)
+        return ScriptVariant(cache(partial(_pack_variant, pack, around, notes, request.note)), probes)
 
     forced_by = "--runtime native" if request.runtime else "--same-processor" if request.same_processor else ""
     forced_by = forced_by or find_large_demand(request)
     is_native_better = bool(obstacle or forced_by or request.cores or modules)
-    return ScriptLanes(
+    return ScriptVariants(
         native=lane(native, tuple(native_program(NO_WHEELS, maker) for maker in makers)),
         webassembly=lane(webassembly, choices_of(published()[::-1], None)),
         note=cache(partial(request.note)),  # shows each note once, as a draft may be fitted repeatedly
@@ -133,7 +133,7 @@ def native_only_error(request: RunRequest, kind: str) -> BadScript | None:
     return None
 
 
-def _pack_lane(
+def _pack_variant(
     pack: Callable[[JobSurroundings, Callable[[str], None]], Packing],
     around: JobSurroundings | UserError,
     notes: list[str],

@@ -14,9 +14,9 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
-from quorate.client.drafting.lane_choice import open_lanes, packed_draft
+from quorate.client.drafting.lane_choice import packed_draft, unchosen_variants
 from quorate.client.functions.options import FunctionOptions
-from quorate.client.local.local_run import in_lane_here
+from quorate.client.local.local_run import pack_for_this_machine
 from quorate.client.local.machine_limits import with_machine_limits
 from quorate.client.results.array_elements import packed, with_workspace
 from quorate.errors import AboveCap, UnsentFiles
@@ -119,12 +119,12 @@ class CallDrafts:
     def _fitted(self, compute: Quorate | None, elements: int, limits: AskedLimits, budget: int | None) -> EmptyDraft:
         builder = self._builder.with_empty_inputs(elements).everyday(limits)
         draft = replace((builder if budget is None else builder.budget(budget)).build(), name=self._name)
-        if self.is_native is not None and (lanes := open_lanes(draft)):
+        if self.is_native is not None and (lanes := unchosen_variants(draft)):
             lane = lanes.native if self.is_native else lanes.webassembly
             draft = packed_draft(draft, lane.pack(), is_chosen=True)
         if compute:
             return EmptyDraft(*compute.fit(draft), 0)
-        return EmptyDraft(with_machine_limits(in_lane_here(draft)), None, 0)
+        return EmptyDraft(with_machine_limits(pack_for_this_machine(draft)), None, 0)
 
     def filled(self, empty: EmptyDraft, calls: Sequence[bytes]) -> Draft:
         """Add the calls to the draft. They go to the chunks round-robin, as neighbours often take similar times."""

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.lane_choice import LaneChoice, LanePlace, open_lanes, prepare_machine
+from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport, prepare_machine, unchosen_variants
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
 from quorate.client.local.machine_limits import count_slots, find_engine_caps, with_machine_limits
@@ -96,20 +96,22 @@ class RanHere(_RunEnds):
 
 def run_here(draft: Draft, home: str | None = None) -> RanHere:
     """Run a draft like `arun_here`, but blocking, and with default limits raised to what this machine has."""
-    return run_blocking(arun_here(with_machine_limits(in_lane_here(draft)), home))
+    return run_blocking(arun_here(with_machine_limits(pack_for_this_machine(draft)), home))
 
 
-def in_lane_here(draft: Draft) -> Draft:
+def pack_for_this_machine(draft: Draft) -> Draft:
     """Choose a script's runtime (native or WebAssembly) for this machine. Raises a UserError or a WorldError."""
-    return run_blocking(_choose_runtime(draft)) if open_lanes(draft) else draft
+    return run_blocking(_choose_runtime(draft)) if unchosen_variants(draft) else draft
 
 
 def can_move_to_native(draft: Draft) -> bool:
     """Return whether a script's runtime is not chosen yet, and its options and this machine allow a native run."""
-    if not (lanes := open_lanes(draft)) or lanes.native_loss or lanes.is_anonymous:
+    if not (lanes := unchosen_variants(draft)) or lanes.native_loss or lanes.is_anonymous:
         return False
     try:
-        in_lane_here(replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None)))
+        pack_for_this_machine(
+            replace(draft, lanes=lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None))
+        )
     except (UserError, WorldError):
         return False
     return True
@@ -120,10 +122,10 @@ async def _choose_runtime(draft: Draft) -> Draft:
         runtime = runtime_of(variant.program.digest)
         return {"here"} if runtime is None or _is_installed(runtime) else set()
 
-    if not (lanes := open_lanes(draft)):
+    if not (lanes := unchosen_variants(draft)):
         return draft
     prepare = partial(prepare_machine, lanes.note, is_own=True)
-    choice = LaneChoice(draft, lanes, LanePlace(operators, prepare, is_this_machine=True))
+    choice = RuntimeChoice(draft, lanes, RuntimeSupport(operators, prepare, is_this_machine=True))
     return choice.chosen(await choice.packing())
 
 
@@ -398,7 +400,7 @@ async def open_own_engine(place: Place) -> AsyncIterator[Engine]:
 
 def require_providers_sandbox(draft: Draft) -> None:
     """Raise UnsupportedMachine unless this machine can run the untrusted draft in a provider's full sandbox."""
-    is_native = open_lanes(draft) or kind_of(draft.program).has_wheels
+    is_native = unchosen_variants(draft) or kind_of(draft.program).has_wheels
     if is_native and (backend := choose_own_backend()).name != NAMESPACES:
         cause, fix = cause_and_fix(host_requirements.lack() or f"{backend.reason}; fix: use namespaces")
         raise UnsupportedMachine(

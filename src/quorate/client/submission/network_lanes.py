@@ -16,14 +16,14 @@ from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import least_demanding, within_caps
 from quorate.client.drafting.lane_choice import (
     ADD_NATIVE_FIX,
-    LaneChoice,
-    LanePlace,
-    open_lanes,
+    RuntimeChoice,
+    RuntimeSupport,
     packed_draft,
     prepare_machine,
+    unchosen_variants,
 )
 from quorate.client.keys.keyring import Keyring
-from quorate.client.lanes import ScriptLanes
+from quorate.client.lanes import ScriptVariants
 from quorate.client.submission.submitter import Submitter
 from quorate.errors import (
     CannotRunHere,
@@ -46,7 +46,7 @@ POLL_S = 0.2
 """How long and how often to poll for offers after the native runtime is installed. Providers test it first."""
 
 
-class NetworkLanes:
+class NetworkRuntimes:
     def __init__(self, submitter: Submitter, keyring: Keyring, caps: JobLimits) -> None:
         self._submitter = submitter
         self._keyring = keyring
@@ -58,17 +58,17 @@ class NetworkLanes:
             return await self._voted_model(draft)
         if key and draft.lanes and (known := await asyncio.to_thread(self._find_submitted, draft, draft.lanes, key)):
             return known
-        if not (lanes := open_lanes(draft)):
+        if not (lanes := unchosen_variants(draft)):
             return draft
         prepare = partial(self._prepare, replace(draft, choices=lanes.native.probes), lanes.note)
         if draft.is_here or (self._submitter.placer.may_ask and draft.proof == draft.usual_proof):
             # Try the user's own node first, so that the choice of runtime does not turn a local job into a paid one.
-            own = LaneChoice(draft, lanes, LanePlace(self._own_node, prepare))
+            own = RuntimeChoice(draft, lanes, RuntimeSupport(self._own_node, prepare))
             with suppress(*(() if draft.is_here else (UserError, WorldError))):
                 packing = await own.packing()
                 if draft.is_here or await self._own_node(packed_draft(draft, packing)):
                     return own.chosen(packing)
-        choice = LaneChoice(draft, lanes, LanePlace(self._operators, prepare, method_of(draft.proof).places))
+        choice = RuntimeChoice(draft, lanes, RuntimeSupport(self._operators, prepare, method_of(draft.proof).places))
         return choice.chosen(await choice.packing())
 
     async def _voted_model(self, draft: Draft) -> Draft:
@@ -93,7 +93,7 @@ class NetworkLanes:
             )
         return native
 
-    def _find_submitted(self, draft: Draft, lanes: ScriptLanes, key: str) -> Draft | None:
+    def _find_submitted(self, draft: Draft, lanes: ScriptVariants, key: str) -> Draft | None:
         with suppress(IdempotencyConflict):
             if not self._keyring.submitted(key, draft.fingerprint):
                 return None

@@ -7,7 +7,7 @@ import msgspec
 from quorate.model.networks.governance import GOVERNORS_MAX
 from quorate.model.units import Micro, Small
 
-NO_DESK = (
+NO_ENDPOINT = (
     "no known admission endpoint is left, so all links end within 30 days unless a governor opens one: quorate "
     "network desk HOST:PORT"
 )

@@ -78,7 +78,7 @@ class Renewal:
             await self._renew()
         except QuorateError:
             before = self._trusted.issuers
-            await self._trusted.ask_desks()
+            await self._trusted.request_endpoints()
             self._trusted.follow()
             if self._trusted.issuers == before:
                 raise

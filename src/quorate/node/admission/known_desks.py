@@ -15,7 +15,7 @@ from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.node import Node
 
 
-class KnownDesks:
+class KnownEndpoints:
     """A node's list of admission endpoints. `saved` is used until the node has caught up with it on the ledger, because
     a new member knows only the genesis. It also supplies the founders' endpoints while the ledger lacks them."""
 
@@ -51,10 +51,10 @@ def signed_answer(request: DesksRequest, desks: Desks, connect: tuple[str, ...],
     return DesksAnswer(desks, connect, identity.bundle, signature)
 
 
-async def ask_for_desks(call: AskAuthority, network: Digest, identity: Identity, now_ms: Millis) -> DesksAnswer:
+async def request_endpoints(call: AskAuthority, network: Digest, identity: Identity, now_ms: Millis) -> DesksAnswer:
     """Fetch the admission endpoints and verify their signature. The caller must decide whether to trust the signer."""
     if read_answer(await call(b""), DeskTerms).version < Desks.first_protocol:
-        raise no_desks_yet()
+        raise no_endpoints_yet()
     request = DesksRequest(network=network, bundle=identity.bundle, now_ms=now_ms)
     response = read_answer(await call(signed_request(request, [identity])), DesksAnswer)
     verify(
@@ -68,7 +68,7 @@ async def ask_for_desks(call: AskAuthority, network: Digest, identity: Identity,
     return response
 
 
-def no_desks_yet() -> OtherVersion:
+def no_endpoints_yet() -> OtherVersion:
     fix = "run quorate network upgrade on the founder's machine while this node is running"
     return OtherVersion(
         "this operation requires protocol 10, but the network uses an older protocol", field="protocol", fix=fix

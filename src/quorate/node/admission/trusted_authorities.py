@@ -22,7 +22,7 @@ from quorate.errors import NotAMember, QuorateError
 from quorate.model.networks.desks import Desks
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.node.admission.client import CONNECT_S, CallEndpoint
-from quorate.node.admission.known_desks import KnownDesks, ask_for_desks
+from quorate.node.admission.known_desks import KnownEndpoints, request_endpoints
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 
@@ -56,7 +56,7 @@ class TrustedAuthorities:
 
     def __init__(self, node: Node, files: TrustFiles, call: CallEndpoint) -> None:
         self._node, self._files, self.call = node, files, call
-        self._known = node.part(KnownDesks)
+        self._known = node.part(KnownEndpoints)
         founder = Governor(node.genesis.joining.authority, files.authority_pem, files.address)
         self._known.saved = files.desks or Desks(0, (founder,))
         self._written = files.desks
@@ -137,7 +137,7 @@ class TrustedAuthorities:
         while not self._node.members.is_removed:
             await asyncio.sleep(pause_s)
             if self._is_cut_off():
-                await self.ask_desks()
+                await self.request_endpoints()
                 pause_s, cut_off_ms = min(2 * pause_s, ASK_S_MAX), self._node.now()
             elif self._node.now() > cut_off_ms + GRACE_MS:
                 pause_s, self._reported = ASK_S_MIN, ()
@@ -149,7 +149,7 @@ class TrustedAuthorities:
             node.members.heard_governors
         )
 
-    async def ask_desks(self) -> None:
+    async def request_endpoints(self) -> None:
         """Query the governors' endpoints, and accept each governor that at least half of the responses list. A single
         governor out of three therefore cannot mislead the node."""
         governors = self._known.present().governors
@@ -164,7 +164,7 @@ class TrustedAuthorities:
         node, call = self._node, partial(self.call, address, None)
         try:
             async with asyncio.timeout(CONNECT_S):
-                response = await ask_for_desks(call, node.network, node.identity, node.ports.clock.now_ms())
+                response = await request_endpoints(call, node.network, node.identity, node.ports.clock.now_ms())
         except (QuorateError, TimeoutError) as error:
             if isinstance(error, NotAMember):
                 log.warning("the admission endpoint at %s responded: %s", address, error)

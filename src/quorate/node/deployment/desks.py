@@ -21,9 +21,9 @@ from quorate.model.networks.desks import DesksAnswer
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import Millis
 from quorate.node.admission.client import call_authority
-from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
+from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.known_desks import ask_for_desks, no_desks_yet
+from quorate.node.admission.known_desks import no_endpoints_yet, request_endpoints
 from quorate.node.deployment.configs import process_names, save_config
 from quorate.node.deployment.control import disk_errors, lock_home
 from quorate.node.deployment.duplicate_check import identity_under
@@ -42,11 +42,11 @@ def load_own_endpoint(home: Path) -> Invitation:
     return Invitation(config.desk, fingerprint_of((home / "authority.pem").read_bytes()))
 
 
-def check_desk(home: Path, address: str, listen: str) -> None:
+def check_endpoint(home: Path, address: str, listen: str) -> None:
     """Validate the new addresses of the admission endpoint, so that errors appear before the node is stopped."""
     config, hubs = _node_config(home), load_genesis(home).hubs
-    if any(load_desks(one.folder) is None for one in _configs(home)):
-        raise no_desks_yet()
+    if any(load_endpoints(one.folder) is None for one in _configs(home)):
+        raise no_endpoints_yet()
     if not config.listen or (hubs and not config.hub):
         fix = f"use a machine that has joined with {'--hub' if hubs else '--listen'}"
         raise PolicyRefused("new members would not be able to connect to this node", field="listen", fix=fix)
@@ -62,8 +62,8 @@ def check_desk(home: Path, address: str, listen: str) -> None:
             require_free(wanted, "choose another address")
 
 
-def set_desk(home: Path, address: str, listen: str, *, new_key: bool) -> None:
-    """Configure the endpoint of a stopped home that has passed `check_desk`. Repeating it after a crash is safe."""
+def set_endpoint(home: Path, address: str, listen: str, *, new_key: bool) -> None:
+    """Configure the endpoint of a stopped home that has passed `check_endpoint`. Repeating it after a crash is safe."""
     with lock_home(home), disk_errors(home):
         if new_key or "authority" not in _node_config(home).roles:
             _replace_key(home)
@@ -88,15 +88,15 @@ def fetch_governors_at(home: Path, endpoint: Invitation) -> DesksAnswer:
     """Fetch the governors and peer addresses from an endpoint that the owner trusts. No secret is sent."""
     _node_config(home)
     call = partial(call_authority, endpoint.address, endpoint.fingerprint)
-    response = asyncio.run(ask_for_desks(call, value_digest(load_genesis(home)), identity_under(home), _now_ms()))
+    response = asyncio.run(request_endpoints(call, value_digest(load_genesis(home)), identity_under(home), _now_ms()))
     return replace(response, connect=tuple(str(parse_endpoint(address, "connect")) for address in response.connect))
 
 
-def adopt_desks(home: Path, response: DesksAnswer) -> None:
+def adopt_endpoints(home: Path, response: DesksAnswer) -> None:
     """Save the result of `fetch_governors_at` in the configuration of each process. The deployment must be stopped."""
     with lock_home(home), disk_errors(home):
         for config in _configs(home):
-            save_desks(config.folder, response.desks)
+            save_endpoints(config.folder, response.desks)
             save_config(replace(config, connect=tuple(dict.fromkeys((*config.connect, *response.connect)))))
 
 

@@ -18,7 +18,7 @@ from quorate.home.config import load_config, load_genesis
 from quorate.model.networks.admission import PresenceAnswer, PresenceRequest
 from quorate.model.units import Digest, Millis
 from quorate.node.admission.client import AskAuthority, call_authority
-from quorate.node.admission.desk_files import load_desks
+from quorate.node.admission.desk_files import load_endpoints
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.deployment.control import is_up
 
@@ -76,7 +76,7 @@ def require_stopped(folder: Path, *, is_promised: bool) -> None:
     if _runs_under(Path(config.home), identity):
         raise still_running(f"under {config.home}")
     own = config.desk, (folder / "authority.pem").read_bytes()
-    saved = load_desks(folder / "node")
+    saved = load_endpoints(folder / "node")
     others = [one for one in (saved.governors if saved else ()) if one.account != identity.node_id]
     endpoints = {(one.address, one.authority_pem) for one in others if is_usual_authority(one.authority_pem)} or {own}
 

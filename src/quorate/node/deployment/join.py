@@ -27,7 +27,7 @@ from quorate.model.network import read_genesis
 from quorate.model.networks.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission import newcomer
-from quorate.node.admission.desk_files import DESKS
+from quorate.node.admission.desk_files import ENDPOINTS_FILE
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
 from quorate.node.chosen_address import choose_first_address
@@ -82,7 +82,7 @@ def join(home: Path, invitation: Invitation, settings: JoinSettings) -> Welcome:
             replace_file(home / "node" / "tls.pem", welcome.certificate_pem)
             replace_file(home / "authority.pem", welcome.authority_pem)
             if welcome.desks:
-                replace_file(home / "node" / DESKS, welcome.desks)
+                replace_file(home / "node" / ENDPOINTS_FILE, welcome.desks)
             write_format(home)
             replace_file(home / "network.cbor", welcome.genesis)
     return welcome

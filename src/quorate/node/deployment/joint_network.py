@@ -30,7 +30,7 @@ from quorate.model.networks.founding import FoundingCard
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
-from quorate.node.admission.desk_files import ROOTS, save_desks
+from quorate.node.admission.desk_files import ROOTS, save_endpoints
 from quorate.node.deployment import new_network
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import disk_errors, lock_home
@@ -150,7 +150,7 @@ def found_together(
         for name in PROCESSES:
             config = replace(load_config(home / name / "config.json"), home=str(home))
             save_config(replace(config, connect=(config.connect[0], *others)))
-            save_desks(config.folder, governors)
+            save_endpoints(config.folder, governors)
             replace_file(config.folder / ROOTS, b"".join(sorted(card.authority_pem for card in cards)))
         write_format(home)
         replace_file(home / "network.cbor", encode(genesis))

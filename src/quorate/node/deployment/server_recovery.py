@@ -23,7 +23,7 @@ from quorate.files.keys import read_secret
 from quorate.files.private import replace_file
 from quorate.home.config import CONSENT_S, CONTINUE_CONSENT, RECOVERY_WRITTEN, TcpListener, load_config, load_genesis
 from quorate.model.nodes.addresses import parse_endpoint
-from quorate.node.admission.desk_files import ROOTS, load_desks, save_desks
+from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.deployment.backup import CONFIG, STORE, Backup, staging_home, unpack_backup, write_backup_with
 from quorate.node.deployment.backup_files import KEPT
 from quorate.node.deployment.configs import save_config
@@ -111,7 +111,7 @@ def _unpack_recovery_file(file: IO[bytes], folder: Path) -> None:
 
 def _copy_contacts(folder: Path, member: Path) -> None:
     """Copy the member's known addresses and authorities to the server, because the recovery file may be years old."""
-    saved = load_desks(member / "node")
+    saved = load_endpoints(member / "node")
     own = (
         next((one for one in saved.governors if one.account == identity_under(folder).node_id), None) if saved else None
     )
@@ -130,7 +130,7 @@ def _copy_contacts(folder: Path, member: Path) -> None:
     for process in (folder / "node", folder / "sequencer"):
         replace_file(process / _ADDRESSES, msgspec.json.encode(addresses))
         if saved:
-            save_desks(process, saved)
+            save_endpoints(process, saved)
         if (member / "node" / ROOTS).exists():
             shutil.copy(member / "node" / ROOTS, process / ROOTS)
 

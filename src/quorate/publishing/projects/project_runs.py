@@ -29,8 +29,8 @@ from quorate.client.local.local_run import (
     RanHere,
     build_task,
     describe_execution,
-    in_lane_here,
     open_native_engine,
+    pack_for_this_machine,
     runnable_here,
     watched,
 )
@@ -224,7 +224,7 @@ class Project:
         self._has_run.clear()
 
     def _draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
-        draft = in_lane_here(self.runner.draft(request, budget_micro))
+        draft = pack_for_this_machine(self.runner.draft(request, budget_micro))
         require_bundle_terms(draft)
         return dataclasses.replace(runnable_here(draft), choices=())
 

@@ -16,7 +16,7 @@ from quorate.hosting.head_chain import build_first_head
 from quorate.hosting.keys import ServiceKey
 from quorate.hosting.merkle_dag import EMPTY_FOLDER, put_release
 from quorate.model.services.web import WebRequest
-from quorate.products.services.client.local_start import NO_STATE, find_start_fault
+from quorate.products.services.client.local_start import NO_STATE, find_start_error
 from quorate.products.services.client.release_builder import packed
 from quorate.products.services.rules.slot_execution import ServiceProgram
 from quorate.products.services.rules.trial import Trial
@@ -374,7 +374,7 @@ def test_start_check_and_trial_find_an_import_that_works_only_once(tmp_path: Pat
         release, pieces, _ = packed(f"{tmp_path / 'app.py'}:app", edition=3)
         runner = local_runner()
         try:
-            why, _ = loop.run(find_start_fault(runner, release, NO_STATE, pieces))
+            why, _ = loop.run(find_start_error(runner, release, NO_STATE, pieces))
             program = ServiceProgram(ServiceKey(bytes(32)), runner, pieces)
             trial = Trial(program, "app", build_first_head(bytes(32)), put_release(pieces, release), BEGIN_S * 1000)
             shown = loop.run(trial.run(()))

@@ -25,7 +25,7 @@ from quorate.model.services.web import sentence
 from quorate.products.services.client.app_packages import OLDEST
 from quorate.products.services.client.edition_fallback import attempt_with_fallback
 from quorate.products.services.client.editions import ServicePast
-from quorate.products.services.client.local_start import explain_start_fault, require_start
+from quorate.products.services.client.local_start import explain_start_error, require_start
 from quorate.products.services.client.release_builder import PackedRelease, PackOptions, packed
 from quorate.products.services.runtime.runner_interface import AppEnd
 
@@ -94,7 +94,7 @@ async def fail_to_start(app: PackedRelease, why: str) -> BadScript:
     """Return the error that `serve` ends with if the app does not start."""
 
     async def attempt(app: PackedRelease) -> None:
-        raise explain_start_fault(app.release, why, b"", print)
+        raise explain_start_error(app.release, why, b"", print)
 
     with pytest.raises(BadScript) as failure:
         await attempt_with_fallback(app, attempt, print, may_fall_back=True)
@@ -222,7 +222,7 @@ async def test_edition_2_takes_over_from_a_failed_start_only_after_its_traceback
     with pytest.raises(BadScript, match="pass --edition 2, although fast needs"):
         await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True)
     notes.clear()
-    fault = explain_start_fault(app.release, "ImportError", b"Traceback\n", notes.append)
+    fault = explain_start_error(app.release, "ImportError", b"Traceback\n", notes.append)
     assert await attempt_with_fallback(app, attempt, notes.append, may_fall_back=True) == 2
     assert (notes[0], "although fast needs compiled code" in notes[3]) == ("  Traceback", True)
     with pytest.raises(BadScript, match="ImportError"):
@@ -231,7 +231,7 @@ async def test_edition_2_takes_over_from_a_failed_start_only_after_its_traceback
 
 async def test_a_failed_start_names_the_settings_that_were_not_uploaded() -> None:
     async def attempt(app: PackedRelease) -> None:
-        raise explain_start_fault(app.release, "KeyError: 'URL'", b"", print)
+        raise explain_start_error(app.release, "KeyError: 'URL'", b"", print)
 
     files = {"app.py": APP, ".env": "URL=1"}
     with pytest.raises(BadScript, match=r"fix: if the app needs the values in \.env, pass them"):
@@ -243,7 +243,7 @@ async def test_a_failed_start_names_the_settings_that_were_not_uploaded() -> Non
 @pytest.mark.slow
 async def test_a_fallback_is_announced_before_its_slow_work(monkeypatch: pytest.MonkeyPatch) -> None:
     async def attempt(app: PackedRelease) -> None:
-        raise explain_start_fault(app.release, "KeyError: 'URL'", b"", print)
+        raise explain_start_error(app.release, "KeyError: 'URL'", b"", print)
 
     def pack_slowly(*arguments: object, **named: object) -> None:
         raise TimeoutError

@@ -9,7 +9,7 @@ from collections.abc import Callable
 import pytest
 from tests.support.meshes import until
 
-from quorate.adapters.transport.send_queue import QUEUE_BYTES_MAX, STRAIGHT_BYTES_MAX, Lane
+from quorate.adapters.transport.send_queue import QUEUE_BYTES_MAX, STRAIGHT_BYTES_MAX, PeerQueue
 from quorate.adapters.transport.zenoh import HandlerQueue
 from quorate.adapters.transport.zenoh_session import Bridge
 from quorate.model.units import NodeId
@@ -56,7 +56,7 @@ def test_a_bridge_to_a_closed_loop_stays_calm() -> None:
 def test_a_lane_goes_straight_until_too_much_is_unheard() -> None:
     put: list[bytes] = []
     submitted: list[Callable[[], None]] = []
-    lane = Lane(put.append, submitted.append)
+    lane = PeerQueue(put.append, submitted.append)
     part = bytes(STRAIGHT_BYTES_MAX // 2)
     lane.send(part)
     lane.send(part)
@@ -79,7 +79,7 @@ def test_a_lane_goes_straight_until_too_much_is_unheard() -> None:
 def test_a_full_lane_sheds_and_recovers() -> None:
     put: list[bytes] = []
     submitted: list[Callable[[], None]] = []
-    lane = Lane(put.append, submitted.append)
+    lane = PeerQueue(put.append, submitted.append)
     part = bytes(QUEUE_BYTES_MAX // 4)
     for _ in range(6):
         lane.send(part)
@@ -99,7 +99,7 @@ def test_a_blocked_lane_does_not_hold_the_sender() -> None:
         gate.wait(10)
         order.append(payload[:4])
 
-    lane = Lane(put, lambda work: threading.Thread(target=work).start())
+    lane = PeerQueue(put, lambda work: threading.Thread(target=work).start())
     lane.send(b"0000" + bytes(STRAIGHT_BYTES_MAX))
     for number in range(1, 50):
         lane.send(b"%04d" % number)

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import quorate
-from quorate.client.drafting.lane_choice import in_webassembly, open_lanes
+from quorate.client.drafting.lane_choice import in_webassembly, unchosen_variants
 from quorate.client.functions import call_drafts, decorator, map_parts
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_parts import parts_of
@@ -68,7 +68,7 @@ def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatc
         return item
 
     def choose(draft):
-        was_open.append(bool(open_lanes(draft)))
+        was_open.append(bool(unchosen_variants(draft)))
         return in_webassembly(draft)
 
     def die(draft, home):

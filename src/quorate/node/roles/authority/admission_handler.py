@@ -18,11 +18,11 @@ from quorate.model.networks.desks import Desks
 from quorate.model.serialization.codec import Value, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.model.validators import HANDED_OVER_VOTE_KEY_BYTES
-from quorate.node.admission.known_desks import KnownDesks, signed_answer
+from quorate.node.admission.known_desks import KnownEndpoints, signed_answer
 from quorate.node.admission.requests import check_clock, check_signed, read_request, refusal_of
 from quorate.node.node import Node
 from quorate.node.roles.authority import rules
-from quorate.node.roles.authority.desk_naming import desk_of
+from quorate.node.roles.authority.desk_naming import own_endpoint
 from quorate.node.roles.authority.role import AuthorityRole
 
 STRANGER = bytes(4)
@@ -65,7 +65,7 @@ async def _dispatch(authority: AuthorityRole, data: bytes) -> Value:
     if isinstance(request, DesksRequest):
         check_signed(request, [request.bundle], signatures)
         return signed_answer(request, _list_governors(authority), authority.office.connect, node.identity)
-    if not node.part(KnownDesks).governs:
+    if not node.part(KnownEndpoints).governs:
         raise PolicyRefused(
             "this admission endpoint does not belong to a current governor",
             field="desk",
@@ -101,7 +101,7 @@ async def _handle_join(authority: AuthorityRole, request: JoinRequest, signature
 
 
 def _list_governors(authority: AuthorityRole) -> Desks:
-    return authority.node.part(KnownDesks).list_with_own(desk_of(authority))
+    return authority.node.part(KnownEndpoints).list_with_own(own_endpoint(authority))
 
 
 def _issue_certificate(

@@ -10,7 +10,7 @@ from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.ledger.status_codes import Status
 from quorate.model.networks.governance import Governor, NameDesk
 from quorate.model.units import DIGEST_BYTES, Millis
-from quorate.node.admission.known_desks import KnownDesks
+from quorate.node.admission.known_desks import KnownEndpoints
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.node.roles.authority.role import AuthorityRole
@@ -21,12 +21,12 @@ POLL_S, AGAIN_S = 1, 10
 VALID_MS = 300_000
 
 
-def desk_of(authority: AuthorityRole) -> Governor:
+def own_endpoint(authority: AuthorityRole) -> Governor:
     return Governor(authority.node.node_id, authority.office.certifier.certificate_pem, authority.office.address)
 
 
 async def keep_endpoint_published(authority: AuthorityRole) -> None:
-    node, own = authority.node, desk_of(authority)
+    node, own = authority.node, own_endpoint(authority)
     while not node.members.is_removed:
         if _needs_publishing(node, own):
             expires_ms, nonce = Millis(node.ports.clock.now_ms() + VALID_MS), node.ports.entropy.draw(DIGEST_BYTES)
@@ -45,4 +45,4 @@ def _needs_publishing(node: Node, own: Governor) -> bool:
     """Return whether the ledger needs an update. A sole founder's first endpoint is known from its invitations."""
     if node.members.protocol < NameDesk.first_protocol or node.members.governors.get(own.account) in (None, own):
         return False
-    return node.part(KnownDesks).present().governors != (own,)
+    return node.part(KnownEndpoints).present().governors != (own,)

@@ -26,7 +26,7 @@ from quorate.products.clauses.rules.case_state import (
     WitnessesCounted,
 )
 from quorate.products.clauses.rules.clause import Step
-from quorate.products.clauses.rules.conditions import Outputs, amount_fault_words, amount_of
+from quorate.products.clauses.rules.conditions import Outputs, amount_of, describe_amount_error
 from quorate.products.clauses.rules.cover import CoverState, CoverTerms, fit_step_to_cover, payout_of
 from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.log_entries import (
@@ -52,7 +52,7 @@ def payment_asked(
     amount = amount_of(step, event, outputs)
     if isinstance(amount, Fault):
         is_private = any(output.private for output in case.outputs.values())
-        return StepGivenUp(step.name, "failed", amount_fault_words(amount, is_private=is_private))
+        return StepGivenUp(step.name, "failed", describe_amount_error(amount, is_private=is_private))
     if not amount:
         return StepGivenUp(step.name, "paid" if case.paid_micro else "done", "nothing is owed")
     return PaymentAsked(

@@ -62,7 +62,7 @@ class Trial:
     def _try_payment(self, step: Step, paid: dict[bytes, str]) -> tuple[TrialEnd, str]:
         amount = conditions.amount_of(step, self._event, self._seen)
         if isinstance(amount, Fault):
-            return "failed", conditions.amount_fault_words(amount, is_private=False)
+            return "failed", conditions.describe_amount_error(amount, is_private=False)
         if not amount:
             return "done", "nothing is owed"
         if (key := bytes.fromhex(payment_key(step, self._event))[:KEY_BYTES]) in paid:

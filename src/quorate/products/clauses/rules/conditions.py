@@ -77,7 +77,7 @@ def amount_of(step: Step, event: Event, outputs: Outputs) -> int | Fault:
     return Fault(_NEGATIVE) if amount < 0 else min(amount, step.amount_micro_max or amount)
 
 
-def amount_fault_words(error: Fault, *, is_private: bool) -> str:
+def describe_amount_error(error: Fault, *, is_private: bool) -> str:
     """Describe a failed `amount` for the public log. Omit the details if they could quote a private output."""
     if error.reason == _NEGATIVE:
         return "amount is negative"

@@ -24,7 +24,7 @@ from quorate.model.units import DIGEST_BYTES, Digest, Millis
 from quorate.products.services.client import rollout
 from quorate.products.services.client.editions import ServicePast, past_of
 from quorate.products.services.client.import_salt import salted
-from quorate.products.services.client.local_start import explain_start_fault, find_start_fault
+from quorate.products.services.client.local_start import explain_start_error, find_start_error
 from quorate.products.services.client.local_store import HereStore
 from quorate.products.services.client.log_lines import MessageLine, lines_of
 from quorate.products.services.client.upload_limit import add_default_limit
@@ -110,9 +110,9 @@ class HereService:
 
     async def _explain_failure(self, release: Release, note: Callable[[str], None]) -> None:
         """Start the release once more for its traceback, which a trial does not keep. Raises BadScript."""
-        why, log = await find_start_fault(self._program.runner, release, state_of(self._store.head), self._store)
+        why, log = await find_start_error(self._program.runner, release, state_of(self._store.head), self._store)
         if why:
-            raise explain_start_fault(release, why, log, note)
+            raise explain_start_error(release, why, log, note)
 
     async def tick(self) -> None:
         """Send the app's timer messages when they are due, until cancelled."""

@@ -21,7 +21,7 @@ from quorate.model.units import DIGEST_BYTES
 from quorate.products.services.client import rollout
 from quorate.products.services.client.app_obstacles import TO_SQLITE, needs_database_server
 from quorate.products.services.client.import_salt import salted
-from quorate.products.services.rules.slot_execution import FAULT_BYTES, NO_START, START
+from quorate.products.services.rules.slot_execution import ERROR_BYTES, NO_START, START
 from quorate.products.services.rules.trial import describe_failed_import
 from quorate.products.services.runtime.runner_interface import AppCall, AppRunner, AppState
 
@@ -63,14 +63,14 @@ async def require_start(
             if runner.lacks(release):
                 return
             note("starting the app on this machine first")
-            why, log = await find_start_fault(runner, release, NO_STATE, scratch)
+            why, log = await find_start_error(runner, release, NO_STATE, scratch)
         from quorate.products.services.runtime.workers import DIED  # importable only on Linux
 
         if why and DIED not in why and (is_new or _ABOUT_CODE.search(why)):
-            raise explain_start_fault(release, why, log, note)
+            raise explain_start_error(release, why, log, note)
 
 
-async def find_start_fault(runner: AppRunner, release: Release, state: AppState, pieces: Pieces) -> tuple[str, bytes]:
+async def find_start_error(runner: AppRunner, release: Release, state: AppState, pieces: Pieces) -> tuple[str, bytes]:
     """Start a Python app on `state`. Return the reason for a failure, or "", and the app's output."""
     why = await runner.trial(release, pieces)
     if release.edition == 1 and not why:
@@ -78,7 +78,7 @@ async def find_start_fault(runner: AppRunner, release: Release, state: AppState,
     call = AppCall(START, "owner", 0, now_ms(), secrets.token_bytes(DIGEST_BYTES), is_start=True)
     (end,) = await runner.run(release, state, [call], pieces)
     if not why and end.reply.status != 200:
-        why = end.reply.body[:FAULT_BYTES].decode(errors="replace").strip() or f"status {end.reply.status}"
+        why = end.reply.body[:ERROR_BYTES].decode(errors="replace").strip() or f"status {end.reply.status}"
     if release.is_native and not why:
         probe = AppCall(_PROBE, "visitor", 0, now_ms(), secrets.token_bytes(DIGEST_BYTES), is_read=True)
         (read,) = await runner.run(release, end.state, [probe], pieces)
@@ -87,7 +87,7 @@ async def find_start_fault(runner: AppRunner, release: Release, state: AppState,
     return why, end.log
 
 
-def explain_start_fault(release: Release, why: str, log: bytes, note: Callable[[str], None]) -> BadScript:
+def explain_start_error(release: Release, why: str, log: bytes, note: Callable[[str], None]) -> BadScript:
     """Show the log of a failed start, and return the error with the fix."""
     rollout.show_log(log.removesuffix(f"quorate: {why}\n".encode()), note)
     message = printable(NO_START + why)

@@ -65,7 +65,7 @@ from quorate.products.services.client.upload_limit import (
     count_extra_bytes,
     require_upload_limit,
 )
-from quorate.products.services.runtime.messages import release_fault
+from quorate.products.services.runtime.messages import find_release_problem
 from quorate.scripts.excluded_files import PRIVATE_KEY, Sieve, has_secret_name, is_tool_directory
 from quorate.scripts.job_files import Named, gather_files, placed
 
@@ -412,7 +412,7 @@ def _check(release: Release, options: PackOptions) -> None:
                 raise ContradictoryOptions(
                     "a static site runs no program, so this option does not apply", field=name, fix="omit the option"
                 )
-    elif error := release_fault(release):
+    elif error := find_release_problem(release):
         raise InvalidField(error, field="release")
     if release.every_ms and release.every_ms < TICK_MS_MIN:
         raise InvalidField(

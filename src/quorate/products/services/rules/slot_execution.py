@@ -44,7 +44,7 @@ from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 PIECES_A_STEP = 64
-FAULT_BYTES = 1024
+ERROR_BYTES = 1024
 ENTRY_BYTES = 512
 """The overhead that each message adds to the size of the history, in addition to its bodies and its log."""
 TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
@@ -148,7 +148,7 @@ class ServiceProgram:
         (end,) = await self.runner.run(release, state, [call], self.pieces)
         if end.reply.status == 200:
             return replace(end, reply=runs)
-        why = end.reply.body[:FAULT_BYTES].decode(errors="replace").strip()
+        why = end.reply.body[:ERROR_BYTES].decode(errors="replace").strip()
         return AppEnd(sentence(422, NO_START + why), state, end.fuel, end.log)
 
     def find_native(self, head: ServiceHead, messages: Sequence[ServiceMessage]) -> int | None:

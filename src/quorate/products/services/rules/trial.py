@@ -20,7 +20,7 @@ from quorate.model.services.service_slot import MessageOrigin, ServiceHead
 from quorate.model.services.web import OWN_PATHS, WebHeader, WebReply, WebRequest, header_of
 from quorate.model.units import KIB, Digest
 from quorate.products.services.rules.admission import is_visitors_request
-from quorate.products.services.rules.slot_execution import FAULT_BYTES, NO_RELEASE, NO_START, ServiceProgram, state_of
+from quorate.products.services.rules.slot_execution import ERROR_BYTES, NO_RELEASE, NO_START, ServiceProgram, state_of
 from quorate.products.services.runtime.runner_interface import IMPORT_FAILED, AppCall, AppEnd, AppState
 
 PAGES_MAX = 12
@@ -212,7 +212,7 @@ class Trial:
 
 def describe_failed_import(reply: WebReply) -> str:
     """Return why a native app failed its second import, which follows its start and serves requests, or ""."""
-    text = reply.body[:FAULT_BYTES].decode(errors="replace").strip()
+    text = reply.body[:ERROR_BYTES].decode(errors="replace").strip()
     if reply.status < 500 or not text.startswith(IMPORT_FAILED):
         return ""
     return f"on a second import, {text.removeprefix(IMPORT_FAILED)}"

@@ -86,7 +86,7 @@ FromAppWorker: TypeAlias = (
 )
 
 
-def release_fault(release: Release) -> str:
+def find_release_problem(release: Release) -> str:
     """Return why an app's release is invalid on every machine, or "". This does not apply to static sites."""
     known = runtime_of(release.runtime or b"")
     if not REQUEST_FUEL_MIN <= release.fuel <= REQUEST_FUEL_MAX:

@@ -24,7 +24,7 @@ from quorate.model.program import FIRST_ENGINE
 from quorate.model.services.service_release import Release
 from quorate.model.units import KIB, MIB
 from quorate.products.services.runtime.fork_server import COMMAND
-from quorate.products.services.runtime.messages import module_branch, module_in, release_fault
+from quorate.products.services.runtime.messages import find_release_problem, module_branch, module_in
 
 SMALL_MODULE_BYTES = 32 * KIB
 """A worker compiles a module up to this size faster than a separate compiler process would start."""
@@ -67,7 +67,7 @@ class AppStore:
 
     def lacks(self, release: Release) -> str:
         known = runtime_of(release.runtime or b"")
-        if release.kind == "site" or release_fault(release):
+        if release.kind == "site" or find_release_problem(release):
             return ""  # `trial` reports errors in the release itself
         if release.memory_bytes > (cap := self.settings.memory_bytes_max):
             return (
@@ -89,7 +89,7 @@ class AppStore:
 
     async def gather(self, app: PreparedApp, release: Release, pieces: Pieces) -> str:
         """Open `app`'s files, with an empty image. Return why it can never start, or "". Raises WorldError."""
-        if error := release_fault(release):
+        if error := find_release_problem(release):
             return error
         if lack := self.lacks(release):
             raise WorldError(lack, field="service")

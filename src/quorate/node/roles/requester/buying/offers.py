@@ -40,7 +40,7 @@ OFFER_DAYS = 2
 NAMED_DAYS = 32
 """How long a running job's offers are stored: longer than any agreement. An ended job has its own retention rule."""
 WAITING_MAX = 1_024
-STANDS_WITHIN_MS = 60_000
+VALID_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
 """How soon to ask the ledger again after an offer has arrived."""
 RECENT_MS = 5_000
@@ -218,7 +218,7 @@ class Offers:
         for key, waiting in list(self._unposted.items()):
             if self._market.stands(key):
                 self._save(key, turn)
-            elif now > waiting.came_ms + STANDS_WITHIN_MS:
+            elif now > waiting.came_ms + VALID_WITHIN_MS:
                 self._unposted.pop(key)
         unknown = dict.fromkeys((provider, key) for key, provider in self._market.unknown())
         self._asked = {pair: asked for pair, asked in self._asked.items() if pair in unknown or asked.again_ms > now}

@@ -33,7 +33,7 @@ from quorate.model.services.service_slot import MESSAGE_LOG_BYTES_MAX
 from quorate.model.services.web import HEADERS_BYTES_MAX, sentence
 from quorate.model.units import MIB
 from quorate.products.services.runtime import cgi
-from quorate.products.services.runtime.messages import release_fault
+from quorate.products.services.runtime.messages import find_release_problem
 from quorate.products.services.runtime.native import releases
 from quorate.products.services.runtime.native.messages import (
     IMPORT_MS,
@@ -73,7 +73,7 @@ class NativeMachine(NamedTuple):
 
     def lacks(self, release: Release) -> str:
         """Return why this machine cannot run the release, or ""."""
-        if release_fault(release):
+        if find_release_problem(release):
             return ""  # `trial` reports errors in the release itself
         if isinstance(self.scripts, OfferedScripts):
             if not self.scripts.capabilities:
@@ -192,7 +192,7 @@ class NativeApp:
 
     async def _hold_packages(self, pieces: Pieces) -> str:
         release, machine = self._release, self._machine
-        if error := release_fault(release):
+        if error := find_release_problem(release):
             return error
         if lack := machine.lacks(release):
             raise WorldError(lack, field="service")
