@@ -52,7 +52,7 @@ DECODERS = {
         "products/models/client/tasks/__init__.py",
     },
     "why an engine or its child process cannot run": {
-        "client/drafting/lane_choice.py",
+        "client/drafting/runtime_choice.py",
         "client/local/local_run.py",
         "execute/functions/model_install.py",
         "execute/machine/agent.py",

@@ -12,13 +12,13 @@ import pytest
 
 import quorate
 from quorate.client.draft import Draft
-from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport, packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.runtime_choice import RuntimeChoice, RuntimeSupport, packed_draft
 from quorate.client.functions import decorator
 from quorate.client.functions.call_drafts import CallDrafts, EmptyDraft
 from quorate.client.functions.map_names import find_journal, name_part, released_part_names
 from quorate.client.keys.keyring import Keyring
-from quorate.client.submission.network_lanes import NetworkRuntimes
+from quorate.client.submission.network_runtimes import NetworkRuntimes
 from quorate.execute.kinds import kind_of
 from quorate.execute.native import host_requirements
 from quorate.execute.native.editions import EDITIONS, NEWEST_EDITION, require_edition

@@ -10,11 +10,11 @@ from unittest import mock
 from tests.support.emulated import PROCESSOR, emulated
 
 from quorate.cli.market.model_download import install_model
-from quorate.execute.functions import in_lane
+from quorate.execute.functions import native_models as in_lane
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.execute.functions.worker import FunctionTemplate
 from quorate.execute.pool.placement import PoolSettings
-from quorate.execute.warm_workers.lane import lane_command
+from quorate.execute.warm_workers.native_templates import template_command
 
 SETTINGS = PoolSettings(minimum=("no_new_privs",), niceness=0)
 """qemu-user has neither seccomp nor Landlock, and ignores limits on memory."""
@@ -27,7 +27,7 @@ runpy.run_module(sys.argv.pop(1), run_name="__main__")
 
 
 async def _with_starter(arguments, *more):
-    return await lane_command(("-c", STARTER, *arguments[1:]), *more)
+    return await template_command(("-c", STARTER, *arguments[1:]), *more)
 
 
 class _RecordingTemplate(FunctionTemplate):
@@ -41,7 +41,7 @@ def emulated_answer(model: CatalogueModel, processor: str = PROCESSOR) -> str:
     """The digest of what its example gives in a fork. The conversion is not emulated."""
     install_model(model, None, 1)
     template = _RecordingTemplate(model.name, SETTINGS)
-    with emulated(processor), mock.patch.object(in_lane, "lane_command", _with_starter), template.held:
+    with emulated(processor), mock.patch.object(in_lane, "template_command", _with_starter), template.held:
         template.load()
         fork = template.fork()
         assert fork is not None

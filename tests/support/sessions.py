@@ -14,7 +14,7 @@ from quorate.execute.parties.process import attempt
 from quorate.execute.parties.task import PartyEnded, PartyRound, RunParty
 from quorate.model.job_parts.mpc_plan import Plan, PlanInput, PlanStep
 from quorate.model.serialization.codec import decode
-from quorate.mpc.faults import Abort
+from quorate.mpc.failures import Abort
 from quorate.mpc.frames import GREETING, head_of
 from quorate.mpc.plans.checker import check
 from quorate.mpc.plans.cost import cost_of

@@ -17,14 +17,14 @@ from tests.world.world import World, play
 from quorate.crypto import tls_certificates as tls
 from quorate.errors import BadSignature, NetworkRunning, NoNetwork, PeerError, PolicyRefused, QuorateError
 from quorate.model.networks.admission import DesksRequest, PresenceAnswer
-from quorate.model.networks.desks import Desks, DesksAnswer
+from quorate.model.networks.admission_endpoints import Desks, DesksAnswer
 from quorate.model.networks.governance import Governor
 from quorate.model.responses.admission_views import RemovalOrder
 from quorate.model.responses.governance_views import AppointmentOrder
 from quorate.model.responses.upgrade_views import UpgradeOrder
 from quorate.model.serialization.codec import decode, encode
 from quorate.node.admission.certificate_renewal import Certificates, Renewal
-from quorate.node.admission.known_desks import KnownEndpoints, request_endpoints
+from quorate.node.admission.known_endpoints import KnownEndpoints, request_endpoints
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.admission.trusted_authorities import GRACE_MS, TrustedAuthorities, TrustFiles
 from quorate.node.deployment.duplicate_check import await_absence_at_all
@@ -32,7 +32,7 @@ from quorate.node.governance_handler import Governance
 from quorate.node.handlers.peer_versions import Releases
 from quorate.node.roles.authority import admission_handler
 from quorate.node.roles.authority.admission_handler import answer
-from quorate.node.roles.authority.desk_naming import keep_endpoint_published
+from quorate.node.roles.authority.endpoint_publisher import keep_endpoint_published
 from quorate.node.roles.authority.role import AuthorityRole
 
 pytestmark = pytest.mark.slow

@@ -41,8 +41,8 @@ from quorate.client import wall_clock
 from quorate.client.checks.draw_verifier import DrawVerifier
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import Fitted, best_offered, quote_variants, within_caps, within_offers
-from quorate.client.drafting.lane_choice import in_webassembly
 from quorate.client.drafting.offered_limits import raise_to_offers
+from quorate.client.drafting.runtime_choice import in_webassembly
 from quorate.client.drafting.sold_functions import as_sold, depends_on_build, with_one_build
 from quorate.client.hooks.job_hook import ATTEMPTS, OnSubmitted
 from quorate.client.keys.keyring import USER, Keyring, keyring_of
@@ -54,7 +54,7 @@ from quorate.client.records.draft_origin import Origin
 from quorate.client.results.result import Result, make_result, read_array, read_array_log, read_log, read_output
 from quorate.client.run_counts import RunCounter
 from quorate.client.submission.budget_fit import affordable, may_shrink
-from quorate.client.submission.network_lanes import NetworkRuntimes
+from quorate.client.submission.network_runtimes import NetworkRuntimes
 from quorate.client.submission.preemption import is_stoppable, resumed, run_legs
 from quorate.client.submission.spot_checks import SpotChecks
 from quorate.client.submission.submitter import ClientParts, Submitter

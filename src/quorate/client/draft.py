@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 import msgspec
 
-from quorate.client.lanes import ScriptVariants
 from quorate.client.legacy_policy import FirstDemands
 from quorate.client.records.draft_origin import OnUnsent, Origin
+from quorate.client.script_variants import ScriptVariants
 from quorate.crypto.digests import blob_digest, digest
 from quorate.errors import ContradictoryOptions, InvalidField
 from quorate.execute.containers.task import START_VARIABLE

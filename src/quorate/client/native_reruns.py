@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from quorate.client.drafting.lane_choice import unchosen_variants
+from quorate.client.drafting.runtime_choice import unchosen_variants
 from quorate.errors import PeerError, UserError, WorldError
 from quorate.model.program import NATIVE
 from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX

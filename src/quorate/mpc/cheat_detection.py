@@ -15,7 +15,7 @@ from typing import NamedTuple
 import numpy as np
 
 from quorate.mpc import field
-from quorate.mpc.faults import Abort
+from quorate.mpc.failures import Abort
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.schedule import BLOCK, FOLD, UNFOLDED_MAX
 from quorate.mpc.rounds import CheckedShare, Factors, Peers, PendingShare

@@ -17,7 +17,7 @@ import numpy as np
 from quorate.crypto.digests import KEY_BYTES, keyed
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.mpc import field
-from quorate.mpc.faults import Abort, NoHonestPair
+from quorate.mpc.failures import Abort, NoHonestPair
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.arrays import require_inputs
 from quorate.mpc.plans.checker import check

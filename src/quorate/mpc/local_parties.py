@@ -10,7 +10,7 @@ from queue import SimpleQueue
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import party
-from quorate.mpc.faults import Abort
+from quorate.mpc.failures import Abort
 from quorate.mpc.rounds import Exchange
 
 _Lines = dict[tuple[int, ...], SimpleQueue[bytes | None]]

@@ -14,7 +14,7 @@ import numpy as np
 from quorate.crypto.digests import digest
 from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import field
-from quorate.mpc.faults import Abort, AbortReason
+from quorate.mpc.failures import Abort, AbortReason
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import MASK_BITS, MASKED_BITS_MAX
 from quorate.mpc.plans.schedule import COIN_ELEMENTS

@@ -35,7 +35,7 @@ from quorate.model.responses.governance_views import (
 )
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Millis, NodeId
 from quorate.model.validators import RetireSequencer
-from quorate.node.admission.known_desks import KnownEndpoints
+from quorate.node.admission.known_endpoints import KnownEndpoints
 from quorate.node.ledger_queries.ledger_client import ANSWER_S, LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node

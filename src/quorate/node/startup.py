@@ -22,7 +22,7 @@ from quorate.node.admission.trusted_authorities import TrustedAuthorities
 from quorate.node.handlers.problem_reports import publish_problems
 from quorate.node.node import Node
 from quorate.node.roles.authority.admission_handler import answer
-from quorate.node.roles.authority.desk_naming import keep_endpoint_published
+from quorate.node.roles.authority.endpoint_publisher import keep_endpoint_published
 from quorate.node.roles.authority.role import AuthorityRole
 from quorate.node.wiring import certificates_of, trust_files_of
 

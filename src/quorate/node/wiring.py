@@ -72,7 +72,7 @@ from quorate.model.offer import RAY_WEAKENS, SIM_ENCLAVE, Offer, enclave_classes
 from quorate.model.units import DIGEST_BYTES, Digest
 from quorate.model.validators import SeatKeys
 from quorate.node.admission.certificate_renewal import Certificates
-from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
+from quorate.node.admission.endpoint_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.admission.trusted_authorities import TrustFiles
 from quorate.node.chosen_address import AddressFollower
 from quorate.node.handlers.peer_versions import Releases

@@ -17,7 +17,7 @@ import msgspec
 
 from quorate.bundle.format import SOURCES, NativeRuntime, Recipe, sha256_of
 from quorate.bundle.job_values import build_lock, find_runtime
-from quorate.client.drafting.lane_choice import prepare_machine
+from quorate.client.drafting.runtime_choice import prepare_machine
 from quorate.client.transport.package_download import from_peers
 from quorate.errors import MissingPackage, UnsupportedMachine, WorldError
 from quorate.execute.limits.machine_memory import memory_available

@@ -15,11 +15,12 @@ from quorate.cli.terminal import foreground
 from quorate.crypto.tls_certificates import fingerprint_of
 from quorate.errors import WrongNetwork
 from quorate.home.config import load_config
-from quorate.model.networks.desks import Desks, DesksAnswer
+from quorate.model.networks.admission_endpoints import Desks, DesksAnswer
 from quorate.model.responses.admission_views import MemberView, RemovalView
 from quorate.model.responses.governance_views import GovernorsView, ProposalView
-from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
-from quorate.node.deployment import control, desks, new_network
+from quorate.node.admission.endpoint_files import ROOTS, load_endpoints, save_endpoints
+from quorate.node.deployment import admission_endpoint as desks
+from quorate.node.deployment import control, new_network
 from quorate.node.deployment.duplicate_check import identity_under
 
 pytestmark = pytest.mark.slow

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from tests.unit.dashboard.test_job_copies import as_sent
 
-from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.runtime_choice import packed_draft
 from quorate.client.teams.job_copies import CopyChanges, OriginalJob, copy_of, keep_carried_packages
 from quorate.errors import InvalidField, MissingPackage
 from quorate.execute.native import host_requirements

@@ -11,8 +11,8 @@ from tests.support.scripts import write
 from tests.support.wheels import install, needing
 
 from quorate.client.drafting.defaults import AskedLimits
-from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.runtime_choice import RuntimeChoice, RuntimeSupport
 from quorate.environments.conda import locking
 from quorate.environments.version_options import UnmetPin, VersionOptions
 from quorate.execute.native import host_requirements

@@ -19,13 +19,13 @@ from quorate.errors import BrokenFunction, UnsupportedMachine
 from quorate.execute import linux_calls
 from quorate.execute.engine import Limits
 from quorate.execute.functions.catalogue import CatalogueModel, catalogue, converted_folder
-from quorate.execute.functions.in_lane import convert
+from quorate.execute.functions.native_models import convert
 from quorate.execute.functions.task import FunctionTask, function_program
 from quorate.execute.functions.worker import FunctionWorker
 from quorate.execute.limits import machine_memory
 from quorate.execute.pool.placement import PoolSettings
 from quorate.execute.pool.pool import WorkerPool
-from quorate.execute.warm_workers import lane
+from quorate.execute.warm_workers import native_templates as lane
 from quorate.execute.warm_workers.engine import WithWarmWorkers
 from quorate.execute.warm_workers.templates import ForkedProcess
 from quorate.model.units import MIB

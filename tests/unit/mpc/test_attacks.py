@@ -22,7 +22,7 @@ from tests.support.share_runs import SEED, Listener, ends_of, inputs_for, output
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc import cheat_detection, dealer, field, local_parties, party, rounds
-from quorate.mpc.faults import Abort, NoHonestPair
+from quorate.mpc.failures import Abort, NoHonestPair
 from quorate.mpc.field import Residues
 from quorate.mpc.plans.circuit import PRIMES
 from quorate.mpc.rounds import CheckedShare, Exchange, Factors, Peers, shifted

@@ -12,7 +12,7 @@ from tests.support.sessions import PRODUCT, X, Y, plan_of
 
 from quorate.model.shares.mpc_session import PLACES
 from quorate.mpc.dealer import deal, join
-from quorate.mpc.faults import NoHonestPair
+from quorate.mpc.failures import NoHonestPair
 from quorate.mpc.frames import Trio
 from quorate.mpc.local_parties import run_three
 from quorate.privacy.tiers.shares import input_parts

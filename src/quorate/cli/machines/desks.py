@@ -42,16 +42,17 @@ def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, outpu
     new_key
         Replace authority.key, if it is lost or stolen. Members get new certificates by themselves.
     """
-    from quorate.node.deployment import control, desks
+    from quorate.node.deployment import admission_endpoint
+    from quorate.node.deployment import control
 
     home = home_folder()
     if address or listen or new_key:
-        desks.check_endpoint(home, address, listen)
+        admission_endpoint.check_endpoint(home, address, listen)
         foreground.on_interruption(_INTERRUPTED)
         control.down(home)
-        desks.set_endpoint(home, address, listen, new_key=new_key)
+        admission_endpoint.set_endpoint(home, address, listen, new_key=new_key)
         control.start(home, say=render.note)
-    own = desks.load_own_endpoint(home)
+    own = admission_endpoint.load_own_endpoint(home)
     if output.json:
         render.say_json({"address": own.address, "hash": own.fingerprint.hex(), "line": str(own)})
     else:
@@ -69,7 +70,8 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
     line
         The ADDRESS/HASH that quorate network desk prints on a governor that you trust, or a file with it.
     """
-    from quorate.node.deployment import control, desks
+    from quorate.node.deployment import admission_endpoint
+    from quorate.node.deployment import control
 
     home = home_folder()
     try:
@@ -85,7 +87,7 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
     endpoints = desks.fetch_governors_at(home, trusted)
     foreground.on_interruption(_INTERRUPTED)
     control.down(home)
-    desks.adopt_endpoints(home, endpoints)
+    admission_endpoint.adopt_endpoints(home, endpoints)
     control.start(home, say=render.note)
     print_node(home, control.await_service(home, render.note), output)
     return 0

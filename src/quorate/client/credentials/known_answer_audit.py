@@ -17,7 +17,7 @@ import msgspec
 from quorate.client.client import Client
 from quorate.client.credentials.store import CredentialStore
 from quorate.client.drafting.builder import Builder
-from quorate.client.drafting.lane_choice import in_webassembly
+from quorate.client.drafting.runtime_choice import in_webassembly
 from quorate.client.local.local_run import arun_here
 from quorate.client.submission.spot_checks import difference_of
 from quorate.client.wall_clock import now_ms

@@ -24,13 +24,13 @@ from quorate.client.drafting.defaults import (
     preparation_ms,
 )
 from quorate.client.drafting.input_sources import Source, content_of, module_of
-from quorate.client.drafting.lane_choice import first_packed
 from quorate.client.drafting.proof_choice import RequestedProof, unprovable
+from quorate.client.drafting.runtime_choice import first_packed
 from quorate.client.drafting.sold_functions import USUAL_LIMITS, voted_on
-from quorate.client.lanes import ScriptVariants
 from quorate.client.legacy_policy import FirstDemands
 from quorate.client.records.draft_origin import OnUnsent, Origin
 from quorate.client.results.array_elements import Given, packed, with_workspace
+from quorate.client.script_variants import ScriptVariants
 from quorate.client.unset import UNSET, drop_unset
 from quorate.crypto.data_sealing import uses_of
 from quorate.crypto.digests import blob_digest

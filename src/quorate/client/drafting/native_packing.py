@@ -12,7 +12,7 @@ from typing import cast, get_args
 import msgspec
 
 from quorate.client.drafting.seeds import choose_seed
-from quorate.client.lanes import Choices, Packing
+from quorate.client.script_variants import Choices, Packing
 from quorate.crypto.digests import blob_digest
 from quorate.environments.conda.c_libraries import C_SUFFIXES, list_c_libraries
 from quorate.environments.conda.system_packages import COMPILER_PROGRAMS, PACKAGE_OF_PROGRAM, PROGRAMS_OF_SHELL_TOOLS

@@ -21,7 +21,7 @@ import msgspec
 from quorate.client.drafting.builder import Builder
 from quorate.client.drafting.input_sources import module_of
 from quorate.client.drafting.large_inputs import GivenData, find_data, require_native, require_usable, split_large
-from quorate.client.drafting.script_lanes import (
+from quorate.client.drafting.script_runtimes import (
     choices_of,
     has_runtime_choice,
     native_only_error,
@@ -30,8 +30,8 @@ from quorate.client.drafting.script_lanes import (
 )
 from quorate.client.drafting.seeds import with_hidden_seed
 from quorate.client.drafting.unsent_files import origin_of, send_unsent
-from quorate.client.lanes import ScriptVariants
 from quorate.client.records.draft_origin import SeedKind
+from quorate.client.script_variants import ScriptVariants
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, NotWasm, UnreadableFile
 from quorate.execute.functions.task import NAME
 from quorate.execute.kinds import is_revised

@@ -14,7 +14,7 @@ from quorate.client.blocking import Quorate
 from quorate.client.draft import Draft
 from quorate.client.drafting.builder import ARRAY_RUN_MS, Builder
 from quorate.client.drafting.defaults import AskedLimits, enough_operators
-from quorate.client.drafting.lane_choice import packed_draft, unchosen_variants
+from quorate.client.drafting.runtime_choice import packed_draft, unchosen_variants
 from quorate.client.functions.options import FunctionOptions
 from quorate.client.local.local_run import pack_for_this_machine
 from quorate.client.local.machine_limits import with_machine_limits

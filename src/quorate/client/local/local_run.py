@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 import msgspec
 
 from quorate.client.draft import Draft
-from quorate.client.drafting.lane_choice import RuntimeChoice, RuntimeSupport, prepare_machine, unchosen_variants
+from quorate.client.drafting.runtime_choice import RuntimeChoice, RuntimeSupport, prepare_machine, unchosen_variants
 from quorate.client.keys.sealing import Parties, quoted_core
 from quorate.client.local.local_result_folder import LocalResultFolder, PrivateFolder
 from quorate.client.local.machine_limits import count_slots, find_engine_caps, with_machine_limits

@@ -18,8 +18,8 @@ import msgspec
 
 from quorate.client.draft import PROTECTIONS, Draft
 from quorate.client.drafting.defaults import BUDGET_DEFAULT_MICRO
-from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.runtime_choice import packed_draft
 from quorate.client.job_forms import upload_folder
 from quorate.client.records.draft_origin import Origin
 from quorate.crypto.digests import blob_digest

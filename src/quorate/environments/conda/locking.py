@@ -21,7 +21,7 @@ from quorate.environments.conda.project import CondaProject
 from quorate.environments.conda.python_names import conda_name, pypi_name
 from quorate.environments.conda.question import Answer, ChangedPin, NamedChannels, Question, UnusableChannel
 from quorate.environments.conda.r_description import SourceRequest
-from quorate.environments.conda.r_pins import without_unused_pins
+from quorate.environments.conda.r_versions import without_unused_pins
 from quorate.environments.conda.requirement import (
     PYTHON,
     R_BASE,

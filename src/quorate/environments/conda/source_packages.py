@@ -18,9 +18,9 @@ from msgspec.structs import replace
 from quorate.environments.conda.channel import allows_version
 from quorate.environments.conda.question import Answer, Question
 from quorate.environments.conda.r_description import SourceRequest
-from quorate.environments.conda.r_pins import UnmetInstalled, without_unused_pins
 from quorate.environments.conda.r_repositories import compare_with_cran
 from quorate.environments.conda.r_sources import FoundSource, SourceFinder
+from quorate.environments.conda.r_versions import UnmetInstalled, without_unused_pins
 from quorate.environments.conda.requirement import R_BASE, Requirement, r_requirement
 from quorate.environments.conda.summary import format_day
 from quorate.environments.failed_builds import build_unless_failed, has_failed

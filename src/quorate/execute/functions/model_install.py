@@ -13,7 +13,7 @@ from quorate.errors import UnsupportedMachine, WorldError, cause_and_fix
 from quorate.execute.functions.added.records import recall_model, record_model
 from quorate.execute.functions.catalogue import CatalogueModel, conversion_name, converted_folder
 from quorate.execute.functions.catalogue.source_files import DownloadProgress, SourceFiles
-from quorate.execute.functions.in_lane import convert, is_intact
+from quorate.execute.functions.native_models import convert, is_intact
 from quorate.execute.functions.worker import compute_answer
 from quorate.execute.native import host_requirements
 from quorate.execute.native.install import install_root

@@ -20,8 +20,8 @@ from quorate.execute.functions.added.records import recall_model
 from quorate.execute.functions.build import stamps_of
 from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.execute.functions.gpu import device_files, require_on_gpu
-from quorate.execute.functions.in_lane import load_model
 from quorate.execute.functions.installed import InstalledFunction, installed_function
+from quorate.execute.functions.native_models import load_model
 from quorate.execute.functions.task import (
     API,
     PROCESS,

@@ -18,7 +18,7 @@ from quorate.execute.parent_channel import ToParent
 from quorate.execute.parties.task import PartyEnded, PartyRound, PartySetup, RunParty
 from quorate.model.job_parts.mpc_plan import Plan
 from quorate.model.serialization.codec import decode
-from quorate.mpc.faults import Abort
+from quorate.mpc.failures import Abort
 
 
 def attempt(order: RunParty, talk: Callable[[PartyRound], PartyRound]) -> PartyEnded:

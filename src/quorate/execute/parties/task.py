@@ -8,7 +8,7 @@ from typing import Protocol, TypeAlias
 
 from quorate.execute.engine import Task
 from quorate.execute.frames import Frame
-from quorate.mpc.faults import AbortReason
+from quorate.mpc.failures import AbortReason
 from quorate.mpc.frames import Trio
 
 RUNS_PLANS = "plan:pure"

@@ -13,7 +13,7 @@ from quorate.errors import WrongNetwork
 from quorate.model.network import read_genesis
 from quorate.model.network_membership import check_name
 from quorate.model.networks.admission import DeskTerms, Welcome
-from quorate.model.networks.desks import Desks
+from quorate.model.networks.admission_endpoints import Desks
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import decode, entry_in

@@ -19,10 +19,10 @@ from typing import NamedTuple
 from quorate.crypto.signing import node_id
 from quorate.crypto.tls_certificates import is_usual_authority
 from quorate.errors import NotAMember, QuorateError
-from quorate.model.networks.desks import Desks
+from quorate.model.networks.admission_endpoints import Desks
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.node.admission.client import CONNECT_S, CallEndpoint
-from quorate.node.admission.known_desks import KnownEndpoints, request_endpoints
+from quorate.node.admission.known_endpoints import KnownEndpoints, request_endpoints
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 

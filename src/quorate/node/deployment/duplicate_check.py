@@ -18,7 +18,7 @@ from quorate.home.config import load_config, load_genesis
 from quorate.model.networks.admission import PresenceAnswer, PresenceRequest
 from quorate.model.units import Digest, Millis
 from quorate.node.admission.client import AskAuthority, call_authority
-from quorate.node.admission.desk_files import load_endpoints
+from quorate.node.admission.endpoint_files import load_endpoints
 from quorate.node.admission.requests import read_answer, signed_request
 from quorate.node.deployment.control import is_up
 

@@ -27,7 +27,7 @@ from quorate.model.network import read_genesis
 from quorate.model.networks.admission import DeskTerms, MemberRole, Welcome
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.node.admission import newcomer
-from quorate.node.admission.desk_files import ENDPOINTS_FILE
+from quorate.node.admission.endpoint_files import ENDPOINTS_FILE
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import Newcomer
 from quorate.node.chosen_address import choose_first_address

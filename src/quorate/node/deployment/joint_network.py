@@ -25,12 +25,12 @@ from quorate.home.keys import ensure_user_identity
 from quorate.ledger.genesis import genesis_state
 from quorate.model.network import Genesis, GenesisAccount
 from quorate.model.network_membership import UNINVITED, check_name
-from quorate.model.networks.desks import Desks
+from quorate.model.networks.admission_endpoints import Desks
 from quorate.model.networks.founding import FoundingCard
 from quorate.model.networks.governance import GOVERNORS_MAX, Governor
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX, MicroCredits, Millis
-from quorate.node.admission.desk_files import ROOTS, save_endpoints
+from quorate.node.admission.endpoint_files import ROOTS, save_endpoints
 from quorate.node.deployment import new_network
 from quorate.node.deployment.configs import save_config
 from quorate.node.deployment.control import disk_errors, lock_home

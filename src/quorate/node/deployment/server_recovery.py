@@ -23,7 +23,7 @@ from quorate.files.keys import read_secret
 from quorate.files.private import replace_file
 from quorate.home.config import CONSENT_S, CONTINUE_CONSENT, RECOVERY_WRITTEN, TcpListener, load_config, load_genesis
 from quorate.model.nodes.addresses import parse_endpoint
-from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
+from quorate.node.admission.endpoint_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.deployment.backup import CONFIG, STORE, Backup, staging_home, unpack_backup, write_backup_with
 from quorate.node.deployment.backup_files import KEPT
 from quorate.node.deployment.configs import save_config

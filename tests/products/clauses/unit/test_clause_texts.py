@@ -18,7 +18,7 @@ from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.conditions import amount_of, answer_words, goes_on, is_met, output_of
 from quorate.products.clauses.rules.cover import event_key
 from quorate.products.clauses.rules.events import checked_event, read_event, require_labels, signed_event
-from quorate.products.clauses.rules.name_pins import pinned
+from quorate.products.clauses.rules.name_bindings import pinned
 from quorate.products.clauses.rules.parser import checked_clause, read_clause
 from quorate.products.clauses.rules.triggers import after_event, due_event, start_ms
 from quorate.texts.cel import Fault

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 import quorate
-from quorate.client.drafting.lane_choice import in_webassembly, unchosen_variants
+from quorate.client.drafting.runtime_choice import in_webassembly, unchosen_variants
 from quorate.client.functions import call_drafts, decorator, map_parts
 from quorate.client.functions.map_journal import JournalEntry, MapJournal
 from quorate.client.functions.map_parts import parts_of

@@ -6,8 +6,8 @@ import pytest
 from tests.support.scripts import write
 
 from quorate.client.drafting import native_packing
-from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
+from quorate.client.drafting.runtime_choice import packed_draft
 from quorate.execute.native import host_requirements
 from quorate.execute.native.edition_starter import settings_of
 from quorate.execute.native.program import NO_PACKAGES

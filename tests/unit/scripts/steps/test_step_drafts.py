@@ -15,8 +15,8 @@ from quorate.cli.jobs.script_arguments import divided
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.client.drafting import native_packing
-from quorate.client.drafting.lane_choice import packed_draft
 from quorate.client.drafting.request_to_job import RunRequest, builder_of, is_function
+from quorate.client.drafting.runtime_choice import packed_draft
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.records.draft_origin import Unsent
 from quorate.environments.version_options import VersionOptions, last_commit_time, version_options

@@ -14,15 +14,15 @@ from quorate.model.networks.admission import (
     RenewRequest,
     Welcome,
 )
-from quorate.model.networks.desks import Desks
+from quorate.model.networks.admission_endpoints import Desks
 from quorate.model.serialization.codec import Value, encode
 from quorate.model.units import CLOCK_SKEW_MS_MAX
 from quorate.model.validators import HANDED_OVER_VOTE_KEY_BYTES
-from quorate.node.admission.known_desks import KnownEndpoints, signed_answer
+from quorate.node.admission.known_endpoints import KnownEndpoints, signed_answer
 from quorate.node.admission.requests import check_clock, check_signed, read_request, refusal_of
 from quorate.node.node import Node
 from quorate.node.roles.authority import rules
-from quorate.node.roles.authority.desk_naming import own_endpoint
+from quorate.node.roles.authority.endpoint_publisher import own_endpoint
 from quorate.node.roles.authority.role import AuthorityRole
 
 STRANGER = bytes(4)

@@ -37,7 +37,7 @@ from quorate.products.clauses.rules.cover import office_choice, steps_behind, un
 from quorate.products.clauses.rules.dry_run import TriedEvent, tried_events
 from quorate.products.clauses.rules.events import read_event, stamped
 from quorate.products.clauses.rules.log_entries import file_name
-from quorate.products.clauses.rules.name_pins import pinned
+from quorate.products.clauses.rules.name_bindings import pinned
 from quorate.products.clauses.rules.parser import read_clause
 from quorate.texts.signed import CLAUSE_TYPE, signers_of
 

@@ -35,7 +35,7 @@ from quorate.products.clauses.cli.agent_requests import AgentName, start_if_need
 from quorate.products.clauses.cli.editions import policy_with_edition
 from quorate.products.clauses.cli.templates import known_names
 from quorate.products.clauses.rules.log_entries import file_name
-from quorate.products.clauses.rules.name_pins import pinned
+from quorate.products.clauses.rules.name_bindings import pinned
 from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText
 from quorate.texts.strict_parsers import time_text
 

@@ -21,7 +21,7 @@ from quorate.model.users.grant import did_of
 from quorate.products.clauses.cli.template_fields import filled
 from quorate.products.clauses.client import covers
 from quorate.products.clauses.rules.cover import CoverTerms, KeyedTerms
-from quorate.products.clauses.rules.name_pins import pinned
+from quorate.products.clauses.rules.name_bindings import pinned
 
 COVER, COVER_NEEDS, COVER_PAYS_MICRO_MAX, COVER_HOLDS_MICRO = "cover", 2, 500_000, 5_000_000
 COVER_KEY = ("day", "event.source")

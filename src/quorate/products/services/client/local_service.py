@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
-from quorate.client.drafting.lane_choice import prepare_machine
+from quorate.client.drafting.runtime_choice import prepare_machine
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import value_digest
 from quorate.errors import CannotRunHere

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 
-from quorate.client.drafting.lane_choice import prepare_machine
+from quorate.client.drafting.runtime_choice import prepare_machine
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES
 from quorate.errors import BadScript, WorldError

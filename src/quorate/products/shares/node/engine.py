@@ -31,7 +31,7 @@ from quorate.model.offer import Offer
 from quorate.model.runs.trap import RunStatus
 from quorate.model.serialization.codec import encode
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.mpc.faults import SENTENCES
+from quorate.mpc.failures import SENTENCES
 from quorate.mpc.session import TICK_MS, SlotHeld, Worked
 from quorate.node.node import Node
 from quorate.node.plugins import LocalWorkers, ProviderPlugin

@@ -22,7 +22,7 @@ from quorate.model.locks.source_lock import ORIGIN_TITLES
 from quorate.scripts.languages.r.declarations import RDeclarations, read_r_declarations, warn_of_profile
 from quorate.scripts.languages.r.known_packages import CONDA_PACKAGES, PACKAGE_NAME
 from quorate.scripts.languages.r.library import Library, read_library
-from quorate.scripts.languages.r.library_pins import OWN_LIBRARY, LibraryPins
+from quorate.scripts.languages.r.library_versions import OWN_LIBRARY, LibraryPins
 from quorate.scripts.languages.r.usage import RUsage, Use
 from quorate.scripts.user_locale import find_user_locale
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.errors import QuorateError, UnreadableFile
 from quorate.files.private import replace_file
-from quorate.model.networks.desks import Desks
+from quorate.model.networks.admission_endpoints import Desks
 from quorate.model.serialization.codec import decode, encode
 
 ENDPOINTS_FILE = "desks.cbor"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 
 from quorate.environments.conda.r_description import SourceRequest
-from quorate.environments.conda.r_pins import UnmetInstalled
+from quorate.environments.conda.r_versions import UnmetInstalled
 from quorate.environments.conda.requirement import R_BASE, Requirement, disagree, r_requirement
 from quorate.errors import QuorateError
 from quorate.files.file_formatting import printable, some

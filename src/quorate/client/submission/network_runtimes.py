@@ -1,4 +1,4 @@
-"""Chooses between WebAssembly and the native sandbox (the two "lanes") for a job, with `drafting/lane_choice.py`.
+"""Asks the network whether a job should run in WebAssembly or natively, for `drafting/runtime_choice.py`.
 
 It counts offers with quotes for placeholder programs, so the node never sees the job as packed for the other runtime.
 """
@@ -14,7 +14,7 @@ from functools import partial
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import least_demanding, within_caps
-from quorate.client.drafting.lane_choice import (
+from quorate.client.drafting.runtime_choice import (
     ADD_NATIVE_FIX,
     RuntimeChoice,
     RuntimeSupport,
@@ -23,7 +23,7 @@ from quorate.client.drafting.lane_choice import (
     unchosen_variants,
 )
 from quorate.client.keys.keyring import Keyring
-from quorate.client.lanes import ScriptVariants
+from quorate.client.script_variants import ScriptVariants
 from quorate.client.submission.submitter import Submitter
 from quorate.errors import (
     CannotRunHere,

@@ -16,8 +16,8 @@ import msgspec
 
 from quorate.client.draft import Draft
 from quorate.client.drafting.defaults import enough_operators, preparation_ms, processor_ms_of_run
-from quorate.client.lanes import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.client.results.array_elements import packed, with_workspace
+from quorate.client.script_variants import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.environments.version_options import NEAREST, UnmetPin
 from quorate.errors import (
     BadScript,

@@ -1,5 +1,5 @@
 """The two runtimes ("lanes") of a script: the native sandbox and WebAssembly. Each needs its own programs, packages and
-startup code. `drafting/lane_choice.py` chooses one when it is known where the job will run."""
+startup code. `drafting/runtime_choice.py` chooses one when it is known where the job will run."""
 
 from __future__ import annotations
 

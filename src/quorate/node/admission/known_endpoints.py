@@ -6,7 +6,7 @@ from quorate.crypto.digests import digest, value_digest
 from quorate.crypto.signing import Identity, node_id, verify
 from quorate.errors import OtherVersion
 from quorate.model.networks.admission import DesksRequest, DeskTerms
-from quorate.model.networks.desks import Desks, DesksAnswer
+from quorate.model.networks.admission_endpoints import Desks, DesksAnswer
 from quorate.model.networks.governance import Governor, first_governors
 from quorate.model.serialization.codec import type_tag
 from quorate.model.units import Digest, Millis

@@ -10,7 +10,7 @@ from quorate.jobs.ledger_refusals import describe_refusal
 from quorate.ledger.status_codes import Status
 from quorate.model.networks.governance import Governor, NameDesk
 from quorate.model.units import DIGEST_BYTES, Millis
-from quorate.node.admission.known_desks import KnownEndpoints
+from quorate.node.admission.known_endpoints import KnownEndpoints
 from quorate.node.ledger_queries.ledger_client import LedgerClient
 from quorate.node.node import Node
 from quorate.node.roles.authority.role import AuthorityRole

@@ -17,13 +17,13 @@ from quorate.files.keys import write_secret
 from quorate.files.private import replace_file
 from quorate.home.config import NodeConfig, load_config, load_genesis
 from quorate.home.paths import is_local
-from quorate.model.networks.desks import DesksAnswer
+from quorate.model.networks.admission_endpoints import DesksAnswer
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import Millis
 from quorate.node.admission.client import call_authority
-from quorate.node.admission.desk_files import ROOTS, load_endpoints, save_endpoints
+from quorate.node.admission.endpoint_files import ROOTS, load_endpoints, save_endpoints
 from quorate.node.admission.invitation import Invitation
-from quorate.node.admission.known_desks import no_endpoints_yet, request_endpoints
+from quorate.node.admission.known_endpoints import no_endpoints_yet, request_endpoints
 from quorate.node.deployment.configs import process_names, save_config
 from quorate.node.deployment.control import disk_errors, lock_home
 from quorate.node.deployment.duplicate_check import identity_under

@@ -18,7 +18,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import normalise
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.warm_workers.lane import lane_command, start_in_sandbox
+from quorate.execute.warm_workers.native_templates import template_command, start_in_sandbox
 from quorate.execute.warm_workers.templates import KILLED_FIX, Template
 from quorate.model.runs.trap import RunStatus
 
@@ -35,7 +35,7 @@ async def convert(model: CatalogueModel, source: Path, target: Path) -> None:
     mounts = (JailMount(_in_store(source), SOURCE), JailMount(_in_store(target), MODEL, is_writable=True))
     code = f"{CHECK}; {CONVERT}" if model.is_added else CONVERT
     with contextlib.ExitStack() as held, JailSupervisors() as supervisors:
-        command = await lane_command(("-c", code, model.target, SOURCE, MODEL), model.wheels, mounts, held)
+        command = await template_command(("-c", code, model.target, SOURCE, MODEL), model.wheels, mounts, held)
         ended = await supervisors.run(NativeStore().folder, command)
     if ended.status is not RunStatus.SUCCESS:
         reason = ended.log.decode(errors="replace").strip().rpartition("\n")[2][:200] or ended.status.replace("_", " ")
@@ -66,7 +66,7 @@ def load_model(template: Template, model: CatalogueModel) -> FunctionLoaded | Lo
     if not is_intact(folder):
         return LoadFailed("has files that have changed since its conversion", add)
     mounts = (JailMount(_in_store(folder), MODEL),)
-    command = asyncio.run(lane_command(("-m", PROCESS, model.target, MODEL), model.wheels, mounts, template.held))
+    command = asyncio.run(template_command(("-m", PROCESS, model.target, MODEL), model.wheels, mounts, template.held))
     loaded: FunctionLoaded | LoadFailed = start_in_sandbox(template, command, FunctionLoaded | LoadFailed)
     if isinstance(loaded, LoadFailed):
         return LoadFailed(loaded.reason, KILLED_FIX)

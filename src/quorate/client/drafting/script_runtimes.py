@@ -10,7 +10,7 @@ from functools import cache, partial
 from itertools import chain
 
 from quorate.client.drafting.large_inputs import read_pickle_heads
-from quorate.client.lanes import Choices, Packing, ScriptVariant, ScriptVariants
+from quorate.client.script_variants import Choices, Packing, ScriptVariant, ScriptVariants
 from quorate.environments.projects.known_packages import PACKAGE_OF
 from quorate.environments.projects.python_requests import PythonRequest
 from quorate.errors import BadScript, ContradictoryOptions, InvalidField, UserError

@@ -28,7 +28,7 @@ from quorate.execute.warm_workers.forking import IN_NATIVE_SANDBOX
 from quorate.execute.warm_workers.templates import KILLED_FIX, ONE_THREAD, Template
 from quorate.model.locks.wheel_lock import WheelLock
 
-SUPERVISOR = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.warm_workers.lane_supervisor")
+SUPERVISOR = (*PYTHON, "-X", "utf8", "-m", "quorate.execute.warm_workers.template_supervisor")
 LIMITS = Limits(memory_bytes=MEMORY_BYTES_MAX, fuel=FUEL_MAX, run_ms=1_800_000)
 ARCHIVE = "/dev/job/quorate.zip"
 SOURCES = (
@@ -55,7 +55,7 @@ def start_in_sandbox(template: Template, jailed: JailCommand, answers: Any) -> A
     return response
 
 
-async def lane_command(
+async def template_command(
     arguments: Sequence[str], lock: WheelLock, mounts: Sequence[JailMount], held: contextlib.ExitStack
 ) -> JailCommand:
     """Return the command that runs the native sandbox's Python with `arguments`. Missing wheels are downloaded, and
