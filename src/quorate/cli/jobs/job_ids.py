@@ -30,7 +30,7 @@ PRIVACY_HELP = (
 )
 OfPrivacy = Annotated[str | None, Parameter(help=PRIVACY_HELP)]
 SEARCHED = 1000
-"""So many of the newest jobs are searched for those of a tier, or for your own."""
+"""How many of the newest jobs are searched when filtering by privacy tier or by requester."""
 
 
 async def newest_jobs(client: Client, limit: int, privacy: str | None, cursor: str = "", **wanted: Any) -> JobList:
@@ -64,9 +64,9 @@ def is_simulated(view: JobView) -> bool:
 
 
 async def _own_newest(client: Client, privacy: str | None) -> str:
-    """Return the id of the newest job that the user has submitted, or raise UnknownJob.
+    """Return the id of the user's own newest job, or raise UnknownJob.
 
-    The node also lists the jobs of colleagues, tenants and pseudonyms. A bare `quorate cancel` must not hit those.
+    The node also lists jobs of colleagues, tenants and pseudonyms, which a bare `quorate cancel` must not cancel.
     """
     tier = None if privacy is None else _tier(privacy)
     cursor = ""
@@ -90,7 +90,7 @@ async def _own_newest(client: Client, privacy: str | None) -> str:
 async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
     """Return the state of `job`, or of the user's newest job if it is None.
 
-    An empty id is refused: `quorate cancel "$JOB"` must not hit another job.
+    An empty id is rejected, so that `quorate cancel "$UNSET"` cannot cancel another job.
     """
     view = await client.status(await _own_newest(client, privacy) if job is None else job)
     if privacy is not None and _tier(privacy) is not _tier(view.privacy):
@@ -105,7 +105,8 @@ def client_of_job(job: str | None) -> Client | None:
 
 
 def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
-    """Run `work` with the client that may ask about this job. An anonymous job has a client with its own identity."""
+    """Run `work` with the client that is allowed to query this job. An anonymous job has its own identity and
+    client."""
     from quorate.client.client import aconnect
 
     async def inside() -> int:
@@ -118,7 +119,7 @@ def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> in
 async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
     """Map the first 8 characters of each id to the member's name and operator. Users have no names and are omitted."""
     wanted = set(filter(None, ids))
-    try:  # `members` would exchange keys with every stranger
+    try:  # avoid `client.members`, which exchanges keys with every unknown node
         members = await client.api.ask(admission.contacts, None) if wanted else []
     except OtherVersion:
         members = list(await client.members())

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from quorate.model.runs.live_log import StreamName
 
 LINE_BYTES_MAX = 4 * KIB
-"""A line is printed without its end when it is this long."""
+"""An incomplete line is printed as soon as it reaches this length."""
 NOT_AGREED = "as one provider reports it; not agreed yet"
-_CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # these turn the direction of text
+_CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # also the bidirectional text controls
 
 
 def harmless(data: bytes) -> str:
@@ -67,7 +67,7 @@ class _PrintedStream:
 
 
 class LiveLog:
-    """Prints the live text of the given `streams` by calling `say`."""
+    """Prints the live text of the given `streams` through the callback `say`."""
 
     def __init__(self, streams: Iterable[StreamName], say: Callable[[str], None]) -> None:
         self._streams = {name: _PrintedStream() for name in streams}
@@ -95,16 +95,14 @@ class LiveLog:
             self._say(harmless(data))
 
     def rest(self, name: StreamName, agreed: bytes) -> bytes:
-        """Return the part of the agreed stream that is still to be printed.
-
-        If the live text was false, print a warning and return the whole stream.
-        """
+        """Return the unprinted part of the agreed stream. If the live text differed, warn and return the whole
+        stream."""
         stream = self._streams.get(name)
         if stream is None or not stream.pieces:
             return agreed
         if all(blake2b(agreed[place]).digest() == digest for place, digest in stream.pieces):
             return agreed[stream.position :]
-        if name == "stderr" and len(agreed) >= LOG_BYTES_MAX:  # the agreed log is cut, so its places are others
+        if name == "stderr" and len(agreed) >= LOG_BYTES_MAX:  # the agreed log is truncated, so offsets differ
             render.note_field("note", f"the providers vote on only {render.size(LOG_BYTES_MAX)} of a log")
             _, found, after = agreed.rpartition(stream.last)
             return after if found else b""

@@ -116,10 +116,7 @@ async def _show_live(client: Client, view: JobView, log: LiveLog, output: Output
 
 
 async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: OutputOptions) -> errors.JobFailed | None:
-    """Print the agreed output and log that the live log has not shown.
-
-    If the program failed, return its error, with the reason that its log gives.
-    """
+    """Print the agreed output and log, except what was shown live. Return the program's error if it failed."""
     from quorate.cli.jobs.result_output import stdout_of
     from quorate.client.formatting.run_endings import find_run_error
 

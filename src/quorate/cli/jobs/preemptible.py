@@ -1,4 +1,4 @@
-"""Handles the extra steps of `quorate run` for a job that can be stopped or that needs a reservation."""
+"""The extra steps of `quorate run` for a job that a provider may preempt (stop early), or that needs a reservation."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 async def followed_legs(
     client: Client, job: str, draft: Draft, key: str, output: OutputOptions, finished: Finished
 ) -> JobView:
-    """Follow a stoppable job from provider to provider, and return the view of its last leg.
+    """Follow a preemptible job across providers. Return the view of its last leg (its run at one provider).
 
     With a `key`, each leg gets an idempotency key too, so repeating the command pays for no leg twice.
     """

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorate.model.responses.views import JobView
 
 SHORT_JOB_S = 2.0
-"""A job that ends sooner shows only its agreed output."""
+"""The live log starts after this delay, so a shorter job shows only its agreed output."""
 
 
 class ProgressDisplay(AbstractContextManager[object, None], Protocol):
@@ -56,11 +56,11 @@ def transient_display(stream: IO[str]) -> ProgressDisplay:
 async def follow(
     client: Client, job: str, shown: ProgressDisplay, *, settled: bool = False, log: LiveLog | None = None
 ) -> JobView:
-    """Show every change until the job has ended or, with `settled`, is paid. Return the final view.
+    """Show each state change until the job ends or, with `settled`, until it is paid. Return the final view.
 
-    With a `log`, also show the work of the members and feed the log. If the process that submitted the job died, this
-    client gives the node the wrapped keys that are still due. If the node restarts, this waits for it. If the node
-    stays away, the error says how to find the job later.
+    With a `log`, also show the members' progress and live log. If the submitting process died, this client sends the
+    node the wrapped keys that it still needs. This waits through a restart of the node. If the node remains
+    unreachable, the error explains how to find the job later.
     """
     helping = asyncio.create_task(client.wait_settled(job))
     beside = [helping, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
@@ -70,7 +70,7 @@ async def follow(
         if view is None or not view.ended:
             return await helping
         if not view.has_result and not view.settled:
-            return await client.status(job)  # The stream of changes does not say what is due.
+            return await client.status(job)  # Streamed views lack the amount that is owed.
         return view
     except NoNetwork as error:
         error.extend_fix(f"the job keeps running: quorate status {render.short(job)}")
@@ -207,7 +207,7 @@ def _clock_of(owner: LiveDisplay) -> Any:
     from rich.text import Text
 
     class Clock(ProgressColumn):
-        """A column that shows the age of the job, which may be older than this display."""
+        """A column that shows the time since the job was submitted, not since this display started."""
 
         def render(self, task: Task) -> Text:
             return Text(owner.elapsed())

@@ -1,4 +1,4 @@
-"""Joins the options of `quorate run` and `quorate publish` with those of `quorate.toml`, and runs the project here."""
+"""Merges the options of `quorate run` and `quorate publish` with those in `quorate.toml`, and runs the project."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def run_in_project(
     require_typed_programs(words, options.then)
     if not result_options.save:
         _save_decisions(result_options, output)
-    if not is_saved and options.runtime not in ("", NATIVE):  # this is no project run
+    if not is_saved and options.runtime not in ("", NATIVE):  # not a project run
         return bundle_making.run_project(words, options, result_options, output, clock_ms=None)
     given = {name: value for name, value in list_typed(options, result_options).items() if name in DEFAULTS}
     base = (
@@ -75,9 +75,9 @@ def run_in_project(
     elif result_options.new_clock and saved:
         text = edit_command(replace(saved, clock=base.clock))
 
-    # Consent to publish has no use in a run without a bundle, so nobody is asked for it then.
+    # A run without a bundle publishes nothing, so ignore the saved disclosures, which would prompt for consent.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
-    if options.away:  # the file may be a stranger's, and cannot consent for the user
+    if options.away:  # someone else may have written quorate.toml, so it cannot consent to sending files
         used = replace(used, send_needed=options.send_needed)
     typed = list(saved_permissions.list_permissions(SavedCommand(program=command.program, **given)))
     if is_saved:
@@ -107,7 +107,7 @@ def run_in_project(
 
 
 def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
-    """Save the typed decisions. What the user adds to the file needs no further permission."""
+    """Save the typed --withhold paths, and record them as permitted, because the user added them personally."""
     known = decisions.read_decisions().withheld if typed.withhold else ()
     decisions.save_before_run(typed.withhold, print_progress(is_json=output.json))
     added = tuple(name for name in typed.withhold if name not in known)
@@ -116,7 +116,7 @@ def _save_decisions(typed: RunResultOptions, output: OutputOptions) -> None:
 
 
 def _refuse_unsavable(options: JobOptions, *, reads_input: bool) -> None:
-    """Raise a UserError for anything that would affect this run, but not the next run from the file."""
+    """Raise a UserError if the run depends on something that quorate.toml cannot store: a secret or piped input."""
     saved_permissions.refuse_secret_values(options.env)
     if options.input is None:
         is_stream = reads_input and standard_input.is_redirected() and bool(os.read(0, 1))
@@ -129,7 +129,7 @@ def _refuse_unsavable(options: JobOptions, *, reads_input: bool) -> None:
 
 
 def _apply(options: _Options, command: SavedCommand) -> _Options:
-    """Return the options with the values of the command."""
+    """Return the options with their values replaced by those of the saved command."""
     values = {
         field.name: getattr(command, field.name) for field in dataclasses.fields(options) if field.name in DEFAULTS
     }
@@ -138,7 +138,7 @@ def _apply(options: _Options, command: SavedCommand) -> _Options:
 
 
 def _warn_of_unread_input() -> None:
-    """Warn if a file or a pipe has data on standard input. A loop in a shell may own that data, so none is read."""
+    """Warn if standard input has data. Do not read it, because it may be meant for an enclosing shell loop."""
     try:
         found = os.fstat(0)
     except OSError:

@@ -1,4 +1,4 @@
-"""Asks the node for the quote of a draft: to print it, or to refuse a job before it is sent."""
+"""Requests the quote of a draft from the node, either to print it or to reject a job before it is sent."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 PATIENCE_STEPS = 4
 PATIENCE_STEP_S = 0.2
 FIRST_PROOF_S = 60
-"""Providers sell proofs only after they have made one. A network that is younger than this may be about to."""
+"""Providers offer proofs only after a test proof. On a network younger than this, wait for them to finish it."""
 
 
 async def fitted_soon(client: Client, draft: Draft) -> Fitted:
@@ -58,10 +58,7 @@ async def _await_provers(client: Client, draft: Draft) -> None:
 
 
 async def _fitted(client: Client, draft: Draft) -> Fitted:
-    """Fit the draft to the network, and raise an error if no provider can take the job now.
-
-    Otherwise the user would wait until the match timeout.
-    """
+    """Fit the draft to the network. If no provider can take it now, fail at once and not at the match timeout."""
     fitted = await client.fit(draft)
     if error := refusal(fitted.quote):
         await _require_ledger(client)
@@ -74,10 +71,7 @@ async def _fitted(client: Client, draft: Draft) -> Fitted:
 
 
 async def _require_ledger(client: Client) -> None:
-    """Raise the ledger's error if it has halted because of a wrong clock.
-
-    Such a ledger lists no offers, and more providers would not help.
-    """
+    """Raise the ledger's error if a wrong clock has halted it. It then lists no offers, so providers seem absent."""
     from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
 
     if is_about_clock(halted := (await client.ledger_state()).halted):
@@ -92,10 +86,10 @@ async def unused_channel(client: Client, fitted: Fitted) -> str:
         return ""
     needs = {one.provider: one.most_micro + one.attempt_micro for one in fitted.quote.offers}
     own = []
-    with contextlib.suppress(errors.UserError, errors.WorldError):  # a note must not cost the job
+    with contextlib.suppress(errors.UserError, errors.WorldError):  # an optional note must not fail the job
         own = [one for one in await client.channels.list() if one.payer == client.parties.requester.hex()]
         booked = {(one.provider, one.total_micro) for one in await client.reservations.list()} if own else set()
-        own = [one for one in own if (one.payee, one.amount_micro) not in booked]  # these pay for no job
+        own = [one for one in own if (one.payee, one.amount_micro) not in booked]  # skip reservations' channels
     usable = [one for one in own if one.stage == "open" and one.payee in needs]
     if not usable or any(one.left_micro >= needs[one.payee] for one in usable):
         return ""
@@ -114,11 +108,11 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
     if not output.json:
         announce_packages(draft)
     await _await_provers(client, draft)
-    with contextlib.suppress(errors.CohortTooLarge):  # the quote then says who was left out
+    with contextlib.suppress(errors.CohortTooLarge):  # the quote then lists the excluded providers
         fitted = (await client.fit(draft)).draft
     found = await client.quote(fitted, share)
     if found.is_here and not draft.is_here:
-        with contextlib.suppress(errors.UserError):  # then nobody sells it
+        with contextlib.suppress(errors.UserError):  # no provider offers to run it
             away = await client.fit(dataclasses.replace(draft, is_placed=True))
             found = replace(found, ways=(*found.ways, *away.quote.ways))
     builds_ms = [] if found.is_here else list_build_times_ms(draft.program, draft.module)

@@ -1,4 +1,4 @@
-"""Hands a result to the user: the program's output, its files, and its error if it failed."""
+"""Delivers a result to the user: prints the program's output, saves its files, and reports its error if it failed."""
 
 from __future__ import annotations
 
@@ -44,11 +44,11 @@ if TYPE_CHECKING:
 
 
 class Destination(NamedTuple):
-    """Says where the program's files and standard output go. None means the default place.
+    """Where the program's files and standard output go. None means the default location.
 
     With `exit_code`, the command exits with the program's exit code. Without `saves_files`, no files are saved.
-    `review` sees a result before it is delivered, and raises RunAgain or a UserError if that must not stand. `save`
-    replaces the usual way of saving its files.
+    `review` is called before a result is delivered, and rejects it by raising RunAgain or a UserError. `save` overrides
+    how the files are saved.
     """
 
     folder: Path | None = None
@@ -65,9 +65,9 @@ class Destination(NamedTuple):
 
 
 def destination(out: Path | None, *, older: bool = False) -> Destination:
-    """Check --out and return the destination that it names. Call this before anything is paid for.
+    """Validate --out and return the destination that it names. Call this before anything is paid for.
 
-    With the `older` spellings, --out names a file for standard output, unless it is an existing directory.
+    `older` is for the legacy --wasm and --decrypt: --out is then a file for stdout, unless it is an existing directory.
     """
     if out is None:
         return Destination()
@@ -112,7 +112,7 @@ async def write_result(
 ) -> int:
     """Fetch the result of a job, save its files, print its output, and return the exit code.
 
-    If the program failed, its error follows its output. `ran` says that this command ran the job. `live` may already
+    If the program failed, its error follows its output. `ran` is true if this command ran the job. `live` may already
     have printed a part of the output.
     """
     found = await _fetch_result(client, view)
@@ -145,8 +145,8 @@ async def write_result(
     if found.proved:
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
-    # The files come first, because a reader such as `head` may end this command.
-    notes = record.notes()  # later notes would take a saved file for one that the run lacked
+    # Save the files before printing, because a reader such as `head` may close the pipe and end this command.
+    notes = record.notes()  # before saving, or saved files would be reported as missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
@@ -173,7 +173,6 @@ async def write_result(
 def _print_summary(
     found: Result, view: JobView, notes: Sequence[str], saved: list[SavedFile], *, ran: bool, has_failed: bool
 ) -> None:
-    """Print the lines that follow the program's output."""
     for line in notes:
         render.note_field("note", line)
     _note_privacy(found)
@@ -230,7 +229,7 @@ def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
 
 
 def _shown_proof(statement: StarkStatement, output: OutputOptions) -> dict[str, Any]:
-    from quorate.verify.stark.statements import (  # other jobs should not wait for the contract machine
+    from quorate.verify.stark.statements import (  # slow import, which loads the contract VM
         BETA,
         format_statement,
     )
@@ -256,7 +255,7 @@ def stdout_of(parts: tuple[Element, ...]) -> bytes:
 
 
 def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
-    """Return the files of a result by path. Each run of an array gets a folder named after its number."""
+    """Return the files of a result by path. Each run of an array gets a directory named after its number."""
     if len(parts) == 1:
         return list_contents(parts[0].files)
     return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}

@@ -237,7 +237,7 @@ async def _write_lock(client: Client, receipt: Receipt, receipt_file: Path) -> P
     if not needs_lock(program.kind, program.digest):
         return None
     try:
-        # /dev/stdout is a link, and may lead to a file.
+        # Reject links too: /dev/stdout is a link that may point to a regular file.
         if receipt_file.suffix.lower() == LOCK_SUFFIX or receipt_file.is_symlink() or not receipt_file.is_file():
             raise errors.InvalidField(
                 f"the package list cannot be stored beside {receipt_file}", fix="pass --out receipt.json"

@@ -124,7 +124,7 @@ def run_from(
     key: str,
     output: OutputOptions,
 ) -> int:
-    """Carry out `quorate run`. What runs on this machine without a node runs in `place`."""
+    """Implement `quorate run`. `place` executes the programs that run on this machine without a node."""
     from quorate.cli.jobs.mode_choice import choose_run_mode, forced_here
 
     mode, runner = choose_run_mode(words, options, result_options, here=here, key=key)
@@ -150,7 +150,7 @@ def run_from(
 def _run_program(
     first: Draft, options: JobOptions, where: Destination, key: str, output: OutputOptions, place: Place | None
 ) -> int:
-    """Run a program that is no project run: in `place`, or else as a job of the network."""
+    """Run a single program (not a project): locally in `place` if one is given, or else as a job on the network."""
     from quorate.cli.jobs.job_draft import draft_request
     from quorate.client.run_loop import run_until_complete
 
@@ -161,7 +161,7 @@ def _run_program(
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
     def attempt(draft: Draft) -> int:
-        # A key names one job, so there is no second one with more files.
+        # An idempotency key identifies one job, so with --key there is no retry with more files.
         reviewed = where if key else where._replace(review=partial(_review, draft, options, where))
         ready = pack_for_this_machine(draft) if live else draft
         if place and live and not is_for_node(ready):
@@ -178,10 +178,10 @@ def _run_program(
 
 
 def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRecord, parts: Sequence[Element]) -> None:
-    """Raise RunAgain if the run lacked files, or if a WASI command has failed without those that its arguments name.
+    """Raise RunAgain if the run lacked files, or if a WASI command failed without the files that its arguments name.
 
-    Those are not sent at once, because an argument may name the output of an earlier run. That file would then change
-    the program's random numbers, and so the result of a command that is only repeated.
+    Such files are not sent on the first attempt, because an argument may name the output of an earlier run. Sending
+    that file would change the program's random numbers, so repeating a command would give a different result.
     """
     from quorate.cli.jobs.named_files import list_module_inputs
     from quorate.client.drafting.unsent_files import RunAgain
@@ -204,7 +204,7 @@ def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRe
 
 
 def draft_in_mode(mode: Mode, options: JobOptions, words: Sequence[str], output: OutputOptions) -> Draft:
-    """Return the draft of a command that no product carries out, and that runs one program once."""
+    """Return the draft for a command that runs one program once and is not handled by a product's runner."""
     from quorate.cli.jobs.job_draft import draft_call, draft_of
 
     if mode & SPLITS:
@@ -229,7 +229,7 @@ def submit(
     """Start a job like `run`, but do not wait for it. Its id is the last word printed."""
     from quorate.cli.jobs.mode_choice import choose_job_mode, forced_here
 
-    # Unlike a local run, a job of the user's own node is kept, so --here does not rule out --key.
+    # A job on the user's own node is stored, unlike a local run, so --key is allowed with --here.
     typed = list_typed(options, key="" if here else key)
     mode, runner = choose_job_mode(words, options, Mode.SUBMIT | Mode.HERE if here else Mode.SUBMIT, typed)
     if here:
