@@ -63,7 +63,7 @@ def is_simulated(view: JobView) -> bool:
     return bool(_tier(view.privacy).simulated)
 
 
-async def _own_newest(client: Client, privacy: str | None) -> str:
+async def _find_own_newest(client: Client, privacy: str | None) -> str:
     """Return the id of the user's own newest job, or raise UnknownJob.
 
     The node also lists jobs of colleagues, tenants and pseudonyms, which a bare `quorate cancel` must not cancel.
@@ -83,8 +83,8 @@ async def _own_newest(client: Client, privacy: str | None) -> str:
             field="job",
             fix="pass a job id from quorate list",
         )
-    said = f"none of your newest jobs has the privacy tier {privacy}" if privacy else "you have no jobs yet"
-    raise UnknownJob(said, field="job", fix="see quorate run --help for how to run one")
+    message = f"none of your newest jobs has the privacy tier {privacy}" if privacy else "you have no jobs yet"
+    raise UnknownJob(message, field="job", fix="see quorate run --help for how to run one")
 
 
 async def job_named(client: Client, job: str | None, privacy: str | None = None) -> JobView:
@@ -92,10 +92,10 @@ async def job_named(client: Client, job: str | None, privacy: str | None = None)
 
     An empty id is rejected, so that `quorate cancel "$UNSET"` cannot cancel another job.
     """
-    view = await client.status(await _own_newest(client, privacy) if job is None else job)
+    view = await client.status(await _find_own_newest(client, privacy) if job is None else job)
     if privacy is not None and _tier(privacy) is not _tier(view.privacy):
-        said = f"the privacy tier of this job is {view.privacy}, not {privacy}"
-        raise InvalidField(said, field="job", fix=f"pick a job from quorate list --privacy {privacy}")
+        message = f"the privacy tier of this job is {view.privacy}, not {privacy}"
+        raise InvalidField(message, field="job", fix=f"pick a job from quorate list --privacy {privacy}")
     return view
 
 

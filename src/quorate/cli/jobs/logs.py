@@ -59,7 +59,7 @@ def logs(
         if follow:
             return await _follow(client, view, output)
         if not view.has_result and (seen := await client.live(view.job)).log:
-            return _so_far(view, seen, output)
+            return _print_log_so_far(view, seen, output)
         logs = await client.element_logs(view.job)
         warn_if_refuted(view)
         if output.json:
@@ -80,7 +80,7 @@ def _logs(logs: tuple[bytes, ...]) -> dict[str, Any]:
     return {"logs": texts} if len(texts) > 1 else {"log": texts[0]}
 
 
-def _so_far(view: JobView, seen: Live, output: OutputOptions) -> int:
+def _print_log_so_far(view: JobView, seen: Live, output: OutputOptions) -> int:
     if output.json:
         render.say_json(_as_data(view, seen))
         return 0

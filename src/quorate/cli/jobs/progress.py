@@ -62,13 +62,13 @@ async def follow(
     node the wrapped keys that it still needs. This waits through a restart of the node. If the node remains
     unreachable, the error explains how to find the job later.
     """
-    helping = asyncio.create_task(client.wait_settled(job))
-    beside = [helping, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
+    settling = asyncio.create_task(client.wait_settled(job))
+    tasks = [settling, *([asyncio.create_task(_show_work(client, job, shown, log))] if log else [])]
     try:
         with shown:
             view = await _show_changes(client, job, shown, settled)
         if view is None or not view.ended:
-            return await helping
+            return await settling
         if not view.has_result and not view.settled:
             return await client.status(job)  # Streamed views lack the amount that is owed.
         return view
@@ -76,9 +76,9 @@ async def follow(
         error.extend_fix(f"the job keeps running: quorate status {render.short(job)}")
         raise
     finally:
-        for task in beside:
+        for task in tasks:
             task.cancel()
-        await asyncio.gather(*beside, return_exceptions=True)
+        await asyncio.gather(*tasks, return_exceptions=True)
 
 
 async def _show_work(client: Client, job: str, shown: ProgressDisplay, log: LiveLog) -> None:

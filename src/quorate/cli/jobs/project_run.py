@@ -124,8 +124,8 @@ def _refuse_unsavable(options: JobOptions, *, reads_input: bool) -> None:
         is_device = options.input.exists() and not options.input.is_file()
         is_stream = str(options.input) == "-" or is_device or options.input.is_relative_to("/dev")
     if is_stream:
-        said = "--save cannot save standard input that comes from <, a pipe or a terminal"
-        raise ContradictoryOptions(said, field="save", fix="pass a regular file with --input FILE")
+        message = "--save cannot save standard input that comes from <, a pipe or a terminal"
+        raise ContradictoryOptions(message, field="save", fix="pass a regular file with --input FILE")
 
 
 def _apply(options: _Options, command: SavedCommand) -> _Options:
@@ -154,8 +154,8 @@ def _announce(
     before: SavedCommand | None, command: SavedCommand, *, is_clock_only: bool, output: OutputOptions
 ) -> None:
     if before and (dropped := [name for name in before.withhold if name not in command.withhold]):
-        said = f"quorate.toml no longer withholds {some(dropped)}; quorate run --save --withhold PATH adds a path"
-        render.note_field("warning", said)
+        message = f"quorate.toml no longer withholds {some(dropped)}; quorate run --save --withhold PATH adds a path"
+        render.note_field("warning", message)
     if not output.json:
         what = "the new clock" if is_clock_only else "the command"
         render.note_field("saved", f"{what} in quorate.toml; quorate run repeats the command")

@@ -45,15 +45,15 @@ async def fitted_soon(client: Client, draft: Draft) -> Fitted:
 async def _await_provers(client: Client, draft: Draft) -> None:
 
     until_s = client.genesis.created_ms / 1000 + FIRST_PROOF_S
-    has_said = False
+    has_notified = False
     while method_of(draft.proof).is_proved and 0 < until_s - time.time() <= FIRST_PROOF_S:
         from quorate.market.shortage_report import NO_PROVER
 
         if not (await client.quote(draft)).detail.startswith(NO_PROVER):
             return
-        if not has_said:
+        if not has_notified:
             render.note_field("waiting", "the network is new, and its providers may still be testing their provers")
-        has_said = True
+        has_notified = True
         await asyncio.sleep(PATIENCE_STEP_S)
 
 
@@ -117,9 +117,9 @@ async def print_quote_of(client: Client, draft: Draft, share: int, details: bool
             found = replace(found, ways=(*found.ways, *away.quote.ways))
     builds_ms = [] if found.is_here else list_build_times_ms(draft.program, draft.module)
     if builds_ms and not output.json:
-        said = f"a provider first builds {render.plural(len(builds_ms), 'package')}, unless it has them"
+        message = f"a provider first builds {render.plural(len(builds_ms), 'package')}, unless it has them"
         render.say_field(
-            "builds", f"{said}; it gets {math.ceil(sum(builds_ms) / 60_000)} minutes for that, at no charge"
+            "builds", f"{message}; it gets {math.ceil(sum(builds_ms) / 60_000)} minutes for that, at no charge"
         )
     if output.json:
         facts = client.sender_facts() | (draft.origin.runtime_as_data() if draft.origin else {})

@@ -93,11 +93,11 @@ async def _fetch_result(client: Client, view: JobView) -> Result:
     """Return the result of a job. If it has ended without one, raise its error with its price."""
     try:
         return await client.result(view.job)
-    except errors.JobError as fault:
+    except errors.JobError as error:
         if view.detail.endswith(RunStatus.NATIVE_STACK_OVERFLOW):
             raise with_price(out_of_stack(), view) from None
         if view.ended and not view.has_result:
-            with_price(fault, view)
+            with_price(error, view)
         raise
 
 
@@ -153,7 +153,10 @@ async def write_result(
     if output.json:
         written = None if where.stdout is None else {"out": str(where.stdout), "bytes": len(plaintext)}
         render.say_json(
-            _opened(found, view, parts, written) | facts | {"files": saved_as_data(saved)} | client.sender_facts()
+            _result_as_data(found, view, parts, written)
+            | facts
+            | {"files": saved_as_data(saved)}
+            | client.sender_facts()
         )
         return ended(error, parts, where, output)
     if where.stdout is not None:
@@ -261,7 +264,9 @@ def files_of(parts: tuple[Element, ...]) -> dict[str, FileContent]:
     return {f"{part.place}/{path}": content for part in parts for path, content in list_contents(part.files).items()}
 
 
-def _opened(found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None) -> dict[str, Any]:
+def _result_as_data(
+    found: Result, view: JobView, parts: tuple[Element, ...], written: dict[str, Any] | None
+) -> dict[str, Any]:
     """Return the result as data for JSON. It includes the output, unless `written` describes a file that has it."""
     job = {"job": found.job, "state": view.state, "status": found.status, "media_type": view.output_media}
     spent = {"elapsed_ms": view.elapsed_ms, "paid_micro": found.paid_micro if view.settled else None}

@@ -100,12 +100,14 @@ def result(
         from quorate.cli.hosts import following
 
         if sealed or decrypt or result_options != LaterResultOptions(out=result_options.out):
-            said = "a run with --on or --slurm takes none of --sealed, --decrypt, --exit-code and --skip-missing here"
-            raise errors.ContradictoryOptions(said, field="job", fix="omit that option")
+            message = (
+                "a run with --on or --slurm takes none of --sealed, --decrypt, --exit-code and --skip-missing here"
+            )
+            raise errors.ContradictoryOptions(message, field="job", fix="omit that option")
         return following.save_result(ticket, result_options.out, is_json=output.json)
     if sealed and (decrypt or result_options != LATER_AS_USUAL):
-        said = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
-        raise errors.ContradictoryOptions(said, field="sealed", fix="omit --sealed")
+        message = "--sealed cannot be used with --out, --exit-code, --skip-missing or --decrypt"
+        raise errors.ContradictoryOptions(message, field="sealed", fix="omit --sealed")
     where = destination(result_options.out, older=decrypt)._replace(exit_code=result_options.exit_code)
     if result_options.skip_missing:
         where = where._replace(review=lambda record, parts: record.require_complete(accept_any_run))
@@ -116,8 +118,8 @@ def result(
             return await _print_sealed(view, output)
         origin = client.origin_of(view.job)
         if origin and origin.is_project and result_options.out is None:
-            said = "the job ran a project, whose later runs would take files from this command for inputs"
-            raise errors.InvalidField(said, field="out", fix="pass --out a directory outside the project")
+            message = "the job ran a project, whose later runs would take files from this command for inputs"
+            raise errors.InvalidField(message, field="out", fix="pass --out a directory outside the project")
         return await write_result(client, view, where, output)
 
     return with_sender(job, work)
@@ -207,10 +209,10 @@ def _write_receipt(job: str | None, out: Path, privacy: str | None, output: Outp
         write_whole(out, data, secret=False)
         packages = await _write_lock(client, found, out)
         if output.json:
-            said = {"job": view.job, "receipt": str(out), "bytes": len(data), "settled": view.settled}
-            said |= build_refutation_field(view.refuted_by)
-            said |= {"packages": str(packages)} if packages else {}
-            render.say_json(said | ({"proof": str(proof)} if proof else {}))
+            facts = {"job": view.job, "receipt": str(out), "bytes": len(data), "settled": view.settled}
+            facts |= build_refutation_field(view.refuted_by)
+            facts |= {"packages": str(packages)} if packages else {}
+            render.say_json(facts | ({"proof": str(proof)} if proof else {}))
             return 0
         render.say(f"wrote {out}, {render.size(len(data))}")
         for beside in filter(None, (proof, packages)):
@@ -249,8 +251,8 @@ async def _write_lock(client: Client, receipt: Receipt, receipt_file: Path) -> P
                 fix="report this to the operator of your node, which is faulty or dishonest",
             )
         write_whole(path := lock_beside(receipt_file), lock, secret=False)
-    except errors.QuorateError as fault:
-        render.note(f"note: the list of the job's packages was not written, so verify cannot name them: {fault}")
+    except errors.QuorateError as error:
+        render.note(f"note: the list of the job's packages was not written, so verify cannot name them: {error}")
         return None
     return path
 

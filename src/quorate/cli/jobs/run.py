@@ -244,7 +244,7 @@ def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOpti
     async def work(client: Client) -> int:
         job, sent = await submitted(client, draft, key, output)
         if output.json:
-            render.say_json(_taken(job, sent) | client.sender_facts())
+            render.say_json(_job_as_data(job, sent) | client.sender_facts())
             return 0
         render.note_field("next", f"quorate status {render.short(job)} --watch")
         render.say(job)
@@ -253,7 +253,7 @@ def submit_draft(draft: Draft, options: JobOptions, key: str, output: OutputOpti
     return with_chosen_sender(work, draft, options, output, key)
 
 
-def _taken(job: str, draft: Draft) -> dict[str, Any]:
+def _job_as_data(job: str, draft: Draft) -> dict[str, Any]:
     return {
         "job": job,
         "private": draft.private,
