@@ -1,7 +1,7 @@
 """`quorate run --here`: runs a job on this machine.
 
-If the user's node runs jobs, it gets this one like any other. If not, or if there is no network, the command runs the
-program itself, with the same jail and the same output, but keeps no job.
+If the user's node runs jobs, the job is submitted to it as usual. Otherwise, or if there is no network, the command
+runs the program itself, with the same jail and the same output, but stores no job.
 """
 
 from __future__ import annotations
@@ -80,12 +80,12 @@ def announce(draft: Draft, output: OutputOptions) -> None:
 
 
 def follow_shown(work: Callable[[Watch], Awaitable[_Done]], passing: PassingOn, output: OutputOptions) -> _Done:
-    """Run `work`, and pass on what it says that the program has written."""
+    """Run `work`, and print the program output that it reports to its callback (except with --json)."""
     live = None if output.json else passing
 
     async def watch(seen: Glimpse) -> None:
         if live:
-            await asyncio.to_thread(live.show, seen)  # a slow reader must not stop the pool, which keeps the time
+            await asyncio.to_thread(live.show, seen)  # a slow reader must not block the pool's timeouts
 
     try:
         return foreground.run(lambda: work(watch))
@@ -107,10 +107,10 @@ def passing_on(draft: Draft, where: Destination) -> PassingOn:
 def run_without_node(
     draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn, place: Place
 ) -> int:
-    """Run the program, print and save its result, and return the exit code. Raises RunAgain.
+    """Run the program, print and save its result, and return the exit code. `ready` is `draft` with a runtime chosen.
 
-    `ready` is `draft` with its lane chosen. A script that reaches a limit of WebAssembly runs again natively, unless
-    the user has chosen that limit or that runtime.
+    If a script reaches a limit of WebAssembly, raise RunAgain to repeat it natively, unless the user has chosen that
+    limit or that runtime.
     """
     ready = with_machine_limits(ready, where.folder)
     began = time.monotonic()
@@ -132,7 +132,7 @@ def run_without_node(
 
 
 def _find_runtime_limit(run: LocalRun) -> str:
-    """Return what a run in WebAssembly has run out of, unless the user has named that limit."""
+    """Return the resource that a WebAssembly run exhausted, or "" if there is none or the user set that limit."""
     draft = run.draft
     if not draft.lanes or not draft.origin or draft.origin.is_native:
         return ""
@@ -151,7 +151,7 @@ def _ends_with_memory_error(log: bytes) -> bool:
 
 
 def _save(parts: tuple[Element, ...], where: Destination, record: RunRecord) -> list[SavedFile]:
-    # No job is kept, so quorate result cannot save the files later.
+    # No job is stored, so `quorate result` cannot save the files later.
     on_full_disk = "free some disk space or pass --out a directory on another disk, and run it again"
     elsewhere = "run it again with --out DIR"
     with ReplaceFix(DiskFull, fix=on_full_disk), ReplaceFix(InvalidField, fix=elsewhere, fields=("out",)):
@@ -178,9 +178,9 @@ def hand_out(
     live: PassingOn,
     make_bundle: Callable[[], dict[str, Any]] | None = None,
 ) -> int:
-    """Print and save the result of a run that lacked no file, and return the exit code of the command.
+    """Print and save the result of a run that had all its files, and return the exit code of the command.
 
-    `make_bundle` is called if the run has succeeded, and returns further fields for --json.
+    `make_bundle` is called if the run has succeeded, and returns extra fields for --json.
     """
     draft, (parts, logs, fuel), elapsed_ms = run
     log = b"".join(logs)
@@ -196,17 +196,17 @@ def hand_out(
         fix = "run it again, with --file or --dir for the files that the note above names"
         if error is None:
             raise UnsentFiles(said, fix="run the same command again, which remembers them" if where.save else fix)
-        render.note_field("note", said)  # the failure matters more, and a failed run remembers nothing
+        render.note_field("note", said)  # only a note, because the run's own error matters more
     facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)
     if draft.output_media == CALL_OUTCOME:
         parts, facts, trap = shown_call(parts[0], with_notes=not output.json)
         error = trap or error
-    notes = record.notes()  # before any file is written, which the run would seem to have lacked
+    notes = record.notes()  # before saving, or saved files would be reported as missing inputs
     publish: Callable[[], dict[str, Any]] = make_bundle if make_bundle and not error else dict
     if make_bundle and not error and where.folder is not None and draft.local_files:
-        # A result may replace a large input, and the bundle needs that as the run has read it.
+        # Publish before saving: a result may overwrite a large input, and the bundle needs its original content.
         publish = _publish_early(publish)
     saved = _save(parts, where, record) if where.saves_files else []
     if where.stdout is not None:

@@ -69,7 +69,7 @@ class FewNotes:
 
 @contextlib.contextmanager
 def holding_notes() -> Iterator[None]:
-    """Delay the notes about a program until `print_held_notes`, so that the output begins with its environment."""
+    """Delay the notes about a program until `print_held_notes`, so that its runtime and packages are printed first."""
     global _held_notes
     _held_notes = []
     try:
@@ -87,7 +87,7 @@ def print_held_notes() -> None:
 
 
 def repeat_date_note() -> None:
-    """Newer packages are the usual reason why old code fails, and its output has pushed the first note away."""
+    """Repeat the advice on the packages' date after a failure: newer packages often break old code."""
     if _suggest_date and (advice := _suggest_date()):
         render.note_field("note", advice)
 
@@ -127,7 +127,7 @@ def announce(draft: Draft, quote: Quote) -> None:
 
 
 def announce_packages(draft: Draft) -> None:
-    """Say which interpreters and packages a native job has, and then print the notes that have waited for that."""
+    """Print the interpreters and packages of a native job, and then the notes that were delayed until now."""
     for label, line in draft.lanes.packing.summary if draft.lanes else ():
         render.note_field(label, line)
     print_held_notes()
@@ -150,10 +150,7 @@ def is_favour(draft: Draft) -> bool:
 
 
 def favour_line(quote: Quote) -> str:
-    """Describe the price of a job on a friend's node.
-
-    Only the friend knows whether it is free or on credit. Credit is counted at the standing prices.
-    """
+    """Describe the price on a friend's node. Only the friend knows if the job is free, or owed at standing prices."""
     return f"free; on credit you would owe at most {in_credits(quote.most_micro)}"
 
 
@@ -249,7 +246,7 @@ def done_here(elapsed_ms: float) -> str:
 def files_parts(saved: Sequence[SavedFile], again: str = "quorate result") -> list[str]:
     """Describe what happened to the result's files, with one phrase for each outcome, such as new or replaced.
 
-    `again` says how the user can have them saved elsewhere.
+    `again` is the command that the user can run to save them elsewhere.
     """
     hint = "" if any(file.is_guarded for file in saved) else " (--out . replaces)"
     forms = {

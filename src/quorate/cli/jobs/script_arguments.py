@@ -1,8 +1,8 @@
-"""Divides the words of `run`, `submit` and `quote` between Quorate and a script.
+"""Divides the arguments of `run`, `submit` and `quote` between Quorate and the user's script.
 
-Before the script's name an option is Quorate's, and behind `--` it is the script's. In between it is Quorate's if
-Quorate knows it, and otherwise the script's. If both know it, the user must say which is meant. An option whose scope
-`is_before_program` is always the script's there, because scripts got it under earlier releases.
+Options before the script's name go to Quorate, and those after `--` to the script. An option in between goes to Quorate
+if Quorate defines it, and otherwise to the script. If both define it, the user must disambiguate. For backward
+compatibility, an option in between always goes to the script if its scope has `is_before_program`.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ if TYPE_CHECKING:
 
 _EVERYWHERE = {"--home": True, "--as": True, "--help": False, "--help-all": False, "-h": False, "--version": False}
 _PYTHON_FLAGS = ("-u", "-B")
-"""A job behaves so anyway."""
+"""Interpreter flags that are ignored, because jobs always run as if they were set."""
 _ONLY_ON_SHARES = ("--rows", "--skip-rows", "--where", "--footnotes", "--hidden", "--uneven")
-"""Many scripts have options with these names, and got them under earlier releases."""
+"""Quorate takes these only with --privacy shares, because many scripts have options with the same names."""
 _OF_PROJECT_RUNS = ("--save", "--bundle", "--on", "--slurm", "--seeds")
 _OTHER_KINDS = re.compile(r"--(container|wasm)(=.*)?|--privacy[= ]shares|--proof[= ]stark")
 
 
 class Phrase(NamedTuple):
-    """An option of Quorate with its value, or any other word. `option` is its name, if Quorate knows it."""
+    """A Quorate option with its value, or any other single argument. `option` is the Quorate option's name, or ""."""
 
     words: tuple[str, ...]
     option: str = ""
@@ -52,10 +52,8 @@ class Command(NamedTuple):
     behind: list[str] | None
 
     def words(self, theirs: Sequence[Phrase] = (), program: Sequence[str] = ()) -> list[str]:
-        """Return the command reordered so that it is clear who gets each argument.
-
-        `theirs` are options that Quorate knows, but that must go to the script.
-        """
+        """Return the command with the script's arguments after `--`, including the Quorate options listed in
+        `theirs`."""
         ours = [item for item in self.between if item.option and item not in theirs]
         rest = [*_words([item for item in self.between if item not in ours]), *(self.behind or ())]
         if program:
@@ -64,7 +62,7 @@ class Command(NamedTuple):
 
 
 def _is_interpreter(word: str) -> bool:
-    from quorate.scripts.languages.table import INTERPRETER  # commands without a program should not wait for this
+    from quorate.scripts.languages.table import INTERPRETER  # slow import
 
     return bool(INTERPRETER.fullmatch(word)) and not os.path.lexists(word)
 
@@ -77,7 +75,7 @@ def divided(given: list[str]) -> list[str]:
     at = find_job_command(given)
     if at is None:
         return given
-    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # other commands should not wait for this
+    from quorate.cli.options.option_checks import BEFORE_PROGRAM  # slow import
 
     subcommand = given[at]
     known = _options_of(subcommand)
@@ -107,10 +105,7 @@ def divided(given: list[str]) -> list[str]:
 
 
 def _options_of(subcommand: str) -> dict[str, bool]:
-    """Map each option of the subcommand to whether it takes a value.
-
-    cyclopts knows that too, but asking it takes longer than sealing a job.
-    """
+    """Map each option of the subcommand to whether it takes a value. Getting this from cyclopts would be too slow."""
     from quorate.cli.jobs import run
 
     defaults: dict[str, object] = {}
@@ -166,7 +161,7 @@ def _command(
 
 
 def _asks_for_all_cores(item: Phrase) -> bool:
-    """Snakemake is usually started with this. Quorate's own option takes only a number."""
+    """Return whether this is Snakemake's usual `--cores all`. Quorate's own --cores takes only a number."""
     return "=".join(item.words) == "--cores=all"
 
 
@@ -179,7 +174,7 @@ def _is_script(program: str, items: Sequence[Phrase]) -> bool:
 
 
 def _is_plain_command(command: Command, head: Sequence[Phrase]) -> bool:
-    """Return whether this is a project run of a program that is no script."""
+    """Return whether this is a project run of an arbitrary command, as opposed to a script."""
     from quorate.scripts.steps.job_step import is_plain_command
 
     options = {item.option for item in (*head, *command.between)}
@@ -190,7 +185,7 @@ def _is_plain_command(command: Command, head: Sequence[Phrase]) -> bool:
 
 
 def _refuse_shared_options(command: Command, subcommand: str) -> None:
-    """Raise WrongUsage if an option of Quorate follows a command, because nothing tells which options that accepts."""
+    """Raise WrongUsage if a Quorate option follows an arbitrary command, which might accept that option too."""
     ours = ("", "--then", "--bundle")
     if both := [item for item in command.between if item.option not in ours and not _is_settled(item, command.behind)]:
         name = command.program[0]
@@ -199,21 +194,21 @@ def _refuse_shared_options(command: Command, subcommand: str) -> None:
 
 
 def _is_late(word: str, subcommand: str) -> bool:
-    """Return whether the word would be an option of Quorate if it stood before the program."""
+    """Return whether the argument is an option that Quorate accepts only before the program."""
     from quorate.cli.options.option_checks import BEFORE_PROGRAM
 
     return subcommand == "run" and word.replace("_", "-").partition("=")[0] in BEFORE_PROGRAM
 
 
 def _refuse_late_options(command: Command, subcommand: str) -> None:
-    """Raise WrongUsage if such an option follows a program that is not a script, because cyclopts would accept it."""
+    """Raise WrongUsage if an option that must precede the program follows a non-script. cyclopts would accept it."""
     if late := next((item.words[0] for item in command.between if _is_late(item.words[0], subcommand)), None):
         fix = f"if it is for Quorate, put it before {command.program[0]}; put options for your program after --"
         raise WrongUsage(f"Unknown option: {late.partition('=')[0]}", subcommand, fix=fix)
 
 
 def _refuse_words_after_step(command: Command, subcommand: str) -> None:
-    """Raise WrongUsage if arguments follow a --then step: they look like its own, but the first step would get them."""
+    """Raise WrongUsage if arguments follow a --then step, because they would unexpectedly go to the first step."""
     items = itertools.dropwhile(lambda item: item.option != "--then", command.between)
     if stray := next((item.words[0] for item in items if not item.option), None):
         fix = f'quote it with its step, as in --then "fit.R {stray}", or put it before --then for the first step'
@@ -247,10 +242,10 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], su
 
 
 def _is_settled(item: Phrase, behind: Sequence[str] | None) -> bool:
-    """Return whether the words after `--` show that this option is Quorate's.
+    """Return whether the use of `--` shows that this option is meant for Quorate.
 
-    They do if there are none, or if they include an option or this option's value. Before other words, `--` may be the
-    script's own end of options.
+    That is so if `--` is last, or is followed by an option or by this option's value. In other cases, `--` may be meant
+    for the script, to end its own options.
     """
     return behind is not None and (not behind or any(word.startswith("-") or word in item.words[1:] for word in behind))
 
@@ -271,10 +266,7 @@ def _meant(option: str, known: Mapping[str, bool]) -> str:
 
 
 def _declared(program: str) -> DeclaredOptions | None:
-    """Return the options that a Python script declares.
-
-    Return None for another language or a faulty script. The command reports the fault later.
-    """
+    """Return the options that a Python script declares, or None for another language or an invalid script."""
     from quorate.errors import UserError
     from quorate.scripts.languages.python.declared_options import DeclaredOptions
     from quorate.scripts.languages.python.entry_points import is_python, script_of

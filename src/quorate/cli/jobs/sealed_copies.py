@@ -1,4 +1,4 @@
-"""Lists the sealed copies of a result that the user's node keeps. It opens none of them and needs no key."""
+"""Lists the sealed copies of a result that the user's node stores. This decrypts nothing and needs no key."""
 
 from __future__ import annotations
 

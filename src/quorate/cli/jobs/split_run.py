@@ -30,10 +30,7 @@ TWO_JOBS = ("Job 1 of 2: the first layers, on shares", "Job 2 of 2: the middle, 
 
 
 def places_of(cut: str | None) -> CutPlaces | None:
-    """Parse --cut into layer depths or tensor names. `Split` checks that there are two.
-
-    This also raises the error for a missing optional dependency.
-    """
+    """Parse --cut into layer depths or tensor names (`Split` requires two). Also check the optional dependencies."""
     require_packages()
     words = [word.strip() for word in (cut or "").split(",")]
     places: Any = tuple(int(word) if word.isdecimal() and len(word) < 10 else word for word in words)
@@ -93,7 +90,7 @@ class SplitCall:
                 render.note_field("shares", f"job {render.short(job)}: {operators_line(operators)}")
 
         async def work(client: Client) -> int:
-            await fitted_soon(client, second)  # nobody is paid for the first job if the second would be refused
+            await fitted_soon(client, second)  # fail before paying for the first job if the second cannot run
             found = (await fitted_soon(client, first)).quote
             if not output.json:
                 render.note_field("price", f"{price_line(found)} for the first layers")

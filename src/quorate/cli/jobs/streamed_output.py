@@ -1,6 +1,6 @@
 """Prints the output and the log of a run on this machine as they arrive, and the remainder when it ends.
 
-No providers have to agree on them, so pipes and files get them live too, byte for byte.
+A local run needs no vote of providers, so pipes and files also receive the output live, byte for byte.
 """
 
 from __future__ import annotations
@@ -21,16 +21,13 @@ if TYPE_CHECKING:
     from quorate.execute.engine import Glimpse, Tail
 
 GAP = b"\n[...]\n"
-"""As in a log that has lost its middle."""
+"""Marks omitted bytes. The same marker replaces the middle of a truncated log."""
 HOLD_S = 1.0
-"""So long the first output for a pipe waits. Most runs that lack a file have ended by then, and can run again."""
+"""Delay of the first output to a pipe. A run that lacks a file usually ends sooner, and can be repeated unnoticed."""
 
 
 class _Stream:
-    """Prints one stream of a running program.
-
-    `position` is how far it was printed; `last` has the bytes before that.
-    """
+    """Prints one stream of a running program. `position` is the offset reached, and `last` the last printed bytes."""
 
     def __init__(self, write: Callable[[bytes], None]) -> None:
         self._write = write
@@ -63,7 +60,7 @@ class _Stream:
     def rest(self, whole: bytes) -> bytes:
         """Return the part of `whole` that has not been printed.
 
-        Positions may differ: a long log has lost its middle, and a run that reached a limit may have lost all of it.
+        Offsets may differ: the middle of a long log is cut out, and a run that reached a limit may have no log at all.
         """
         if whole[: self.position].endswith(self.last) and len(whole) >= self.position:
             return whole[self.position :]
@@ -77,7 +74,7 @@ class PassingOn:
 
     def __init__(self, *, with_output: bool) -> None:
         self.mismatch: QuorateError | None = None
-        """The error for a repeated run whose output does not fit, if missing files are not the cause."""
+        """The error to raise if a repeated run's output differs for a reason other than missing files."""
         self._with_output = self._shows_output = with_output
         self._output = _Stream(render.write_output)
         self._log = _Stream(render.write_log)
@@ -98,12 +95,12 @@ class PassingOn:
                 self._held.append(seen.stdout)
 
     def wait_for_end(self) -> None:
-        """Give a pipe nothing until the run that counts has ended."""
+        """Disable live output to a pipe, so that it receives only the output of the final run."""
         if self._hold and not self._output.position:
             self._with_output = self._shows_output = False
 
     def release(self) -> None:
-        with self._lock, contextlib.suppress(OSError, QuorateError):  # the next write meets it again
+        with self._lock, contextlib.suppress(OSError, QuorateError):  # the next write raises it again
             for tail in self._held if self._with_output else ():
                 self._output.show(tail, may_skip=False)
             self._hold = None
@@ -119,8 +116,8 @@ class PassingOn:
     def again(self) -> None:
         """Prepare for a second run.
 
-        A terminal shows the output from the start. A pipe cannot take back what it has received, so it gets the rest
-        when the run ends.
+        A terminal shows the output again from the start. Output that was sent to a pipe cannot be retracted, so a pipe
+        receives only the remainder, when the run ends.
         """
         self._log = _Stream(render.write_log)
         self._earlier = not sys.stdout.isatty()

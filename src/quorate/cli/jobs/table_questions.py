@@ -57,5 +57,5 @@ def _replace_options(given: Sequence[str], choice: Choice) -> list[str]:
         elif word.partition("=")[0] not in flags:
             kept.append(word)
     command = find_job_command(kept)
-    at = len(kept) if command is None else command + 1  # before the program, they are surely Quorate's
+    at = len(kept) if command is None else command + 1  # before the program, so a script cannot get them
     return [*kept[:at], *choice.as_options().as_words(), *kept[at:], *given[end:]]

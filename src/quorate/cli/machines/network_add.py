@@ -85,7 +85,7 @@ class JoinedNode(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class AddSettings:
-    """What is the same for all machines of one command."""
+    """The settings that apply to all machines of one command."""
 
     home: Path
     network: str
@@ -120,7 +120,7 @@ def add(
     _check_arguments(hosts, operator, runtimes)
     require_ssh()
     home = home_folder()
-    foreground.ask(admission.invitations, None)  # only a governor may, and nothing should be installed in vain
+    foreground.ask(admission.invitations, None)  # fails early, before any installation, if not a governor
     has_newcomer = any(_find_added_member(home, host) is None for host in hosts)
     if has_newcomer and not operator:
         _require_sole_governor()
@@ -180,7 +180,7 @@ def _fetch_member(node: str) -> MemberView | None:
 
 
 def _choose_directory(host: str, member: Machine | None, settings: AddSettings) -> str:
-    """Return the directory for `host`. If it is already the `member`, another directory would mean a second node."""
+    """Return the directory for `host`. An existing `member` keeps its own, since another would create a second node."""
     if member is None:
         return settings.directory or next((machine.directory for machine in _find_added(settings.home, host)), "")
     if settings.directory not in ("", member.directory):
@@ -190,7 +190,7 @@ def _choose_directory(host: str, member: Machine | None, settings: AddSettings) 
 
 
 def _add_machine(host: str, settings: AddSettings, report: MachineReport) -> None:
-    """Take the steps that `host` still needs, and report it. Raises why it failed."""
+    """Install the release on `host` and join it to the network, skipping finished steps, and report the outcome."""
     member = _find_added_member(settings.home, host)
     directory = _choose_directory(host, member, settings)
     was_removed = member is None and any(one.directory == directory for one in _find_added(settings.home, host))
@@ -207,7 +207,7 @@ def _add_machine(host: str, settings: AddSettings, report: MachineReport) -> Non
         try:
             joined = _join_network(session, settings, is_member=facts.is_member)
         except errors.QuorateError as error:
-            # A removed node may only find that nobody responds to it.
+            # A removed node may fail with a mere connection error, because its peers ignore it.
             if facts.is_member and (was_removed or isinstance(error, errors.NotAMember)):
                 raise _build_removed_error(facts) from None
             raise
@@ -277,13 +277,13 @@ def _join_network(session: SshSession, settings: AddSettings, *, is_member: bool
 def _invite_machine(name: str, operator: str) -> Iterator[str]:
     """Yield an invitation code for the provider `name`, and revoke it afterwards if it is still unused."""
     taken = {member.operator for member in foreground.ask(admission.members, None) if member.state != "removed"}
-    own_operator = "" if name in taken else name  # without a name, the invitation gets a new operator
+    own_operator = "" if name in taken else name  # with "", the invitation creates a new operator
     made = foreground.ask(admission.invite, InvitationOrder(operator or own_operator, role="provider"))
     try:
         _await_approval(made, name)
         yield made.line
     finally:
-        with contextlib.suppress(errors.QuorateError):  # it expires by itself
+        with contextlib.suppress(errors.QuorateError):  # on failure, the invitation still expires
             if any(one.id == made.id and one.state == "open" for one in foreground.ask(admission.invitations, None)):
                 foreground.ask(admission.revoke_invitation, admission.invitation_named(made.id))
 

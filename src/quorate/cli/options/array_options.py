@@ -11,7 +11,7 @@ from quorate.model.runs.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArr
 
 
 def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:
-    """Return the array that the options describe, if any. Raises a UserError."""
+    """Return the array of runs that --seeds or --each describes, or None if neither is given."""
     if seeds and (each or seed):
         said = f"--seeds cannot be used with {'--each' if each else '--seed'}"
         raise ContradictoryOptions(said, field="seeds", fix="pass only one of them")

@@ -67,10 +67,10 @@ class HostedResultOptions(RunResultOptions):
 
     unsent: tuple[str, ...] = ()
     lasting: tuple[str, ...] = ()
-    """What the project withholds from all its bundles, besides its `private_outputs`."""
+    """The paths that the project withholds from all its bundles, besides its `private_outputs`."""
     private_outputs: tuple[str, ...] = ()
     saved: list[Path] = field(default_factory=list)
-    """It gets the places of the results."""
+    """The run appends the paths of the results that it saves."""
 
 
 @Parameter(name="*")
