@@ -121,8 +121,8 @@ def run_without_node(
     with contextlib.closing(follow_shown(work, live, output)) as ran:
         run = LocalRun(ready, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
         if (limit := _find_runtime_limit(run)) and draft.request and can_move_to_native(draft):
-            said = "the output printed so far came from the run in WebAssembly, and the native run's is different"
-            live.mismatch = JobFailed(said, field="job", fix="run it again with --runtime native")
+            message = "the output printed so far came from the run in WebAssembly, and the native run's is different"
+            live.mismatch = JobFailed(message, field="job", fix="run it again with --runtime native")
             reason = f"that run needed more {limit} than WebAssembly has; it runs again natively"
             raise RunAgain(dataclasses.replace(draft.request, runtime=NATIVE), reason=reason)
         if live.mismatch and not live.fits(stdout_of(ran.elements)):
@@ -166,8 +166,8 @@ def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[s
     outcome: Future[dict[str, Any]] = Future()
     try:
         outcome.set_result(publish())
-    except (Exception, KeyboardInterrupt) as fault:
-        outcome.set_exception(fault)
+    except (Exception, KeyboardInterrupt) as error:
+        outcome.set_exception(error)
     return outcome.result
 
 
@@ -189,14 +189,14 @@ def hand_out(
     record = RunRecord(draft.origin, parts)
     is_continued = live.fits(stdout_of(parts))
     if not is_continued:
-        said = (
+        message = (
             "the output printed so far came from a run that was missing files or programs, and with those the output "
             "is different"
         )
         fix = "run it again, with --file or --dir for the files that the note above names"
         if error is None:
-            raise UnsentFiles(said, fix="run the same command again, which remembers them" if where.save else fix)
-        render.note_field("note", said)  # only a note, because the run's own error matters more
+            raise UnsentFiles(message, fix="run the same command again, which remembers them" if where.save else fix)
+        render.note_field("note", message)  # only a note, because the run's own error matters more
     facts: dict[str, Any] = {**record.as_data(), **(draft.origin.runtime_as_data() if draft.origin else {})}
     if draft.model is not None:
         parts, facts = shown_model(parts[0], draft.model.labels, where)

@@ -95,7 +95,7 @@ def divided(given: list[str]) -> list[str]:
         _refuse_late_options(command, subcommand)
         return given
     _refuse_words_after_step(command, subcommand)
-    _refuse_doubts(command, program, known_later, subcommand)
+    _refuse_ambiguous_options(command, program, known_later, subcommand)
     if command.program[1:] and (version := re.fullmatch(r"python(3\.\d+)", command.program[0])):
         command = command._replace(head=[*command.head, f"--python-version={version[1]}"])
     if _is_script(program, command.between):
@@ -217,7 +217,7 @@ def _refuse_words_after_step(command: Command, subcommand: str) -> None:
         raise WrongUsage(f"it is not clear which step should get the argument {stray}", subcommand, fix=fix)
 
 
-def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:
+def _refuse_ambiguous_options(command: Command, program: str, known: Mapping[str, bool], subcommand: str) -> None:
     shared = [item for item in command.between if item.option and not _is_settled(item, command.behind)]
     unknown = [item.words[0].partition("=")[0] for item in command.between if not item.option]
     unknown = [name for name in unknown if name.startswith("--")]
@@ -231,7 +231,7 @@ def _refuse_doubts(command: Command, program: str, known: Mapping[str, bool], su
         raise WrongUsage(what, subcommand, fix=f"for the script, run `{theirs}`; for Quorate, run `{ours}`")
     for option in (option for option in unknown if not declared.takes(option)):
         fix = f"if it is for the script, run `{command_of(command.words())}`"
-        if not _is_late(option, subcommand) and (meant := _meant(option, known)):
+        if not _is_late(option, subcommand) and (meant := _suggest_option(option, known)):
             raise WrongUsage(
                 f"Unknown option: {option}. Did you mean {meant}?", subcommand, fix=f"correct the option; {fix}"
             )
@@ -258,7 +258,7 @@ def _is_alike(item: Phrase, declared: DeclaredOptions) -> bool:
     return item.option in ("--file", "--dir") and item.words[1:] == (declared.default_of(item.option),)
 
 
-def _meant(option: str, known: Mapping[str, bool]) -> str:
+def _suggest_option(option: str, known: Mapping[str, bool]) -> str:
     from difflib import get_close_matches
 
     close = get_close_matches(option[2:].lower(), [name[2:] for name in known], 1, 0.8)

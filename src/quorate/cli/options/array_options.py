@@ -13,8 +13,8 @@ from quorate.model.runs.step_array import ELEMENTS_FOLDER, ELEMENTS_MAX, StepArr
 def parse_array(seeds: str, each: str, seed: int | None) -> StepArray | None:
     """Return the array of runs that --seeds or --each describes, or None if neither is given."""
     if seeds and (each or seed):
-        said = f"--seeds cannot be used with {'--each' if each else '--seed'}"
-        raise ContradictoryOptions(said, field="seeds", fix="pass only one of them")
+        message = f"--seeds cannot be used with {'--each' if each else '--seed'}"
+        raise ContradictoryOptions(message, field="seeds", fix="pass only one of them")
     if seeds:
         return StepArray(seeds=tuple(number for part in seeds.split(",") for number in _parse_range(part)))
     if not each:
