@@ -74,7 +74,7 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
         request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
     if not (is_script or request.container or request.public or request.files or request.folders or request.data):
         request = dataclasses.replace(request, files=list_module_inputs(request.arguments))
-    if is_script:  # as on this machine, and so that all files get the same runtime
+    if is_script:  # default to native, as a local run does, so that all files get the same runtime
         request = dataclasses.replace(request, runtime=request.runtime or NATIVE)
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
     inputs = [program, *named, *(file.name for file in files)]
@@ -95,7 +95,7 @@ def _show_log(output: OutputOptions, text: str) -> None:
 
 
 def _announce(drafts: FileDrafts, count: int, output: OutputOptions, first: Fitted) -> None:
-    """Say who can read the files, and the most that all of them can cost if the user has changed that."""
+    """Print who can read the files and, if the price limit is not the default, the most that all jobs can cost."""
     if output.json:
         return
     template = drafts.template
@@ -132,7 +132,7 @@ def _report(
         error.message = f"for {next(iter(failed))}, {error.message}"
         if len(failed) > 1:
             error.message = f"{some(list(failed))} have failed; {error.message}"
-        error.failed_job = ""  # the price of all jobs is printed already
+        error.failed_job = ""  # the total price was already printed
     return ended(error, tuple(ending.element for ending in failed.values() if ending.element), where, output)
 
 
@@ -147,7 +147,7 @@ def _describe_cost(drafts: FileDrafts, results: FileResults, runs: FileRuns, ela
 
 
 def _note_other_results(drafts: FileDrafts, folder: Path) -> None:
-    """Name the results of files that no longer match, because a later `cat elements/*/...` would include them."""
+    """Warn of results for files that no longer match, because a later `cat elements/*/...` would include them."""
     own = {file.folder.split("/")[1] for file in drafts.files}
     if others := sorted(str(path) for path in folder.glob("*") if path.name not in own):
         render.note_field("note", f"not from this run: {some(others)}")

@@ -1,4 +1,4 @@
-"""Finds the files that the arguments of a program name, and those that must not go to providers unasked."""
+"""Finds the files that a program's arguments name, and the withheld files that must not be sent to providers."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def refuse_withheld(inputs: Iterable[str | os.PathLike[str]], option: str) -> No
 
 
 def list_withheld() -> list[Path]:
-    """Return what the quorate.toml of this directory, or of one above it, keeps private. Raises a UserError."""
+    """Return the paths that a quorate.toml in this directory or a parent keeps private. May raise a UserError."""
     from quorate.files.project_files import SAVED_COMMAND_FILE
     from quorate.publishing.private_data.decisions import read_decisions
 
@@ -49,7 +49,7 @@ def list_withheld() -> list[Path]:
 
 
 def find_overlap(inputs: Iterable[str | os.PathLike[str]], places: Sequence[str | Path]) -> str:
-    """Return the first input that is one of the places, lies in one, or contains one. Links are followed."""
+    """Return the first input that equals, is inside or contains one of `places`, or "". Links are followed."""
     tops = [os.path.join(os.path.realpath(place), "") for place in places]
     for name in inputs:
         real = os.path.join(os.path.realpath(name), "")

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from quorate.model.responses.views import JobView
 
 SETTLING_S = 2.0
-"""How long a result waits for its payment, so that the last line can name the price."""
+"""How long to wait for the job's settlement, so that the last line can show the price."""
 
 
 @contextlib.contextmanager
@@ -112,7 +112,7 @@ async def submitted(client: Client, draft: Draft, key: str, output: OutputOption
         from quorate.cli.jobs.preemptible import on_reserved
 
         draft = await on_reserved(client, (await fitted_soon(client, draft)).draft, key, output)
-    known = bool(key) and await client.knows(key, draft)  # then it does not matter who could run it now
+    known = bool(key) and await client.knows(key, draft)  # an existing job needs no available providers
     if known:
         draft = await client.lanes.chosen(draft, key)
     else:
@@ -153,7 +153,8 @@ async def finished(client: Client, job: str, output: OutputOptions, shown: Progr
     view = await follow(client, job, shown, log=live if sys.stderr.isatty() and not output.json else None)
     if view.has_result and not output.json and (log := live.rest("stderr", await client.logs(job))):
         render.note(log.decode(errors="replace").removesuffix("\n"))
-    if view.has_result or (view.price_max_micro and not view.due_micro):  # what is due waits for a ledger window
+    # if an amount is already due, its settlement waits for a ledger window
+    if view.has_result or (view.price_max_micro and not view.due_micro):
         with contextlib.suppress(errors.WorldError):
             view = view if view.settled else await client.wait_settled(job, SETTLING_S)
     if error := ending(view):

@@ -1,4 +1,4 @@
-"""The options with which an operator offers less than the machine has."""
+"""The options with which an operator limits how much of the machine's resources a node offers."""
 
 from __future__ import annotations
 

@@ -1,10 +1,10 @@
-"""Gives the options of all commands the same spellings of numbers, sizes, spans, times and paths.
+"""Makes the options of all commands accept the same notations for numbers, sizes, durations, times and paths.
 
-An option declares nothing for this. Its type decides (`int`, `float`, `Path`), and its name says the unit
-(`client/user_text/typed_numbers.py`). A time or a path of the type `str` has one of the names below.
+Options need no declaration for this. The type (`int`, `float`, `Path`) selects the parser, and the name gives the unit
+(`client/user_text/typed_numbers.py`). Times and paths of type `str` are recognized by the names listed below.
 
-`respell` is the `config` of the root command: cyclopts calls it after it has assigned the words, and before it converts
-them. A `converter` would not do, because it is not told the name of a positional argument.
+`respell` is the `config` of the root command: cyclopts calls it after assigning the arguments to options, and before
+converting them. A cyclopts `converter` would not work, because it does not receive a positional argument's name.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from quorate.files.local_paths import is_url, require_local
 from quorate.files.tilde import expanded
 
 TIMES = ("--at", "--since", "--from", "--until")
-"""A command gets them as in RFC 3339. `--from` stands before `--until`, which may count from it."""
+"""Options that are converted to RFC 3339. `--from` must precede `--until`, which may be relative to it."""
 NAMED_PATHS = ("--file", "--dir", "--withhold", "--disclose")
-"""PATH or NAME=PATH."""
+"""Options whose value is PATH or NAME=PATH."""
 PATHS = (
     *("--clause", "--container", "--door-certificate", "--door-key", "--of", "--secrets", "--signer", "--study"),
     *("CASE", "CREDENTIAL", "INVITATION", "PATH", "REQUEST", "RUN", "SUBJECT", "TARGET"),
 )
 CEILINGS = ("budget", "credits", "fuel", "jobs-open", "price", "rate", "spend-day", "streams", "upload-day")
-"""To cyclopts, the word none leaves an option out. Here a person would mean: no limit."""
+"""Limits for which the value `none` is rejected: cyclopts would use the default, but the user would mean "no limit"."""
 
 
 def respell(_: App, command: tuple[str, ...], arguments: ArgumentCollection) -> None:
-    """Rewrite each value in the form that cyclopts reads exactly. Raise WrongUsage or InvalidField."""
+    """Rewrite each value in a canonical form that cyclopts parses exactly. Raise WrongUsage or InvalidField."""
     given = {argument.name: argument for argument in arguments if argument.tokens}
     for name, argument in given.items():
         kinds = (argument.hint, *get_args(argument.hint))
@@ -50,15 +50,15 @@ def respell(_: App, command: tuple[str, ...], arguments: ArgumentCollection) -> 
         elif name in NAMED_PATHS:
             _rewrite(argument, _named_path)
         elif name == "PROGRAM" and not given.keys() & {"--container", "--wasm"}:
-            _rewrite(argument, typed_path, 1)  # the other words are the program's own
+            _rewrite(argument, typed_path, 1)  # the remaining arguments belong to the program
     if times := [given[name] for name in TIMES if name in given and given[name].hint in (str, str | None)]:
         _rewrite_times(times, is_booking=any(argument.name == "--from" for argument in arguments))
 
 
 def typed_path(text: str) -> str:
-    """Expand `~` where the shell does not: in quotes, and in --out=~/results. `./~` is a folder of that name."""
+    """Expand `~` where the shell does not: in quotes, and in --out=~/results. `./~` means a directory named `~`."""
     if text.startswith("./~"):
-        return os.path.abspath(text)  # `Path` would drop the dot, and a reader would expand the rest
+        return os.path.abspath(text)  # `Path` would drop the dot, and later code would expand the `~`
     return expanded(text)
 
 
@@ -99,7 +99,7 @@ def _rewrite_times(arguments: list[Argument], is_booking: bool) -> None:
     from quorate.cli.options.typed_times import typed_time
 
     now = last = datetime.now(UTC)
-    earliest = datetime.fromtimestamp(0.001, UTC)  # to the API, 0 is no time
+    earliest = datetime.fromtimestamp(0.001, UTC)  # the API treats 0 as "not set"
     for argument in arguments:
         token = argument.tokens[0]
         if token.value and not _is_left_out(token.value, get_args(argument.hint)):

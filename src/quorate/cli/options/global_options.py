@@ -23,7 +23,7 @@ class OutputOptions:
     """Print one JSON document on standard output, even for errors."""
 
     def answer(self, data: object, *lines: str) -> int:
-        """Print the answer of a successful command, as JSON or as `lines`, and return the exit code 0."""
+        """Print the result of a successful command, as JSON or as `lines`, and return the exit code 0."""
         if self.json:
             render.say_json(data)
         else:

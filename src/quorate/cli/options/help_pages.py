@@ -29,8 +29,7 @@ FOUND = (errors.UnknownJob, errors.InvalidField)
 def epilogue(example: str, *kinds: Kind, done: str = "success", others: str = "") -> str:
     """Return the end of a help page: examples and exit codes.
 
-    `kinds` are the errors that the command is likely to end with. Each line of `others` has a further code and its
-    meaning.
+    `kinds` are the errors that the command is likely to raise. Each line of `others` is an extra code and its meaning.
     """
     lines = [f"  {line}" for line in example.strip().splitlines()]
     codes = [f"  {error_codes.OK:>3}  {done}", f"  {error_codes.USAGE:>3}  invalid command line"]

@@ -1,7 +1,7 @@
 """The options of `run`, `submit` and `quote`. `cli/jobs/job_draft.py` turns them into a job.
 
-Each annotation ends with the option's scope: the modes of `modes.py` that honour it. Refusals and help follow from it.
-The annotations are not postponed, because cyclopts would evaluate them five times for each command.
+Each annotation ends with the option's scope: the modes (`modes.py`) that support it. Validation and help use the scope.
+Annotations are not postponed (`from __future__`), because cyclopts would then evaluate them five times per command.
 """
 
 import math
@@ -85,7 +85,7 @@ FOR_WASM = Scope(PROGRAMS | Mode.CONTRACT | SPLITS, invalid=PROJECTS, fixes=NOT_
 FOR_TIER = replace(FOR_LIMITS, modes=FOR_MODULES.modes)
 FOR_OUT = Scope(~SHARES, fixes={SHARES: "omit --out, and add > FILE to save the result"})
 
-# These ask something of a network, so they lack Mode.HERE.
+# These options need a network, so their scopes exclude Mode.HERE.
 FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
 FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
 FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)

@@ -1,4 +1,5 @@
-"""The options that open a node's TCP listener. Every command that makes or starts a node has them."""
+"""The `--door` options, which serve a node's HTTP API over TCP. Every command that creates or starts a node has
+them."""
 
 from __future__ import annotations
 

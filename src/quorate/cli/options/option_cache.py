@@ -1,7 +1,7 @@
 """Caches cyclopts' description of a command's options before the command is called.
 
-cyclopts describes all options of a command anew at each call. For the options of a job this takes longer than sealing
-and signing it. A warm process does it once, and each of its forks has a copy.
+cyclopts rebuilds this description at each call, which for a job's options takes longer than sealing and signing the
+job. The warm process, which preloads the CLI and forks for each command, builds it once for all its forks.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from cyclopts import App, ArgumentCollection, Parameter
 
 READINGS = 2
-"""How often cyclopts asks for the description in one call, if --home is given."""
+"""How many times cyclopts builds the description in one call, if --home is given."""
 
 
 class PreparedApp(App):

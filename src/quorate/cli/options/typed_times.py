@@ -1,4 +1,4 @@
-"""Reads the dates and times that people type. Nothing is guessed: no missing year, and no order of day and month."""
+"""Parses the dates and times that users type. It never guesses a missing year, or the order of day and month."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from quorate.client.user_text.typed_numbers import CHARACTERS_MAX, span_ms
 from quorate.errors import InvalidField
 
 JUST_PAST = timedelta(hours=6)
-"""A time of day that was so short a while ago is a mistake, and does not book tomorrow."""
+"""When booking, a time of day at most this far in the past counts as a mistake. An earlier one means tomorrow."""
 
 _DAYS_FROM_TODAY = {"YESTERDAY": -1, "TODAY": 0, "TOMORROW": 1}
 _NUMERIC_DATES = ("%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d", "%d.%m.%Y", "%d/%m/%Y", "%m/%d/%Y", "%d-%m-%Y", "%m-%d-%Y")
@@ -24,8 +24,8 @@ _CLOCK = re.compile(
 def typed_time(text: str, name: str, now: datetime, booked_from: datetime | None = None) -> datetime:
     """Parse an absolute or relative time, or raise InvalidField.
 
-    A booking is in local time, and a bare span counts forward from `booked_from`. Any other time is in UTC, like the
-    logs, and a bare span counts back from `now`.
+    For a reservation (`booked_from` is set), times are local, and a duration such as `2h` counts forward from
+    `booked_from`. Otherwise times are in UTC, like the logs, and such a duration counts back from `now`.
     """
     words = " ".join(text.split())
     with suppress(ValueError, OverflowError):
@@ -59,7 +59,7 @@ def _relative(text: str, name: str, now: datetime, booked_from: datetime | None)
 
 
 def _absolute(text: str, name: str, now: datetime, booked_from: datetime | None) -> datetime:
-    zone = None if booked_from else UTC  # None is the machine's zone, with its summer time
+    zone = None if booked_from else UTC  # None is the local zone, including daylight saving time
 
     def zoned(moment: datetime) -> datetime:
         return moment if moment.tzinfo else moment.replace(tzinfo=zone).astimezone(zone)

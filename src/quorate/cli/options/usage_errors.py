@@ -10,7 +10,7 @@ TAKE_PROGRAMS = {"run", "submit", "quote"}
 
 
 class WrongUsage(Exception):
-    """Wrong usage that cyclopts cannot see, such as an argument that is needed unless an option is given."""
+    """A usage error that cyclopts cannot detect, such as a missing argument that only some options make optional."""
 
     def __init__(self, what: str, command: str, fix: str = "") -> None:
         super().__init__(f"{what}; fix: " + (fix or f"see quorate {command} --help"))
@@ -20,7 +20,7 @@ def usage_line(error: CycloptsError) -> str:
     """Format a cyclopts error as one line, with a pointer to the help."""
     command = " ".join(("quorate", *(error.command_chain or ())))
     if isinstance(error, UnknownCommandError) and not error.command_chain and error.app and error.unused_tokens:
-        # At the top level, cyclopts would load every command, and then offer only those of the root's own class.
+        # cyclopts' own message would load every command, and then suggest only those of the root app's class.
         typed = error.unused_tokens[0]
         suggestion = "".join(f'. Did you mean "{name}"?' for name in difflib.get_close_matches(typed, error.app, n=1))
         return f'Unknown command "{" ".join(typed.split())}"{suggestion}; fix: see quorate --help'

@@ -1,6 +1,6 @@
-"""Does once what every command for jobs would do before its work. What is missing here is loaded by the fork.
+"""Runs the startup work of job commands once, in the warm process that forks for each command. Forks load the rest.
 
-Nothing here may read a key, draw a secret, start a thread or keep a descriptor: every fork would inherit it.
+Nothing here may read a key, generate a secret, start a thread or keep a descriptor open: every fork would inherit it.
 """
 
 from __future__ import annotations
@@ -39,11 +39,11 @@ LATE_IMPORTS = (
     "quorate.execute.native.selftest",
     "rich.progress",
 )
-"""Modules that a command imports only when it gets to them."""
+"""Modules that commands import lazily."""
 
 
 def preload_shares() -> list[Callable[[], object]]:
-    """Loads what only jobs on shares need. Without the extra, each fork says that it is missing."""
+    """Preload the code for jobs on secret shares. If its optional dependencies are missing, each fork reports that."""
 
     os.environ["OPENBLAS_NUM_THREADS"] = "1"  # numpy would start threads
     os.environ["JE_ARROW_MALLOC_CONF"] = "background_thread:false"  # and so would pyarrow
@@ -57,7 +57,7 @@ def preload_shares() -> list[Callable[[], object]]:
 
 
 def preload() -> list[Callable[[], object]]:
-    """Loads the code. Returns small chores that save each fork some work; the first command need not wait for them."""
+    """Import the code. Return optional warm-up tasks, which speed up forks but need not precede the first command."""
     from quorate.api.http_forms import form_of
     from quorate.client.drafting.wasm_programs import outline_of
     from quorate.crypto import ristretto
@@ -76,14 +76,14 @@ def preload() -> list[Callable[[], object]]:
         import_module(name)
     products.job_senders()
     ristretto.library()
-    outline_of(EMPTY_MODULE, "program")  # makes the engine that validates programs
+    outline_of(EMPTY_MODULE, "program")  # creates the engine that validates programs
     commands = (app[name] for name in ("run", "submit", "quote"))
     options = [partial(command.prepare, OPTIONS) for command in commands if isinstance(command, PreparedApp)]
     views = [partial(form_of, kind) for kind in (AccountView, Ids, JobList, JobView, LiveView, NetworkView, Quote)]
     return [
         *options,
         published,
-        # For an empty, public script these three read nothing of the user, but they compile their patterns.
+        # These three calls compile their regular expressions. With an empty, public script they read no user data.
         partial(starter_file, Start("", ()), {}, {}, ()),
         partial(world_parts, RunRequest(program="", public=True), b"", ()),
         partial(uses_of, "csv.reader", [""], {}),
