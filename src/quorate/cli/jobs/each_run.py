@@ -65,11 +65,13 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
     is_script = not request.container and is_step(program, request.arguments)
     is_other = not is_script and (is_function(program) or is_model(program))
     if not request.container and (is_other or is_contract(Path(program))):
-        said = f"--each runs scripts, WebAssembly commands and containers, and {program} is none of these"
-        raise errors.InvalidField(said, field="each", fix="check the program's name, or run it for each file in a loop")
+        message = f"--each runs scripts, WebAssembly commands and containers, and {program} is none of these"
+        raise errors.InvalidField(
+            message, field="each", fix="check the program's name, or run it for each file in a loop"
+        )
     if any(request.inputs):
-        said = "the runs of --each cannot share standard input"
-        raise errors.ContradictoryOptions(said, field="each", fix="pass that input with --file, or add < /dev/null")
+        message = "the runs of --each cannot share standard input"
+        raise errors.ContradictoryOptions(message, field="each", fix="pass that input with --file, or add < /dev/null")
     if not any(PLACEHOLDER in word for word in request.arguments):
         request = dataclasses.replace(request, arguments=[*request.arguments, PLACEHOLDER])
     if not (is_script or request.container or request.public or request.files or request.folders or request.data):
@@ -79,8 +81,8 @@ def _draft(files: list[EachFile], words: Sequence[str], options: JobOptions, fol
     named = [placed(one)[1] for one in (*request.files, *request.folders, *options.data)]
     inputs = [program, *named, *(file.name for file in files)]
     if inside := find_overlap(inputs, [folder]):
-        said = f"the input {inside} overlaps with {folder}/, which gets the results"
-        raise errors.ContradictoryOptions(said, field="out", fix="pass --out a directory apart from the inputs")
+        message = f"the input {inside} overlaps with {folder}/, which gets the results"
+        raise errors.ContradictoryOptions(message, field="out", fix="pass --out a directory apart from the inputs")
     builder = builder_of(request)
     template = with_options(builder, options, request)
     if not here:

@@ -30,8 +30,8 @@ def list_module_inputs(arguments: Sequence[str]) -> list[str]:
 def refuse_withheld(inputs: Iterable[str | os.PathLike[str]], option: str) -> None:
     """Raise PolicyRefused if the `option` would send a withheld file to providers."""
     if withheld := find_overlap(inputs, list_withheld()):
-        said = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
-        raise PolicyRefused(said, field=option, fix="leave that file out, or run the command on this machine")
+        message = f"quorate.toml withholds {withheld} or a file in it, so it cannot go to providers"
+        raise PolicyRefused(message, field=option, fix="leave that file out, or run the command on this machine")
 
 
 def list_withheld() -> list[Path]:

@@ -87,8 +87,8 @@ async def _move_to_native(client: Client, draft: Draft, view: JobView, reruns: R
 
     is_allowed = reruns.allows_run_after(view.paid_micro if view.settled else None)
     if is_allowed and (request := await find_native_request(client, draft, view)):
-        lack = "that run was missing space for its results in WebAssembly"
-        raise RunAgain(request, reason=f"{lack}, so its result does not count; it runs again natively")
+        cause = "that run was missing space for its results in WebAssembly"
+        raise RunAgain(request, reason=f"{cause}, so its result does not count; it runs again natively")
 
 
 async def _with_price(client: Client, view: JobView) -> JobView:

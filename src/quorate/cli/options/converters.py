@@ -81,8 +81,8 @@ def _number(option: str, kinds: tuple[object, ...], command: str, text: str) -> 
         return text
     try:
         return repr(real_number(text, name) if float in kinds else whole_number(text, name, render.note))
-    except InvalidField as fault:
-        raise WrongUsage(f"{option}: {fault.message}; {fault.fix}", command) from None
+    except InvalidField as error:
+        raise WrongUsage(f"{option}: {error.message}; {error.fix}", command) from None
 
 
 def _is_left_out(text: str, kinds: tuple[object, ...]) -> bool:

@@ -33,7 +33,7 @@ def epilogue(example: str, *kinds: Kind, done: str = "success", others: str = ""
     """
     lines = [f"  {line}" for line in example.strip().splitlines()]
     codes = [f"  {error_codes.OK:>3}  {done}", f"  {error_codes.USAGE:>3}  invalid command line"]
-    codes += [f"  {code:>3}  {said.strip()}" for code, _, said in (row.strip().partition(" ") for row in _rows(others))]
+    codes += [f"  {code:>3}  {text.strip()}" for code, _, text in (row.strip().partition(" ") for row in _rows(others))]
     rows = sorted((error_codes.TABLE[kind].exit_code, kind) for kind in kinds)
     codes += [f"  {code:>3}  {words(kind.__name__)}" for code, kind in rows]
     codes += ["  130  interrupted by the user", "  quorate errors lists all exit codes"]
