@@ -14,6 +14,8 @@ import quorate
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(bool(explain_missing()), reason=explain_missing())]
 
+LOGS_PAUSE_S = 5
+"""Each `quorate logs` opens an SSH session and starts two Pythons, which costs about a second of CPU time."""
 STUDY = {
     "sim.py": "import random\nprint(random.random())",
     "sum.py": "import glob\nprint(len({open(name).read() for name in glob.glob('elements/*/*')}))",
@@ -86,7 +88,7 @@ def test_withheld_data_can_be_opened_on_the_laptop(cluster):
 def test_a_run_outlives_its_connection_until_it_is_cancelled(cluster, start):
     cluster.write("endless", {"a.py": "import sys\nprint('begun', file=sys.stderr)\nwhile True: pass"})
     first = start("run --on login a.py")
-    until(lambda: "begun" in cluster.attempt("logs").stdout, 300, 0.5)
+    until(lambda: "begun" in cluster.attempt("logs").stdout, 300, LOGS_PAUSE_S)
     cluster.kill(cluster.laptop, "^ssh ")
     assert "the run goes on; continue with quorate status --watch" in first.result().stderr
     assert json.loads(cluster.run("status --json").stdout)["state"] == "running"
@@ -105,7 +107,7 @@ def test_an_array_survives_a_cut_a_killed_driver_and_a_killed_element(cluster, s
     cluster.kill(cluster.login, "host_driver")
     assert "its process was killed" in first.result().stderr
     second = start(line)
-    until(lambda: "pending (PartitionDown)" in cluster.attempt("logs").stdout, 300, 2)
+    until(lambda: "pending (PartitionDown)" in cluster.attempt("logs").stdout, 300, LOGS_PAUSE_S)
     assert cluster.administer("squeue -h -o %F").split() == [array]
     cluster.kill(cluster.laptop, "^ssh ")
     second.result()

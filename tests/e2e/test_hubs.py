@@ -28,7 +28,8 @@ def test_a_private_job_runs_between_providers_that_cannot_dial_each_other() -> N
         for name in "cd":
             answer(sites / name, "node", "join", invitation(founder), "--name", name)
             assert load_config(sites / name / "node" / "config.json").listen == ""
-        until(lambda: answer(sites / "d", "node", "status")["peers"] >= 4, 120)  # also c, which only a hub can reach
+        # The peers include c, which only a hub can reach.
+        until(lambda: answer(sites / "d", "node", "status")["peers"] >= 4, 120, 0.5)
         with connect(founder) as client:
             until(lambda: client.network().standing_offers == 3, 120)
             data = os.urandom(200_000)  # so large that it travels as a blob

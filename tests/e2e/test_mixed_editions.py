@@ -25,7 +25,7 @@ ALL_AGREE = ("--replication", "4", "--proof", "quorum", "--threshold", "4")
 
 def await_native_offers(founder):
     await_providers(founder, *"pqrs")
-    until(lambda: founder.tries("quote", *SCRIPT, *ALL_AGREE).returncode == 0, PATIENCE_S, 0.5)
+    until(lambda: founder.tries("quote", *SCRIPT, *ALL_AGREE).returncode == 0, PATIENCE_S, 2)
 
 
 def upgrade(host):

@@ -111,6 +111,7 @@ def control_group() -> Iterator[Path]:
         os.rmdir(folder)
 
 
+@pytest.mark.drawn
 def test_systemd_runs_the_unit_and_the_jail_is_whole(control_group: Path, founder: Path, tmp_path: Path) -> None:
     home, unit = founder.parent / "b 100%", tmp_path / "quorate.service"
     answer(home, "node", "join", invitation(founder), "--no-start")
@@ -161,6 +162,7 @@ def image(tmp_path: Path) -> Iterator[tuple[str, dict[str, Any]]]:
     shutil.rmtree(tmp_path / "images")
 
 
+@pytest.mark.drawn
 def test_a_pod_joins_once_and_serves_again_without_the_invitation(
     image: tuple[str, dict[str, Any]], founder: Path
 ) -> None:
