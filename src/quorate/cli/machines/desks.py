@@ -42,8 +42,7 @@ def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, outpu
     new_key
         Replace authority.key, if it is lost or stolen. Members get new certificates by themselves.
     """
-    from quorate.node.deployment import admission_endpoint
-    from quorate.node.deployment import control
+    from quorate.node.deployment import admission_endpoint, control
 
     home = home_folder()
     if address or listen or new_key:
@@ -70,8 +69,7 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
     line
         The ADDRESS/HASH that quorate network desk prints on a governor that you trust, or a file with it.
     """
-    from quorate.node.deployment import admission_endpoint
-    from quorate.node.deployment import control
+    from quorate.node.deployment import admission_endpoint, control
 
     home = home_folder()
     try:
@@ -84,7 +82,7 @@ def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
             field="line",
             fix=fix,
         ) from None
-    endpoints = desks.fetch_governors_at(home, trusted)
+    endpoints = admission_endpoint.fetch_governors_at(home, trusted)
     foreground.on_interruption(_INTERRUPTED)
     control.down(home)
     admission_endpoint.adopt_endpoints(home, endpoints)

@@ -75,9 +75,9 @@ def split_large(
     return [file for file in found if file.path not in large], [_describe(file) for file in found if file.path in large]
 
 
-def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_lanes: bool) -> None:
+def require_native(request: RunRequest, large: Sequence[LocalFile], *, has_runtime_choice: bool) -> None:
     """Raise TooLarge if a script has large files but must run in WebAssembly."""
-    if large and not has_lanes:
+    if large and not has_runtime_choice:
         largest = max(large, key=lambda file: file.size_bytes)
         message = f"{largest.path} has {file_size(largest.size_bytes)}, which is too large for a job in WebAssembly"
         way = "omit --runtime" if request.runtime else "use the runtime native"

@@ -233,7 +233,7 @@ def _read_given_files(
     """Return the user's files for the job's input, and `data` extended with a script's large files."""
     if runnable.steps and not request.is_uploaded:  # uploaded files are deleted before the job is submitted
         found, large = split_large(request, found, runnable.files)
-        require_native(request, large, has_lanes=runnable.has_lanes)
+        require_native(request, large, has_runtime_choice=runnable.has_runtime_choice)
         data = data.with_files(large)
     require_usable(request, data, list({file.path for file in found} | {file.path for file in runnable.files}))
     return read_files(found), data
@@ -259,7 +259,7 @@ def _build_workspace(
     if runnable.steps:
         request, seed_kind = with_hidden_seed(request, own_code(runnable.steps[0].path, own), data.sets)
     surroundings = partial(_surroundings, runnable.steps, own, data, sieve)
-    if runnable.has_lanes:
+    if runnable.has_runtime_choice:
         lanes = prepare_runtimes(request, runnable.steps, own, surroundings)
     elif runnable.steps and (start := runnable.steps[0].start):
         around = surroundings(request, False)
@@ -433,7 +433,7 @@ def _steps_runnable(request: RunRequest, first: JobStep, runtimes: Sequence[Publ
             )
     builder = Builder().any_program(*choices_of(runtimes, request.limits.memory_bytes))
     packed = tuple(RunFile(*file) for file in files.items())
-    return Runnable(builder, first.path, packed, steps=steps, has_lanes=has_runtime_choice(request))
+    return Runnable(builder, first.path, packed, steps=steps, has_runtime_choice=has_runtime_choice(request))
 
 
 def _later_step(request: RunRequest, command: str) -> JobStep:

@@ -18,7 +18,7 @@ from quorate.execute.native.store import NativeStore
 from quorate.execute.native.wheel_trees import normalise
 from quorate.execute.sandbox.command import JailMount
 from quorate.execute.sandbox.supervisors import JailSupervisors
-from quorate.execute.warm_workers.native_templates import template_command, start_in_sandbox
+from quorate.execute.warm_workers.native_templates import start_in_sandbox, template_command
 from quorate.execute.warm_workers.templates import KILLED_FIX, Template
 from quorate.model.runs.trap import RunStatus
 
