@@ -7,7 +7,7 @@ import pytest
 from tests.support.projects import open_author, read_bundle
 from tests.support.scripts import write
 
-from quorate.cli.jobs.streamed_output import PassingOn
+from quorate.cli.jobs.streamed_output import OutputStreamer
 
 pytestmark = pytest.mark.slow
 
@@ -143,7 +143,7 @@ def test_a_package_whose_absence_ends_the_run_through_a_handler_is_added(author)
 
 
 def test_a_repeated_run_that_fails_reports_its_own_error(author, monkeypatch):
-    monkeypatch.setattr(PassingOn, "fits", lambda *_: False)  # as if a pipe had the output of an incomplete run
+    monkeypatch.setattr(OutputStreamer, "fits", lambda *_: False)  # as if a pipe had the output of an incomplete run
     write({"a.sh": "exit 3"})
     assert "the output printed so far" in author.refuse("a.sh", "ended with exit code 3").err
 

@@ -153,12 +153,12 @@ def _draft_like_host(request: RunRequest, options: JobOptions, *others: object) 
 @contextlib.contextmanager
 def stopping_before_jobs(folder: Path) -> Iterator[None]:
     """Make each command end with NoNetwork where it would first need a network, a host, a package or a sandbox."""
-    draft = bundle_making._ShownRunner.draft
+    draft = bundle_making._PrintingRunner.draft
     with pytest.MonkeyPatch.context() as patch, contextlib.chdir(folder):
         patch.setenv("QUORATE_HOME", str(folder / "home"))
         patch.setattr("quorate.cli.terminal.standard_input.is_redirected", lambda: False)
         patch.setattr("quorate.products.models.cli.run.converted_folder", lambda model: folder)
-        patch.setattr(bundle_making._ShownRunner, "draft", lambda *arguments: _stop(draft(*arguments)))
+        patch.setattr(bundle_making._PrintingRunner, "draft", lambda *arguments: _stop(draft(*arguments)))
         patch.setattr(native_packing, "lock_packages", _lock_without_index)
         patch.setattr(project_packages, "lock_packages", _lock_without_index)
         patch.setattr("quorate.cli.hosts.starting.start_run", _draft_like_host)

@@ -22,7 +22,7 @@ import msgspec
 
 from quorate.cli.hosts import agent, messages
 from quorate.cli.hosts.messages import Order
-from quorate.cli.main import ended_with, interrupted, of_the_world
+from quorate.cli.main import convert_os_error, ended_with, interrupted
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import confirmation, foreground
 from quorate.cli.terminal.publishing_notes import print_progress
@@ -116,7 +116,7 @@ def main(folder: Path, lock: int) -> None:
     try:
         code = _execute(order, folder)
     except (QuorateError, OSError) as cause:
-        error = cause if isinstance(cause, QuorateError) else of_the_world(cause)
+        error = cause if isinstance(cause, QuorateError) else convert_os_error(cause)
         if isinstance(error, DiskFull) or re.search("No space left|quota exceeded", error.message):
             error.fix = f"free some space on {os.uname().nodename}, or set {agent.VARIABLE} there to another disk"
         code = ended_with(error, typed)

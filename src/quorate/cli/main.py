@@ -50,7 +50,7 @@ def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> 
         return code
     except OSError as error:
         render.silence(sys.stdout)
-        return code or ended_with(of_the_world(error), given)
+        return code or ended_with(convert_os_error(error), given)
     except KeyboardInterrupt:
         return interrupted(given)
 
@@ -64,13 +64,13 @@ def interrupted(given: list[str]) -> int:
 def _run(given: list[str], place: Place | None) -> int:
     from cyclopts import CycloptsError
 
-    from quorate.cli.jobs.script_arguments import divided
+    from quorate.cli.jobs.script_arguments import split_arguments
     from quorate.cli.options.usage_errors import WrongUsage, usage_line
     from quorate.cli.terminal import confirmation
 
     confirmation.typed[:] = given
     try:
-        words = divided(given) or ["--help"]
+        words = split_arguments(given) or ["--help"]
         return _dispatch(words, place)
     except CycloptsError as error:
         return _report_error(USAGE, "Usage", f"error: {usage_line(error)}", given)
@@ -87,7 +87,7 @@ def _run(given: list[str], place: Place | None) -> int:
     except broken_pipe.ReaderGone as gone:
         return gone.exit_code
     except OSError as error:
-        return ended_with(of_the_world(error), given)
+        return ended_with(convert_os_error(error), given)
     except Exception as error:
         if os.environ.get("QUORATE_DEBUG"):
             raise
@@ -222,7 +222,7 @@ def _report_error(code: int, title: str, message: str, given: list[str], **more:
     return code
 
 
-def of_the_world(error: OSError) -> QuorateError:
+def convert_os_error(error: OSError) -> QuorateError:
     """Convert an operating system error that no other code has handled into a QuorateError."""
     kind = DiskFull if error.errno in DISK_FULL_CODES else WorldError
     fixes = {

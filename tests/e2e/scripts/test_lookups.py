@@ -9,7 +9,7 @@ from tests.support.commands import quorate
 from tests.support.runtimes import runtimes_visible
 from tests.support.scripts import run_script, write
 
-from quorate.cli.jobs.streamed_output import PassingOn
+from quorate.cli.jobs.streamed_output import OutputStreamer
 from quorate.client.drafting.request_to_job import RunRequest, builder_of
 from quorate.client.drafting.unsent_files import RunAgain
 from quorate.client.records.run_record_check import RunRecord
@@ -205,7 +205,7 @@ def test_a_pipe_gets_only_the_output_of_the_second_run(tmp_path):
 
 
 def test_what_a_pipe_got_from_the_first_run_must_begin_the_output_of_the_second(capfdbinary):
-    live = PassingOn(with_output=True)
+    live = OutputStreamer(with_output=True)
     live.show(Glimpse(stdout=Tail(6, b"begun\n")))
     live.release()
     live.stop()

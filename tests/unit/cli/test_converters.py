@@ -17,7 +17,7 @@ from cyclopts import App, Argument, ArgumentCollection, Token, convert
 from starlette.datastructures import ImmutableMultiDict
 
 from quorate.cli.command_tree import OPTIONS, app
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.options.converters import respell, typed_path
 from quorate.cli.options.typed_times import typed_time
 from quorate.cli.options.usage_errors import WrongUsage
@@ -129,7 +129,7 @@ def test_no_path_of_any_command_takes_a_url_but_each_takes_a_name_with_a_colon()
 
 
 def parsed(line: str) -> Any:
-    return app.parse_args(divided(line.split()), exit_on_error=False, print_error=False)[1]
+    return app.parse_args(split_arguments(line.split()), exit_on_error=False, print_error=False)[1]
 
 
 def test_the_words_of_a_program_stay_as_they_are() -> None:

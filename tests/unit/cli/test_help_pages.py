@@ -12,7 +12,7 @@ from tests.support.terminal import Cli, cli_for
 
 from quorate.cli.command_tree import app
 from quorate.cli.help_layout import COMMON_COMMANDS, COMMON_OPTIONS
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 
 pytestmark = pytest.mark.slow
 
@@ -96,6 +96,6 @@ def test_help_all_does_not_change_the_next_help(run: Cli) -> None:
 
 @pytest.mark.parametrize("flag", ["--help", "--help-all"])
 def test_a_help_flag_after_two_hyphens_is_the_scripts(run: Cli, flag: str) -> None:
-    assert divided(["run", "job.py", "--json", "--", flag])[-3:] == ["--", "job.py", flag]
+    assert split_arguments(["run", "job.py", "--json", "--", flag])[-3:] == ["--", "job.py", flag]
     done = run("run", "--here", "absent.py", "--", flag)
     assert (done.out, "absent.py" in done.err) == ("", True)

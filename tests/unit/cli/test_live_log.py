@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cli.jobs.live_log import LiveLog, harmless
+from quorate.cli.jobs.live_log import LiveLog, sanitize_output
 from quorate.client.transport.live_log import Live, LiveText
 from quorate.model.units import LOG_BYTES_MAX
 
@@ -17,7 +17,7 @@ def printed(*texts: tuple[int, bytes]) -> tuple[LiveLog, list[str]]:
 
 
 def test_control_characters_are_made_harmless() -> None:
-    assert harmless("\x1b[2Ja\tb\rc\x08\x9b\u202e\r\nü\n".encode()) == "?[2Ja\tb\nc???\nü"
+    assert sanitize_output("\x1b[2Ja\tb\rc\x08\x9b\u202e\r\nü\n".encode()) == "?[2Ja\tb\nc???\nü"
 
 
 def test_whole_lines_are_printed_once(capsys: pytest.CaptureFixture[str]) -> None:

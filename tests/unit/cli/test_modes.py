@@ -10,7 +10,7 @@ from tests.support.option_cases import FURTHER_OPTIONS, OPTIONS
 
 from quorate.cli.jobs import run
 from quorate.cli.jobs.mode_choice import choose_run_mode
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.main import main
 from quorate.cli.named_options import bind_named_options
 from quorate.cli.options.modes import HELP_PAGES, MODES, Mode
@@ -88,7 +88,7 @@ def test_the_page_of_a_mode_is_short_and_its_example_has_that_mode(
     page = capsys.readouterr().out
     assert len(page.splitlines()) <= 60
     assert ("--replication" in page.split()) == (mode in SCOPES["replication"].modes)
-    call = bind_named_options(run.run, divided(shlex.split(MODES[mode].example))[1:])
+    call = bind_named_options(run.run, split_arguments(shlex.split(MODES[mode].example))[1:])
     given = call.keywords
     chosen, _ = choose_run_mode(call.args, given["options"], given["result_options"], here=given["here"], key="")
     assert (Mode.BUNDLE if mode is Mode.WASM_BUNDLE else mode) in chosen  # the runtime is known only later

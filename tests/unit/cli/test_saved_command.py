@@ -17,7 +17,7 @@ from tests.support.scripts import write
 from tests.support.terminal import cli_for
 
 from quorate.cli.jobs import bundle_making, project_run
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
@@ -99,7 +99,7 @@ def test_each_key_is_an_option_with_its_default_and_none_is_for_a_network() -> N
 @pytest.mark.parametrize("option", ["--save", "--force", "--new-clock", "--new_clock", "--disclose x", "--saves"])
 @pytest.mark.parametrize("verb", ["run", "submit", "quote"])
 def test_after_its_name_the_script_gets_the_option(verb, option) -> None:
-    assert divided([verb, "a.py", *option.split()]) == [verb, "--", "a.py", *option.split()]
+    assert split_arguments([verb, "a.py", *option.split()]) == [verb, "--", "a.py", *option.split()]
 
 
 def test_quorate_and_the_script_can_each_get_save(quorate, runs) -> None:

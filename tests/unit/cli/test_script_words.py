@@ -8,7 +8,7 @@ from tests.support.scripts import write
 
 from quorate.cli.command_tree import OPTIONS
 from quorate.cli.jobs import compute
-from quorate.cli.jobs.script_arguments import _EVERYWHERE, _options_of, divided
+from quorate.cli.jobs.script_arguments import _EVERYWHERE, _options_of, split_arguments
 from quorate.cli.main import main
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS, WrongUsage
 
@@ -25,7 +25,7 @@ def _scripts(tmp_path, monkeypatch) -> None:
 
 
 def words_for(command: str) -> str:
-    return shlex.join(divided(shlex.split(command)))
+    return shlex.join(split_arguments(shlex.split(command)))
 
 
 @pytest.mark.parametrize(

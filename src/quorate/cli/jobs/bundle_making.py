@@ -16,9 +16,9 @@ from quorate.cli.jobs.job_ids import job_named, with_sender
 from quorate.cli.jobs.mode_choice import forced_here
 from quorate.cli.jobs.named_files import refuse_withheld
 from quorate.cli.jobs.result_output import Destination, destination
-from quorate.cli.jobs.run_here import LocalRun, announce, follow_shown, hand_out
+from quorate.cli.jobs.run_here import LocalRun, announce, deliver_local_run, run_with_live_output
 from quorate.cli.jobs.run_summary import holding_notes
-from quorate.cli.jobs.streamed_output import PassingOn
+from quorate.cli.jobs.streamed_output import OutputStreamer
 from quorate.cli.options.array_options import parse_array
 from quorate.cli.options.bundle_options import HostedResultOptions, RunResultOptions
 from quorate.cli.options.global_options import OutputOptions
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 _Done = TypeVar("_Done")
 
 
-class _ShownRunner(LocalRunner):
+class _PrintingRunner(LocalRunner):
     """Runs a script with the options of the command, and prints its output while it runs."""
 
     def __init__(self, options: JobOptions, where: Destination, output: OutputOptions) -> None:
@@ -65,7 +65,7 @@ class _ShownRunner(LocalRunner):
         self._output = output
         self._announced: bytes | None = None
         self.ask = confirmation.asker(default=False)
-        self.live = PassingOn(with_output=where.stdout is None)
+        self.live = OutputStreamer(with_output=where.stdout is None)
 
     def draft(self, request: RunRequest, budget_micro: int | None = None) -> Draft:
         return draft_request(self._options, request, budget_micro)
@@ -78,7 +78,7 @@ class _ShownRunner(LocalRunner):
             self.live.wait_for_end()
 
     def follow(self, work: Callable[[Watch], Coroutine[Any, Any, _Done]]) -> _Done:
-        return follow_shown(work, self.live, self._output)
+        return run_with_live_output(work, self.live, self._output)
 
     def announce_repeat(self, why: str) -> None:
         render.note_field("again", why)
@@ -122,7 +122,7 @@ def run_steps(
     where = destination(result_options.out)._replace(exit_code=result_options.exit_code)
     options = options if options.away else forced_here(options)
     request = request_of(options, words, "project")
-    runner = _ShownRunner(options, where, output)
+    runner = _PrintingRunner(options, where, output)
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
     choices = choices._replace(
         unsent=hosted.unsent if hosted else (),
@@ -166,7 +166,7 @@ def run_steps(
             return {} if hosted else {"bundle": announce_bundle(made, is_json=output.json)}
 
         shown = LocalRun(first.draft, first.ran, int(1000 * (time.monotonic() - began)))
-        return hand_out(shown, where._replace(save=save), output, runner.live, publish if maker else None)
+        return deliver_local_run(shown, where._replace(save=save), output, runner.live, publish if maker else None)
 
 
 def _run_at_providers(project: Project, options: JobOptions, where: Destination, output: OutputOptions) -> int:
@@ -248,12 +248,12 @@ def run_and_publish(
 ) -> int:
     """Run `maker` and print the output. On success, call `publish`, which returns extra fields for --json."""
     options = forced_here(options)
-    runner = _ShownRunner(options, where, output)
+    runner = _PrintingRunner(options, where, output)
     with holding_notes(), contextlib.ExitStack() as stack:
         first = maker.run_first(request_of(options, words, "bundle"), runner)
         stack.callback(first.ran.close)
         run = LocalRun(first.draft, first.ran, first.elapsed_ms)
-        return hand_out(run, where, output, runner.live, partial(publish, first))
+        return deliver_local_run(run, where, output, runner.live, partial(publish, first))
 
 
 def export_job(job: str | None, path: Path, privacy: str | None, output: OutputOptions) -> int:

@@ -18,7 +18,7 @@ from quorate.model.sentences.unreachable_advice import NO_PROVIDERS
 from quorate.verify.methods import method_named
 
 RANKED_MAX = 12
-SAID = {
+STATUS_TEXTS = {
     "nothing": "was asked, no response yet",
     "ack": "has accepted the job",
     "started": "is running the job",
@@ -82,7 +82,7 @@ def _print_ranking(ranking: tuple[RankedNode, ...]) -> None:
 
 
 def _member(row: Member) -> tuple[object, ...]:
-    status = SAID.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
+    status = STATUS_TEXTS.get(row.said, row.said) if row.holds else f"lost its place: {row.said}"
     return (row.node[:8], row.round, status)
 
 

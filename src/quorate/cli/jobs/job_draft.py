@@ -81,7 +81,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
     builder.name(options.name).labels(**labels_given(options))
     for path in options.dependency:
         builder.dependency(path)
-    builder.timeouts(**clocks_of(options)).resources(**resources_of(options)).regions(*options.region)
+    builder.timeouts(**timeouts_of(options)).resources(**resources_of(options)).regions(*options.region)
     if options.tier:
         builder.tier(options.tier)
     if options.entry:
@@ -90,7 +90,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
         builder.media(input=options.input_type, output=options.output_type)
     if budget := budget_of(options.budget):
         builder.budget(budget)
-    give_way_to_buy(builder, options)
+    set_buying_terms(builder, options)
     if options.away or options.anonymous or options.one_in:
         builder.away()
     if options.bond is not None:
@@ -166,7 +166,7 @@ def terms_on_shares(options: JobOptions) -> dict[str, Any]:
         "regions": options.region,
         "allow": allowed_parts(options.allow),
         "no_ray": options.no_ray,
-        "timeouts": clocks_of(options),
+        "timeouts": timeouts_of(options),
         "resources": resources_of(options),
         "listed_name": options.name,
         "labels": labels_given(options),
@@ -288,7 +288,7 @@ def resources_of(options: JobOptions) -> dict[str, int]:
     )
 
 
-def clocks_of(options: JobOptions) -> dict[str, int]:
+def timeouts_of(options: JobOptions) -> dict[str, int]:
     given = (
         ("match_ms", "match-seconds", options.match_seconds),
         ("transfer_ms", "transfer-seconds", options.transfer_seconds),
@@ -340,7 +340,7 @@ def _in_profile(draft: Draft, profile: Literal["pure", "command"] | None) -> Dra
     return dataclasses.replace(draft, program=program)
 
 
-def give_way_to_buy(builder: Builder, options: JobOptions) -> None:
+def set_buying_terms(builder: Builder, options: JobOptions) -> None:
     if options.bid_seconds is not None and not 0.001 <= options.bid_seconds <= 3600:
         limit = "0.001 to 3600 seconds"
         raise InvalidField(

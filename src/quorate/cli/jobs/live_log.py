@@ -24,7 +24,7 @@ NOT_AGREED = "as one provider reports it; not agreed yet"
 _CONTROLS = re.compile(rf"{CONTROLS}|[\u202a-\u202e\u2066-\u2069]")  # also the bidirectional text controls
 
 
-def harmless(data: bytes) -> str:
+def sanitize_output(data: bytes) -> str:
     """Decode `data` as text that cannot control a terminal or overwrite earlier lines, without the final newline."""
     text = re.sub("\r\n?", "\n", data.decode(errors="replace"))
     return _CONTROLS.sub("?", text).removesuffix("\n")
@@ -92,7 +92,7 @@ class LiveLog:
             self._begun = True
             render.note_field("live", NOT_AGREED)
         if data:
-            self._say(harmless(data))
+            self._say(sanitize_output(data))
 
     def rest(self, name: StreamName, agreed: bytes) -> bytes:
         """Return the unprinted part of the agreed stream. If the live text differed, warn and return the whole

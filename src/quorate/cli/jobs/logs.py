@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.hosts.tickets import find_ticket
 from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
-from quorate.cli.jobs.live_log import LiveLog, harmless
+from quorate.cli.jobs.live_log import LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ENDED, FOUND, WORLD, epilogue
@@ -135,7 +135,7 @@ async def _print_agreed(client: Client, view: JobView, log: LiveLog, output: Out
         return error
     for name, data in agreed.items():
         if rest := log.rest(name, data):
-            render.say(harmless(rest))
+            render.say(sanitize_output(rest))
     if not view.program_failed:
         render.note_field("done", f"in {render.duration(view.elapsed_ms)}; {view.vote_line}")
     return error

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from quorate.client.draft import Draft
     from quorate.client.drafting.defaults import Fitted
 
-PATIENCE_STEPS = 4
-PATIENCE_STEP_S = 0.2
+RETRIES_MAX = 4
+RETRY_DELAY_S = 0.2
 FIRST_PROOF_S = 60
 """Providers offer proofs only after a test proof. On a network younger than this, wait for them to finish it."""
 
@@ -35,10 +35,10 @@ async def fitted_soon(client: Client, draft: Draft) -> Fitted:
     """Fit the draft to the network, and retry briefly if providers are too few, because they may be just starting."""
 
     await _await_provers(client, draft)
-    for _ in range(PATIENCE_STEPS):
+    for _ in range(RETRIES_MAX):
         with contextlib.suppress(errors.CohortTooLarge):
             return await _fitted(client, draft)
-        await asyncio.sleep(PATIENCE_STEP_S)
+        await asyncio.sleep(RETRY_DELAY_S)
     return await _fitted(client, draft)
 
 
@@ -54,7 +54,7 @@ async def _await_provers(client: Client, draft: Draft) -> None:
         if not has_notified:
             render.note_field("waiting", "the network is new, and its providers may still be testing their provers")
         has_notified = True
-        await asyncio.sleep(PATIENCE_STEP_S)
+        await asyncio.sleep(RETRY_DELAY_S)
 
 
 async def _fitted(client: Client, draft: Draft) -> Fitted:

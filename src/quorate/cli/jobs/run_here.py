@@ -25,7 +25,7 @@ from quorate.cli.jobs.result_output import (
     shown_model,
     stdout_of,
 )
-from quorate.cli.jobs.streamed_output import PassingOn
+from quorate.cli.jobs.streamed_output import OutputStreamer
 from quorate.cli.options.global_options import OutputOptions
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
@@ -79,7 +79,9 @@ def announce(draft: Draft, output: OutputOptions) -> None:
     run_summary.print_held_notes()
 
 
-def follow_shown(work: Callable[[Watch], Awaitable[_Done]], passing: PassingOn, output: OutputOptions) -> _Done:
+def run_with_live_output(
+    work: Callable[[Watch], Awaitable[_Done]], passing: OutputStreamer, output: OutputOptions
+) -> _Done:
     """Run `work`, and print the program output that it reports to its callback (except with --json)."""
     live = None if output.json else passing
 
@@ -99,13 +101,15 @@ def follow_shown(work: Callable[[Watch], Awaitable[_Done]], passing: PassingOn, 
             live.stop()
 
 
-def passing_on(draft: Draft, where: Destination) -> PassingOn:
-    return PassingOn(with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME)
+def passing_on(draft: Draft, where: Destination) -> OutputStreamer:
+    return OutputStreamer(
+        with_output=where.stdout is None and draft.model is None and draft.output_media != CALL_OUTCOME
+    )
 
 
 @foreground.interrupt_on_termination()
 def run_without_node(
-    draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: PassingOn, place: Place
+    draft: Draft, ready: Draft, where: Destination, output: OutputOptions, live: OutputStreamer, place: Place
 ) -> int:
     """Run the program, print and save its result, and return the exit code. `ready` is `draft` with a runtime chosen.
 
@@ -118,7 +122,7 @@ def run_without_node(
     work = partial(arun_here, ready, None, place=place, destination=where.folder)
     if (kind_of(ready.program).is_module or is_revised(ready.variants[0].program)) and not output.json:
         work = partial(work, note=partial(render.note_field, "note"))  # these may take long to prepare
-    with contextlib.closing(follow_shown(work, live, output)) as ran:
+    with contextlib.closing(run_with_live_output(work, live, output)) as ran:
         run = LocalRun(ready, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
         if (limit := _find_runtime_limit(run)) and draft.request and can_move_to_native(draft):
             message = "the output printed so far came from the run in WebAssembly, and the native run's is different"
@@ -128,7 +132,7 @@ def run_without_node(
         if live.mismatch and not live.fits(stdout_of(ran.elements)):
             raise live.mismatch
         where.review(RunRecord(ready.origin, ran.elements), ran.elements)
-        return hand_out(run, where, output, live)
+        return deliver_local_run(run, where, output, live)
 
 
 def _find_runtime_limit(run: LocalRun) -> str:
@@ -171,11 +175,11 @@ def _publish_early(publish: Callable[[], dict[str, Any]]) -> Callable[[], dict[s
     return outcome.result
 
 
-def hand_out(
+def deliver_local_run(
     run: LocalRun,
     where: Destination,
     output: OutputOptions,
-    live: PassingOn,
+    live: OutputStreamer,
     make_bundle: Callable[[], dict[str, Any]] | None = None,
 ) -> int:
     """Print and save the result of a run that had all its files, and return the exit code of the command.

@@ -67,7 +67,7 @@ def _is_interpreter(word: str) -> bool:
     return bool(INTERPRETER.fullmatch(word)) and not os.path.lexists(word)
 
 
-def divided(given: list[str]) -> list[str]:
+def split_arguments(given: list[str]) -> list[str]:
     """Reorder a command line so that cyclopts passes a script's arguments on to it.
 
     Command lines for other kinds of program are unchanged. Raise WrongUsage if it is unclear who gets an argument.

@@ -69,7 +69,7 @@ class _Stream:
         return after if found else gap + tail
 
 
-class PassingOn:
+class OutputStreamer:
     """Prints the log of a local run while it runs and, if `with_output` is set, its standard output."""
 
     def __init__(self, *, with_output: bool) -> None:

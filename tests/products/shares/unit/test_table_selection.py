@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.main import main
 from quorate.cli.terminal import confirmation
 from quorate.errors import BadTable, InvalidField
@@ -140,9 +140,9 @@ def test_the_arguments_in_json_settle_the_doubt(capsys: pytest.CaptureFixture[st
 
 def test_a_script_keeps_its_own_options_of_these_names() -> None:
     Path("fit.py").write_text("import sys\nprint(sys.argv)\n")
-    assert divided(["run", "fit.py", "--hidden", "64"]) == ["run", "--", "fit.py", "--hidden", "64"]
+    assert split_arguments(["run", "fit.py", "--hidden", "64"]) == ["run", "--", "fit.py", "--hidden", "64"]
     on_shares = ["run", "fit.py", "--privacy", "shares", "--rows", "2-9"]
-    assert divided(on_shares) == on_shares
+    assert split_arguments(on_shares) == on_shares
 
 
 @pytest.mark.slow

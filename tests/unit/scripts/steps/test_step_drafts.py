@@ -11,7 +11,7 @@ from tests.support.r_notebooks import r_notebook
 from tests.support.scripts import write
 
 from quorate.cli.jobs.job_draft import request_of
-from quorate.cli.jobs.script_arguments import divided
+from quorate.cli.jobs.script_arguments import split_arguments
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.client.drafting import native_packing
@@ -264,7 +264,7 @@ def test_commit_means_the_time_of_the_last_commit(monkeypatch):
 )
 def test_a_step_gets_the_options_that_quorate_does_not_know(typed, words):
     write({"fit.R": "", "Makefile": "all:", "job.py": ""})
-    assert divided(typed.split()) == words.split()
+    assert split_arguments(typed.split()) == words.split()
 
 
 @pytest.mark.slow
@@ -311,7 +311,7 @@ def test_other_kernels_and_malformed_notebooks_in_r_are_refused(content, said):
 def test_a_word_after_a_step_is_not_given_to_the_first_step():
     write({"a.py": "", "b.py": ""})
     with pytest.raises(WrongUsage, match="not clear which step should get the argument 100"):
-        divided(["run", "a.py", "--then", "b.py", "100"])
+        split_arguments(["run", "a.py", "--then", "b.py", "100"])
 
 
 def test_the_options_for_versions_reach_the_request():
