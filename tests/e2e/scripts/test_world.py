@@ -73,7 +73,7 @@ print(random.random())"""
 
 def test_only_a_script_takes_a_seed():
     write({"empty.wat": '(module (func (export "_start")))'})
-    with pytest.raises(InvalidField, match="make have a seed"):
+    with pytest.raises(InvalidField, match=r"^seed: this option applies only to scripts"):
         builder_of(RunRequest(program="empty.wat", seed=1))
 
 
