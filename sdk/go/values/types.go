@@ -9,7 +9,7 @@ type Digest [32]byte
 type Value interface{ ValueNoun() string }
 
 // Ledger event: `account` has missed more hours than its promise of uptime allows. `reputation` has one entry for each
-// of them. `burnt_micro` came from its stake.
+// excess hour. `burnt_micro` was taken from its stake.
 type Absent struct {
 	Network    Digest            `json:"network"`
 	Account    Digest            `json:"account"`
@@ -21,8 +21,8 @@ type Absent struct {
 
 func (Absent) ValueNoun() string { return "absent" }
 
-// The job ids in the order of the submission, and the draws that are known already. The jobs are saved when the client
-// gets this answer.
+// The response to a submission, sent once the jobs are saved: their ids in the submitted order, and the draws that are
+// already known.
 type Accepted struct {
 	Jobs  []Digest `json:"jobs"`
 	Draws Draws    `json:"draws"`
@@ -48,7 +48,7 @@ type AccessGrant struct {
 
 func (AccessGrant) ValueNoun() string { return "grant" }
 
-// The present keys of an account. The first keys need no `proof`, because the id is their digest.
+// The current keys of an account. Its first keys need no `proof`, because its id is their digest.
 type AccountKeys struct {
 	Bundle KeyBundle  `json:"bundle"`
 	Record KeyRecord  `json:"record"`
@@ -57,7 +57,7 @@ type AccountKeys struct {
 
 func (AccountKeys) ValueNoun() string { return "account_keys" }
 
-// The ledger's answer. `holdings` is missing if there is no such account.
+// The response to `AskAccount`. `holdings` is None if there is no such account.
 type AccountNews struct {
 	Network  Digest    `json:"network"`
 	Nonce    Digest    `json:"nonce"`
@@ -66,8 +66,8 @@ type AccountNews struct {
 
 func (AccountNews) ValueNoun() string { return "account_news" }
 
-// The member has received the assignment. It measures the run time with its own monotonic clock. If it will not run
-// the job, `refusal` says why.
+// A member's acknowledgement of its assignment. The member measures the run time with its own monotonic clock. If it
+// will not run the job, `refusal` gives the reason.
 type Ack struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -79,8 +79,8 @@ type Ack struct {
 
 func (Ack) ValueNoun() string { return "ack" }
 
-// Adds `leaf` to the tree of `kind`. The signer pays amount and fee. For a result, `job` is the body of a job of the
-// signer that the ledger has settled. It expires like a transfer.
+// Transaction: adds `leaf` to the tree of `kind`. The signer pays the amount and the fee. For a result, `job` is the
+// body of a settled job of the signer. The transaction expires like a transfer.
 type AddNote struct {
 	Network   Digest   `json:"network"`
 	Kind      NoteKind `json:"kind"`
@@ -97,16 +97,17 @@ type AgreedSlot struct {
 	Signatures []SeatSignature `json:"signatures"`
 }
 
-// The terms of one job. `price_max_micro` is the most that one agreeing member is paid. The escrow covers K x price
-// and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
-// `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
-// fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
-// (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
-// names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
-// one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave. `channel` pays
-// for the job, and the roster has only its payee. It is empty if an escrow pays. With `pays_split_vote`, a job whose
-// votes differ has a price also without a quorum (`verify.split_votes`). With `clears_honest_votes`, the verdict does
-// not list a vote for the accepted result as dissent in an earlier round.
+// The signed terms of one job. - `price_max_micro` is the most that one agreeing member is paid. The escrow covers
+// this price for each member and the attempt fees of all rounds. A member or the requester's side loses `bond_micro`
+// for proven misbehaviour. - `proof` always states how many members must agree, even if the job leaves this to the
+// network. - `audit_commitment` fixes whether the job will be rerun, before any claim is made (R13). - `engine` is
+// empty if the members may use different engines (`execute.kinds`). - `roster` is the digest of the roster. For a
+// contract call it is the contract's id; the ledger picks the members. - `results` is the number of agreeing members
+// whose results must be delivered. - `by_neighbourhood` draws at most one member per neighbourhood. If `attested`,
+// each claim names enclave evidence. - `channel` is the payment channel, whose payee is then the only provider in the
+// roster. It is empty for an escrow. - With `pays_split_vote`, members whose votes differ are paid even without a
+// quorum (`verify.split_votes`). - With `clears_honest_votes`, a vote for the accepted result in an earlier round is
+// not listed as dissent.
 type Agreement struct {
 	Network           Digest      `json:"network"`
 	Job               Digest      `json:"job"`
@@ -134,9 +135,9 @@ type Agreement struct {
 
 func (Agreement) ValueNoun() string { return "agreement" }
 
-// The signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth` proves that
-// the log begins with the entries of its last anchor (RFC 9162, section 2.1.4). An anchor has no time of its own, so
-// nobody can date it back.
+// Transaction: the signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth`
+// proves that the log extends its last anchor (RFC 9162, section 2.1.4). An anchor carries no time of its own, so it
+// cannot be backdated.
 type Anchor struct {
 	Network Digest   `json:"network"`
 	Log     Digest   `json:"log"`
@@ -147,7 +148,7 @@ type Anchor struct {
 
 func (Anchor) ValueNoun() string { return "anchor" }
 
-// The ledger's answer. `anchored` is missing if the log has no anchor. Its proof arrives as `Proven`.
+// The response to `AskAnchor`. `anchored` is None if the log has no anchor. Its proof arrives as `Proven`.
 type AnchorNews struct {
 	Network  Digest    `json:"network"`
 	Nonce    Digest    `json:"nonce"`
@@ -156,7 +157,7 @@ type AnchorNews struct {
 
 func (AnchorNews) ValueNoun() string { return "anchor_news" }
 
-// An `Anchored` event, with all that a reader needs who has the genesis.
+// An `Anchored` event, with everything needed to verify it against the genesis.
 type AnchorProof struct {
 	Anchored  Proven     `json:"anchored"`
 	Handovers []Handover `json:"handovers"`
@@ -165,7 +166,7 @@ type AnchorProof struct {
 
 func (AnchorProof) ValueNoun() string { return "anchor_proof" }
 
-// Ledger event: the first `size` entries of the log existed at `time_ms`, and continue all its earlier anchors.
+// Ledger event: the first `size` entries of the log existed at `time_ms`, and extend all its earlier anchors.
 type Anchored struct {
 	Network Digest `json:"network"`
 	Account Digest `json:"account"`
@@ -178,8 +179,8 @@ type Anchored struct {
 
 func (Anchored) ValueNoun() string { return "anchored" }
 
-// The ledger's answer to the transaction with digest `transaction`. `status` is the name of a status. The events
-// arrive as `Proven`, which has their proof.
+// The ledger's response to the transaction with digest `transaction`. The resulting events arrive separately, as
+// `Proven` values with their proofs.
 type Answer struct {
 	Network     Digest `json:"network"`
 	Transaction Digest `json:"transaction"`
@@ -190,7 +191,7 @@ type Answer struct {
 
 func (Answer) ValueNoun() string { return "answer" }
 
-// `answered` has the `MessageAnswered`. `head` is the `ServiceHead` after its slot, under the same stamp.
+// The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp.
 type AnswerAttested struct {
 	Answered MemberWord `json:"answered"`
 	Head     Signed     `json:"head"`
@@ -198,7 +199,7 @@ type AnswerAttested struct {
 
 func (AnswerAttested) ValueNoun() string { return "answer_attested" }
 
-// These `accounts` replace the governors, and `threshold` of them decide.
+// A motion to replace the governors with `accounts`, of which `threshold` must then approve each decision.
 type Appointment struct {
 	Accounts  []Digest `json:"accounts"`
 	Threshold int64    `json:"threshold"`
@@ -237,9 +238,9 @@ type ArrayOutcome struct {
 
 func (ArrayOutcome) ValueNoun() string { return "array_outcome" }
 
-// Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
-// operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
-// the offers must be valid until `holds_until_ms`.
+// A request for offers, signed by the buyer's `node`, for `jobs` equal jobs of `requester`. Each job needs `places`
+// different operators. A run may cost at most `price_micro`; 0 sets no limit. Responses and bids must arrive by
+// `closes_ms`, and the offers must be valid until `holds_until_ms`.
 type Ask struct {
 	Network      Digest    `json:"network"`
 	Node         Digest    `json:"node"`
@@ -257,8 +258,8 @@ type Ask struct {
 
 func (Ask) ValueNoun() string { return "ask" }
 
-// A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a transaction of this
-// account: a validator that has not applied it yet stays silent.
+// A request for an account's holdings. The response repeats `nonce`. `after` is a transaction of this account: a
+// validator that has not applied it yet does not respond.
 type AskAccount struct {
 	Network Digest  `json:"network"`
 	Account Digest  `json:"account"`
@@ -268,7 +269,7 @@ type AskAccount struct {
 
 func (AskAccount) ValueNoun() string { return "ask_account" }
 
-// A node asks the ledger for the last anchor of a log. A validator stays silent until that has `size` entries.
+// A request for the last anchor of a log. A validator responds only once that anchor covers `size` entries.
 type AskAnchor struct {
 	Network Digest `json:"network"`
 	Account Digest `json:"account"`
@@ -279,15 +280,15 @@ type AskAnchor struct {
 
 func (AskAnchor) ValueNoun() string { return "ask_anchor" }
 
-// A sealed question: the member signs what its history has for message `number`.
+// A sealed request that the member sign the entry of its history for message `number`.
 type AskAttested struct {
 	Number int64 `json:"number"`
 }
 
 func (AskAttested) ValueNoun() string { return "ask_attested" }
 
-// Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Without
-// `digests`, it says that the sender needs no more.
+// Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Empty
+// `digests` mean that the sender needs no more chunks.
 type AskBodyChunks struct {
 	Key     Digest   `json:"key"`
 	Nonce   Digest   `json:"nonce"`
@@ -296,7 +297,7 @@ type AskBodyChunks struct {
 
 func (AskBodyChunks) ValueNoun() string { return "ask_body_chunks" }
 
-// A node asks the ledger whether a job can be disputed.
+// A node's request to the ledger to find out whether a job can be disputed.
 type AskCase struct {
 	Network Digest `json:"network"`
 	Job     Digest `json:"job"`
@@ -304,7 +305,7 @@ type AskCase struct {
 
 func (AskCase) ValueNoun() string { return "ask_case" }
 
-// A node asks the ledger to prove the change of members with this number. The answer is a `Proven`.
+// A request to the ledger for the proof of the membership change with this number. The response is a `Proven`.
 type AskChange struct {
 	Network Digest `json:"network"`
 	Number  int64  `json:"number"`
@@ -312,8 +313,8 @@ type AskChange struct {
 
 func (AskChange) ValueNoun() string { return "ask_change" }
 
-// A node asks the ledger about a channel. A validator below `height` stays silent. With `proof`, the proof of the
-// opening comes too.
+// A request for the state of a channel. A validator that has not reached `height` does not respond. With `proof`, the
+// ledger also sends the proof that the channel was opened.
 type AskChannel struct {
 	Network Digest `json:"network"`
 	Channel Digest `json:"channel"`
@@ -333,7 +334,7 @@ type AskContract struct {
 
 func (AskContract) ValueNoun() string { return "ask_contract" }
 
-// The consensus engine of one validator asks that of another, in their own language.
+// A request from one validator's consensus engine to another's, in the engine's own format.
 type AskEngine struct {
 	Nonce    Digest `json:"nonce"`
 	Question []byte `json:"question"`
@@ -341,7 +342,7 @@ type AskEngine struct {
 
 func (AskEngine) ValueNoun() string { return "ask_engine" }
 
-// Asks for the events of one stream from message `since` on, and for those that come.
+// Subscribes to the events of one stream, from message number `since` on.
 type AskEvents struct {
 	Service Digest `json:"service"`
 	Stream  string `json:"stream"`
@@ -350,8 +351,8 @@ type AskEvents struct {
 
 func (AskEvents) ValueNoun() string { return "ask_events" }
 
-// A node asks one signer of the ledger to sign that `job` was paid for the result in `exhibit`. Without an exhibit, it
-// asks for the word that a jury has refuted the job.
+// A request to one of the ledger's signers to sign that `job` was paid for the result in `exhibit`. Without an
+// exhibit, the request is to sign that a jury has refuted the job.
 type AskEvmSignature struct {
 	Nonce   Digest      `json:"nonce"`
 	Job     Digest      `json:"job"`
@@ -360,7 +361,7 @@ type AskEvmSignature struct {
 
 func (AskEvmSignature) ValueNoun() string { return "ask_evm_signature" }
 
-// A node tells the node of a public job that it is about to download the program and the input, for a jury.
+// A notice to the node of a public job that the sender is about to download its program and input, for a jury.
 type AskExhibits struct {
 	Network Digest `json:"network"`
 	Job     Digest `json:"job"`
@@ -375,13 +376,13 @@ type AskHandovers struct {
 
 func (AskHandovers) ValueNoun() string { return "ask_handovers" }
 
-// Asks for the member's last agreed head.
+// Asks for the member's last agreed head: the summary of the service after its latest messages.
 type AskHead struct {
 }
 
 func (AskHead) ValueNoun() string { return "ask_head" }
 
-// Asks for the encoded entry that has message `number`, from byte `offset` on, and for those after or before it.
+// Asks for history: the entry with message `number`, from byte `offset` on, and the entries after or before it.
 type AskHistory struct {
 	Number    int64 `json:"number"`
 	Backwards bool  `json:"backwards"`
@@ -390,7 +391,7 @@ type AskHistory struct {
 
 func (AskHistory) ValueNoun() string { return "ask_history" }
 
-// Asks for the sender's copy with the lowest digest above `after`. The response has that as the nonce.
+// Asks for the sender's copy with the lowest digest above `after`. The response's nonce is `after`.
 type AskJobCopy struct {
 	After Digest `json:"after"`
 }
@@ -416,7 +417,7 @@ type AskLog struct {
 
 func (AskLog) ValueNoun() string { return "ask_log" }
 
-// A node asks for the root that the log had with `size` events. A validator answers once it has reached `era`.
+// A request for the root that the log had at `size` events. A validator responds once it has reached `era`.
 type AskLogRoot struct {
 	Era   int64  `json:"era"`
 	Size  int64  `json:"size"`
@@ -425,7 +426,7 @@ type AskLogRoot struct {
 
 func (AskLogRoot) ValueNoun() string { return "ask_log_root" }
 
-// A node has saved the first `known` changes of members, and asks for the following ones.
+// A request for the membership changes after the first `known`, which the node has already saved.
 type AskMembers struct {
 	Network Digest `json:"network"`
 	Known   int64  `json:"known"`
@@ -433,8 +434,8 @@ type AskMembers struct {
 
 func (AskMembers) ValueNoun() string { return "ask_members" }
 
-// A node asks the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
-// asks for the event of that spend instead. The answer has the root that the tree had at `size`.
+// A request to the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
+// requests the event of that spend instead. The response has the root that the tree had at `size`.
 type AskNotes struct {
 	Network   Digest   `json:"network"`
 	Kind      NoteKind `json:"kind"`
@@ -446,7 +447,7 @@ type AskNotes struct {
 
 func (AskNotes) ValueNoun() string { return "ask_notes" }
 
-// A node asks the ledger what it is still bound to. The answer repeats `nonce`.
+// A node's request to the ledger for its open obligations. The response repeats `nonce`.
 type AskObligations struct {
 	Network Digest `json:"network"`
 	Nonce   Digest `json:"nonce"`
@@ -462,14 +463,14 @@ type AskOffer struct {
 
 func (AskOffer) ValueNoun() string { return "ask_offer" }
 
-// The owner sends a message. `MessageDone` answers it once it is agreed.
+// Asks the members to order and run a message from the owner. The response is `MessageDone`, once it is agreed.
 type AskOrdered struct {
 	Message ServiceMessage `json:"message"`
 }
 
 func (AskOrdered) ValueNoun() string { return "ask_ordered" }
 
-// A gateway measures how long a member needs to answer this.
+// A gateway's request for a member's status. The gateway also uses it to measure the member's response time.
 type AskOutlook struct {
 	Service Digest `json:"service"`
 	Nonce   Digest `json:"nonce"`
@@ -477,23 +478,23 @@ type AskOutlook struct {
 
 func (AskOutlook) ValueNoun() string { return "ask_outlook" }
 
-// Answered by `PiecesGiven`, with those that the member has and that fit.
+// A request for pieces. The response is `PiecesGiven`, with the pieces that the member has and that fit.
 type AskPieces struct {
 	Digests []Digest `json:"digests"`
 }
 
 func (AskPieces) ValueNoun() string { return "ask_pieces" }
 
-// The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
-// release has started. If the app does not start, the answer is a `WebReply` with its error.
+// Asks the member to test-start this release. The response is `PiecesLacking`, with the pieces known to be missing, or
+// none if the release has started. If the app fails to start, the response is a `WebReply` with its error.
 type AskPrepared struct {
 	Release Digest `json:"release"`
 }
 
 func (AskPrepared) ValueNoun() string { return "ask_prepared" }
 
-// Asks for a read from a state with at least `least` messages. With `again`, it repeats what another member has just
-// read. The app's random numbers follow from `nonce`.
+// Asks a member to run a read on a state with at least `least` messages. With `again`, the member repeats another
+// member's read at the same state and time. `nonce` seeds the app's random numbers.
 type AskRead struct {
 	Service Digest      `json:"service"`
 	Nonce   Digest      `json:"nonce"`
@@ -504,7 +505,7 @@ type AskRead struct {
 
 func (AskRead) ValueNoun() string { return "ask_read" }
 
-// A sealed question. Reads are not in the history, so only the member that ran one knows how it went.
+// A sealed request for a member's notes on its reads. Reads are not in the history, so no other member has them.
 type AskReadNotes struct {
 }
 
@@ -528,7 +529,7 @@ type AskReply struct {
 
 func (AskReply) ValueNoun() string { return "ask_reply" }
 
-// A node asks for the events that change scores, from the place `start` of the log on.
+// A request for the events that change scores, from position `start` of the log on.
 type AskScores struct {
 	Network Digest `json:"network"`
 	Start   int64  `json:"start"`
@@ -537,14 +538,14 @@ type AskScores struct {
 
 func (AskScores) ValueNoun() string { return "ask_scores" }
 
-// A new member asks the others for the key.
+// A new member's request to the other members for the service's key.
 type AskServiceKey struct {
 	Service Digest `json:"service"`
 }
 
 func (AskServiceKey) ValueNoun() string { return "ask_service_key" }
 
-// A node asks the ledger for the service with this id or this name, or for those that an account owns or runs.
+// A request for the service with this id or name, or for the services that `account` owns or hosts.
 type AskServices struct {
 	Network Digest  `json:"network"`
 	Service *Digest `json:"service"`
@@ -555,7 +556,7 @@ type AskServices struct {
 
 func (AskServices) ValueNoun() string { return "ask_services" }
 
-// Asks for pieces of a site. No member hands out any other piece in this way.
+// Asks for pieces (content-addressed chunks) of a static site. Members serve no other data this way.
 type AskSitePieces struct {
 	Service Digest   `json:"service"`
 	Nonce   Digest   `json:"nonce"`
@@ -572,8 +573,8 @@ type AskStanding struct {
 
 func (AskStanding) ValueNoun() string { return "ask_standing" }
 
-// A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of this node: a
-// validator that has not applied it yet stays silent.
+// A node's request to the ledger for its own valid ticket keys. The response repeats `nonce`. `after` is a transaction
+// of this node: a validator that has not applied it yet does not respond.
 type AskTickets struct {
 	Network Digest  `json:"network"`
 	After   *Digest `json:"after"`
@@ -582,13 +583,13 @@ type AskTickets struct {
 
 func (AskTickets) ValueNoun() string { return "ask_tickets" }
 
-// A sealed question of the owner. It is the only one that may also be sealed with the key of a `TrafficGrant`.
+// The owner's sealed request for the counts. No other request may be sealed with the key of a `TrafficGrant`.
 type AskTraffic struct {
 }
 
 func (AskTraffic) ValueNoun() string { return "ask_traffic" }
 
-// The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial.
+// Asks the member to try a prepared release on a copy of its state. Repeat it with the same `attempt` to poll.
 type AskTrial struct {
 	Release Digest `json:"release"`
 	Attempt Digest `json:"attempt"`
@@ -596,7 +597,7 @@ type AskTrial struct {
 
 func (AskTrial) ValueNoun() string { return "ask_trial" }
 
-// A payee that has earned more than its highest voucher asks the payer's node to repeat the sum.
+// A payee's request to the payer's node for a voucher with the current total, if it has earned more than it got.
 type AskVoucher struct {
 	Network Digest `json:"network"`
 	Channel Digest `json:"channel"`
@@ -604,8 +605,8 @@ type AskVoucher struct {
 
 func (AskVoucher) ValueNoun() string { return "ask_voucher" }
 
-// What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
-// `run_ms` are the most that one job can be billed for.
+// An ask's description of its jobs. It reveals nothing of program or input except the needed `capabilities`. `fuel`
+// and `run_ms` are the most that one job can be billed for.
 type AskedWork struct {
 	Capabilities []string `json:"capabilities"`
 	Privacy      []string `json:"privacy"`
@@ -614,8 +615,8 @@ type AskedWork struct {
 	RunMs        int64    `json:"run_ms"`
 }
 
-// Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
-// the wrapped input key, and empty for a public job.
+// An order to one member to run the job, signed by the requester's node. `cohort` is a salted digest of the members
+// that were drawn for the round. `wrap` is the wrapped input key, and is empty for a public job.
 type Assignment struct {
 	Network   Digest `json:"network"`
 	Agreement Digest `json:"agreement"`
@@ -627,8 +628,8 @@ type Assignment struct {
 
 func (Assignment) ValueNoun() string { return "assignment" }
 
-// The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
-// chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+// The evidence of one enclave. `certificates` are DER, in any order. `collateral` is the vendor's current status data
+// for its chips: Intel's JSON, or AMD's certificate revocation list. It may be empty.
 type Attestation struct {
 	Family       string   `json:"family"`
 	Report       []byte   `json:"report"`
@@ -638,8 +639,8 @@ type Attestation struct {
 
 func (Attestation) ValueNoun() string { return "attestation" }
 
-// Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
-// `wait_ms`. With `results`, it includes the available results.
+// A request for the states of jobs. The node responds when all have ended (with `final`: are settled), or after
+// `wait_ms`. With `results`, the response includes the available results.
 type Await struct {
 	Jobs    []Digest `json:"jobs"`
 	WaitMs  int64    `json:"wait_ms"`
@@ -674,7 +675,7 @@ type BidsClosed struct {
 
 func (BidsClosed) ValueNoun() string { return "bids_closed" }
 
-// A seat proposes a bill to the others, or answers a proposal, with its own signature.
+// A voting replica's signature on a bill, either to propose it or, with `is_answer`, to accept a proposal.
 type BillSigned struct {
 	Bill      ServiceBill `json:"bill"`
 	Signature []byte      `json:"signature"`
@@ -683,8 +684,7 @@ type BillSigned struct {
 
 func (BillSigned) ValueNoun() string { return "bill_signed" }
 
-// Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
-// digest.
+// A stored block: its context, its transactions with their batch signatures, and the resulting digests.
 type Block struct {
 	Network      Digest   `json:"network"`
 	Height       int64    `json:"height"`
@@ -700,7 +700,7 @@ type Block struct {
 
 func (Block) ValueNoun() string { return "block" }
 
-// What the engine orders: transactions with every stamp that they need. `courier` gets the answers.
+// An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`.
 type BlockEntry struct {
 	Courier      Digest   `json:"courier"`
 	Transactions []Signed `json:"transactions"`
@@ -709,7 +709,7 @@ type BlockEntry struct {
 
 func (BlockEntry) ValueNoun() string { return "block_entry" }
 
-// Those of the chunks that the sender offers to the node that has asked.
+// The response to `AskBodyChunks`, with those requested chunks that the sender offers to the requesting node.
 type BodyChunksGiven struct {
 	Nonce  Digest   `json:"nonce"`
 	Chunks [][]byte `json:"chunks"`
@@ -718,8 +718,8 @@ type BodyChunksGiven struct {
 func (BodyChunksGiven) ValueNoun() string { return "body_chunks_given" }
 
 // Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow, and
-// the roster. If a channel pays, `escrow` proves its opening, and `offer` is the one in the roster: the member works
-// out its pay from it.
+// the roster. If a payment channel pays, `escrow` proves that the channel was opened, and `offer` is the member's
+// offer in the roster, from which the member computes its pay.
 type Brief struct {
 	Job       Signed `json:"job"`
 	Agreement Signed `json:"agreement"`
@@ -730,9 +730,9 @@ type Brief struct {
 
 func (Brief) ValueNoun() string { return "brief" }
 
-// How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
-// leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
-// The last three fields are those of a reservation.
+// How a job buys, if not at the posted prices. `price_micro` is the most that it pays one provider for a run; with 0,
+// only the budget limits the price. Providers have `answer_ms` to respond or to bid. `jobs` is the number of equal
+// jobs that share one auction. The last three fields describe a reservation.
 type Buy struct {
 	Way        string `json:"way"`
 	PriceMicro int64  `json:"price_micro"`
@@ -743,8 +743,8 @@ type Buy struct {
 	Machines   int64  `json:"machines"`
 }
 
-// Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
-// of the key if the issuer has not signed.
+// Transaction: pays the amount of `key` for a signature of `blinded`. It expires like a transfer. If the issuer never
+// signs, the money is refunded when the key expires.
 type BuyTicket struct {
 	Network   Digest `json:"network"`
 	Key       Digest `json:"key"`
@@ -768,14 +768,14 @@ type CallArguments struct {
 
 func (CallArguments) ValueNoun() string { return "call_arguments" }
 
-// The answer to any question that the member cannot serve.
+// The error response to any request that the member cannot serve.
 type CallDeclined struct {
 	Reason string `json:"reason"`
 }
 
 func (CallDeclined) ValueNoun() string { return "call_declined" }
 
-// All that members must have equal after a message to a native service. It is stored as a chunk.
+// The effects of one message to a native service, on which members must agree. It is stored as a chunk.
 type CallEnd struct {
 	Reply      WebReply   `json:"reply"`
 	State      Digest     `json:"state"`
@@ -787,9 +787,9 @@ type CallEnd struct {
 
 func (CallEnd) ValueNoun() string { return "call_end" }
 
-// How the call ended, with its exact cycles. `state` is the key of the new state, which is the old one with `changes`
+// How the call ended, with its exact cycles. `state` is the key of the new state: the old state with `changes`
 // applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or transfers. `code`
-// is the argument of ABORT, and `pc` the place where the run ended.
+// is the argument of ABORT, and `pc` is the program counter at the end of the run.
 type CallOutcome struct {
 	Status    string             `json:"status"`
 	Trap      string             `json:"trap"`
@@ -806,7 +806,7 @@ type CallOutcome struct {
 
 func (CallOutcome) ValueNoun() string { return "call_outcome" }
 
-// Asks the ledger for a roll call. The requester's node of a call sends it if members of the call are silent.
+// Starts a roll call: a contract call's members must show that they are online. The requester's node sends it.
 type CallRoll struct {
 	Network   Digest `json:"network"`
 	Agreement Digest `json:"agreement"`
@@ -814,11 +814,11 @@ type CallRoll struct {
 
 func (CallRoll) ValueNoun() string { return "call_roll" }
 
-// How a call ended. `applied`: the head is now `state` at `version`, and the payments include the deposit and the
-// transfers. `read`: the call succeeded and changed nothing. All other calls changed nothing, and their deposits were
-// paid back. `failed`: the members agree that the call failed. `conflict`: another call was settled first.
-// `unpayable`: the call pays an id that no account has. `unseen`: nobody showed the ledger the outcome. `void`: there
-// is no outcome that was accepted and delivered. `state` and `version` are those of the head after the settlement.
+// How a contract call ended. `state` and `version` are those of the contract's head after the settlement. `applied`:
+// the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded and
+// changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the call
+// failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has. `unseen`:
+// the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
 type CallSettled struct {
 	Contract Digest `json:"contract"`
 	Result   string `json:"result"`
@@ -826,8 +826,8 @@ type CallSettled struct {
 	Version  int64  `json:"version"`
 }
 
-// Everything that a call may know, for the worker that runs it. It is never sent to another node. `state` has the
-// bytes of the state whose key is `call.state`.
+// All data that a call may read, as passed to the worker that runs it. It is never sent to another node. `state` has
+// the bytes of the state whose key is `call.state`.
 type CallWorld struct {
 	Call   ContractCall `json:"call"`
 	Sender []byte       `json:"sender"`
@@ -846,8 +846,8 @@ type Cancel struct {
 
 func (Cancel) ValueNoun() string { return "cancel" }
 
-// The member's answer to a cancellation. `started` says whether its guest had started. The member then earns the
-// attempt fee, or the price of its `use`. The requester's node gets this answer only after the guest has stopped.
+// A member's response to a cancellation, sent only after the guest has stopped. If the guest had `started`, the member
+// earns the attempt fee, or the price of its `use`.
 type CancelAck struct {
 	Network   Digest  `json:"network"`
 	Agreement Digest  `json:"agreement"`
@@ -874,8 +874,8 @@ type Caps struct {
 	Replicas     int64     `json:"replicas"`
 }
 
-// A job that can be disputed until `until_ms`, and the terms of its jury. `job` is its body. `holders` should have its
-// program and its input. No possible juror asks for more than the two prices.
+// A job that can be disputed until `until_ms`, and the terms of its jury. `job` is the encoded job. `holders` are the
+// nodes that should have its program and input. The two prices are at least those of every possible juror.
 type Case struct {
 	Job             []byte   `json:"job"`
 	Dispute         Dispute  `json:"dispute"`
@@ -887,7 +887,7 @@ type Case struct {
 	UntilMs         int64    `json:"until_ms"`
 }
 
-// The ledger's answer. Without a `case`, `status` and `detail` say why it would refuse a jury.
+// The ledger's response to `AskCase`. Without a `case`, `status` and `detail` give the reason to refuse a jury.
 type CaseNews struct {
 	Network Digest `json:"network"`
 	Job     Digest `json:"job"`
@@ -899,8 +899,8 @@ type CaseNews struct {
 func (CaseNews) ValueNoun() string { return "case_news" }
 
 // The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
-// clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
-// `policy` is empty if no rule was asked.
+// clause's text. The clause has `authorities` authorities, and `signed` of them have signed it. `parents` are the jobs
+// whose outputs this job reads. `policy` is empty if no policy was consulted.
 type Cause struct {
 	Clause      string   `json:"clause"`
 	Digest      Digest   `json:"digest"`
@@ -914,8 +914,8 @@ type Cause struct {
 	Rule        string   `json:"rule"`
 }
 
-// The owner pays `amount_micro` more, and may set other `terms`. A stopped service keeps its state and can run again.
-// One that has ended is gone, and its balance comes back. It expires like a transfer.
+// Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state and
+// can run again. An ended service is gone, and its balance is refunded. The transaction expires like a transfer.
 type ChangeService struct {
 	Network     Digest        `json:"network"`
 	Service     Digest        `json:"service"`
@@ -928,8 +928,8 @@ type ChangeService struct {
 
 func (ChangeService) ValueNoun() string { return "change_service" }
 
-// Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
-// window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
+// Ledger event: the payee was paid `amount_micro`, which makes `drawn_micro` in total. `ends_ms` is the end of the
+// window that the payer opened by closing, or 0. If the channel has `ended`, the payer got `refund_micro` back.
 type ChannelDrawn struct {
 	Network     Digest `json:"network"`
 	Channel     Digest `json:"channel"`
@@ -947,7 +947,7 @@ type ChannelDrawn struct {
 
 func (ChannelDrawn) ValueNoun() string { return "channel_drawn" }
 
-// The ledger's answer, which repeats `asked_ms`. `standing` is missing if it has no such channel, or no more.
+// The response to `AskChannel`. It repeats `asked_ms`. `standing` is None if the channel is unknown or ended.
 type ChannelNews struct {
 	Network  Digest           `json:"network"`
 	Channel  Digest           `json:"channel"`
@@ -971,15 +971,15 @@ type ChannelOpened struct {
 
 func (ChannelOpened) ValueNoun() string { return "channel_opened" }
 
-// What has happened to an open channel, as in `ChannelDrawn`.
+// The state of an open channel. The fields are as in `ChannelDrawn`.
 type ChannelStanding struct {
 	DrawnMicro int64 `json:"drawn_micro"`
 	EndsMs     int64 `json:"ends_ms"`
 }
 
-// Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
-// requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that holds counts as
-// delivered. One that does not costs the member its bond.
+// Asks the ledger to check a member's claim, once. The member sends it if its result is not acknowledged, and the
+// requester's side sends it if the proof is invalid. `opening` opens the member's signed `commit`. A valid claim
+// counts as delivered. An invalid claim costs the member its bond.
 type CheckProof struct {
 	Network   Digest     `json:"network"`
 	Agreement Digest     `json:"agreement"`
@@ -992,8 +992,8 @@ func (CheckProof) ValueNoun() string { return "check_proof" }
 
 // The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
 // the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0. `protocol` is
-// in force after that block. A checkpoint gets no further field, because a node that is too old learns by it that it
-// must stop.
+// the protocol in force after that block. No field may ever be added, because an outdated node must still be able to
+// decode a checkpoint to learn that it has to stop.
 type Checkpoint struct {
 	Network  Digest `json:"network"`
 	Era      int64  `json:"era"`
@@ -1007,7 +1007,7 @@ type Checkpoint struct {
 
 func (Checkpoint) ValueNoun() string { return "checkpoint" }
 
-// The sealed chunks of a data set by their digests. The digest of this value is the set's address: whoever knows it
+// The digests of a data set's sealed chunks. The digest of this value is the set's address, and anyone who knows it
 // may fetch the chunks.
 type ChunkList struct {
 	KeyCommitment Digest   `json:"key_commitment"`
@@ -1017,16 +1017,16 @@ type ChunkList struct {
 
 func (ChunkList) ValueNoun() string { return "chunk_list" }
 
-// A body that travels beside its request or reply, as the file of Merkle chunks with this `root`.
+// A body that is sent separately from its request or reply, as a chunked file with this Merkle `root`.
 type ChunkedBody struct {
 	Root      Digest `json:"root"`
 	SizeBytes int64  `json:"size_bytes"`
 }
 
-// The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
-// processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
-// claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if there is
-// neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs.
+// The content of a claim: the vote, the digests of the member's sealed result and log, the usage rounded to buckets
+// (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of an enclave's
+// final attestation or of a proof of the run, and is empty if there is neither. `seconds` is the duration of a
+// function call by the member's clock, rounded up, and 0 for other runs.
 type ClaimBody struct {
 	Vote              Vote     `json:"vote"`
 	ResultDigest      Digest   `json:"result_digest"`
@@ -1052,8 +1052,8 @@ type CloseForced struct {
 
 func (CloseForced) ValueNoun() string { return "close_forced" }
 
-// Signed by the member. This is the only signature of a claim. `commit` = BLAKE3(network, assignment, member,
-// ClaimBody, nonce).
+// A member's signed commitment, which is the only signed part of a claim. `commit` = BLAKE3(network, assignment,
+// member, ClaimBody, nonce).
 type Commit struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -1065,8 +1065,8 @@ type Commit struct {
 
 func (Commit) ValueNoun() string { return "commit" }
 
-// One file of a conda package. It is of conda-forge, unless it `is_bioconda`. A job names no address: each machine
-// asks its own source for that channel.
+// One file of a conda package, from conda-forge unless `is_bioconda`. A job names no URL: each machine downloads from
+// the source that it has configured for that channel.
 type CondaPackage struct {
 	Subdir     string `json:"subdir"`
 	FileName   string `json:"file_name"`
@@ -1075,8 +1075,8 @@ type CondaPackage struct {
 	IsBioconda bool   `json:"is_bioconda"`
 }
 
-// The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
-// a keyed digest of the sorted keys of its rows. Otherwise it is zero.
+// The consent of the owner at position `owner` of a proposal, naming its three sealed shares. If tables are joined,
+// `rows` is a keyed digest of the sorted keys of its rows. Otherwise it is zero.
 type Consent struct {
 	Proposal Digest      `json:"proposal"`
 	Owner    int64       `json:"owner"`
@@ -1086,9 +1086,9 @@ type Consent struct {
 
 func (Consent) ValueNoun() string { return "consent" }
 
-// What the program declares, in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
-// compares this value with the program, and refuses a program that declares something else. `state` is the key of the
-// first state. One cycle of a WASM contract is one unit of fuel.
+// What a contract declares in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor refuses a
+// program whose declaration differs from this value. `state` is the key of the initial state. One cycle of a WASM
+// contract is one unit of fuel.
 type Contract struct {
 	Kind           string              `json:"kind"`
 	Program        Digest              `json:"program"`
@@ -1117,8 +1117,8 @@ type ContractCall struct {
 	Balances     []Balance `json:"balances"`
 }
 
-// The ledger's answer at `height`. `head` is missing if there is no such contract. `balances` has the accounts that
-// exist, in order.
+// The ledger's response to `AskContract`, at `height`. `head` is None if there is no such contract. `balances` covers
+// the requested accounts that exist, in order.
 type ContractHead struct {
 	Network  Digest    `json:"network"`
 	Contract Digest    `json:"contract"`
@@ -1136,8 +1136,8 @@ type ContractTransfer struct {
 	AmountMicro int64  `json:"amount_micro"`
 }
 
-// What a member has on disk: the nonce of the `latest` request that it saved, its notice, and the mark of its complete
-// copy. Nodes on one kernel have the same `machine`.
+// A member's response about what it has stored: the nonce of the `latest` request that it saved, the notice, and the
+// mark of its complete copy. Nodes that run on the same kernel report the same `machine`.
 type CopyKept struct {
 	Nonce   Digest `json:"nonce"`
 	Latest  Digest `json:"latest"`
@@ -1149,7 +1149,7 @@ type CopyKept struct {
 
 func (CopyKept) ValueNoun() string { return "copy_kept" }
 
-// The piece `index` of the copy `stream`. It has a `mark` if the pieces up to here make a complete store.
+// Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store.
 type CopyPiece struct {
 	Stream Digest `json:"stream"`
 	Index  int64  `json:"index"`
@@ -1159,14 +1159,14 @@ type CopyPiece struct {
 
 func (CopyPiece) ValueNoun() string { return "copy_piece" }
 
-// A file of a data set, under its path in the working folder.
+// A file of a data set, with its path in the working directory.
 type DataFile struct {
 	Path      string `json:"path"`
 	SizeBytes int64  `json:"size_bytes"`
 }
 
-// Asks the requester's node to keep a data set, in the place of the one that had this `label` before. The label stands
-// for the user's name of the set, which the node does not learn.
+// Asks the requester's node to store a data set, replacing any earlier set with this `label`. The label is a hash that
+// hides the user's name for the set from the node.
 type DataOrder struct {
 	Label  Digest    `json:"label"`
 	Chunks ChunkList `json:"chunks"`
@@ -1174,7 +1174,7 @@ type DataOrder struct {
 
 func (DataOrder) ValueNoun() string { return "data_order" }
 
-// `name` is the proposer's word for `account`. The owner gives the next `inputs` inputs of the plan.
+// One owner of data. `name` is the proposer's label for `account`. It supplies the plan's next `inputs` inputs.
 type DataOwner struct {
 	Name    string `json:"name"`
 	Account Digest `json:"account"`
@@ -1188,14 +1188,14 @@ type DataSet struct {
 	Chunks []Digest   `json:"chunks"`
 }
 
-// What a job says in public about one of its data sets. The digest is not enough to fetch the set.
+// A job's public description of one of its data sets. The digest is not enough to fetch the set.
 type DataUse struct {
 	Digest    Digest `json:"digest"`
 	SizeBytes int64  `json:"size_bytes"`
 }
 
-// `schedule` names the table of prices for host functions, as in a binary. `argument_bytes` is the size of the area
-// for bytes arguments. All other fields have the meaning and the limits of those in `Contract`.
+// The contents of the section. `schedule` is the version of the price table for host functions. `argument_bytes` is
+// the size of the memory area for bytes arguments. All other fields are as in `Contract`.
 type Declaration struct {
 	Schedule       int64               `json:"schedule"`
 	WasmTier       string              `json:"wasm_tier"`
@@ -1216,8 +1216,8 @@ type Delivered struct {
 	LogDigest    Digest `json:"log_digest"`
 }
 
-// The sealed result and log of an agreeing member; plain bytes for a public job. Small ones are included, larger ones
-// named by digest.
+// The sealed result and log of an agreeing member, or the plain bytes for a public job. Small contents are included,
+// and larger contents are named by their digest.
 type Delivery struct {
 	Network      Digest `json:"network"`
 	Agreement    Digest `json:"agreement"`
@@ -1231,8 +1231,8 @@ type Delivery struct {
 
 func (Delivery) ValueNoun() string { return "delivery" }
 
-// Signed by the requester's node: it has received the result with this digest. With it, the agreeing members can be
-// paid.
+// The signed confirmation by the requester's node that it has received the result with this digest. It allows the
+// agreeing members to be paid.
 type DeliveryAck struct {
 	Network      Digest `json:"network"`
 	Agreement    Digest `json:"agreement"`
@@ -1282,7 +1282,7 @@ type DeployOrder struct {
 
 func (DeployOrder) ValueNoun() string { return "deploy_order" }
 
-// Ledger event: the contract with the id `contract` has its first head.
+// Ledger event: the contract with the id `contract` was deployed, and has its initial state.
 type Deployed struct {
 	Network  Digest `json:"network"`
 	Contract Digest `json:"contract"`
@@ -1293,8 +1293,8 @@ type Deployed struct {
 
 func (Deployed) ValueNoun() string { return "deployed" }
 
-// Signed by `deployer`. `proof` is the proof method of every call. The owner chooses it and not the caller, because a
-// call can move what belongs to others. The nonce gives equal contracts different ids.
+// The deployment of a contract, signed by `deployer`. `proof` is the proof method of every call. The caller may not
+// choose it, because a call can move other people's money. The nonce gives equal contracts different ids.
 type Deployment struct {
 	Network  Digest   `json:"network"`
 	Deployer Digest   `json:"deployer"`
@@ -1315,7 +1315,7 @@ type DepositStake struct {
 
 func (DepositStake) ValueNoun() string { return "deposit" }
 
-// Why the desk does not do what it was asked. `error` names a class of errors.
+// The admission endpoint's error response. `error` is the name of an error class.
 type DeskRefusal struct {
 	Error   string `json:"error"`
 	Message string `json:"message"`
@@ -1326,7 +1326,7 @@ type DeskRefusal struct {
 
 func (DeskRefusal) ValueNoun() string { return "desk_refusal" }
 
-// `body` is a DeskQuestion. The node has signed its digest, and then the user, if it names one.
+// A signed request. `body` is an `AdmissionQuestion`, whose digest the node signs, and then its user, if any.
 type DeskRequest struct {
 	Version    int64    `json:"version"`
 	Body       []byte   `json:"body"`
@@ -1335,8 +1335,8 @@ type DeskRequest struct {
 
 func (DeskRequest) ValueNoun() string { return "desk_request" }
 
-// The desk's answer to an empty question. With `puzzle_bits` 0, it admits nobody without an invitation.
-// `vote_key_bytes` is the length of a validator's public key, which tells its kind; it is 0 under a sequencer.
+// The endpoint's response to an empty request. With `puzzle_bits` 0, it admits nobody without an invitation.
+// `vote_key_bytes` is the length of a validator's public key, which identifies the key type, or 0 with a sequencer.
 type DeskTerms struct {
 	Version      int64  `json:"version"`
 	Network      Digest `json:"network"`
@@ -1348,8 +1348,8 @@ type DeskTerms struct {
 
 func (DeskTerms) ValueNoun() string { return "desk_terms" }
 
-// The `governors` after `known` changes of members. The one that tells comes twice while the ledger lacks its new
-// certificate or address.
+// The `governors`, with their admission endpoints, after `known` membership changes. The responding governor is listed
+// twice while the ledger lacks its new certificate or address.
 type Desks struct {
 	Known     int64      `json:"known"`
 	Governors []Governor `json:"governors"`
@@ -1357,8 +1357,8 @@ type Desks struct {
 
 func (Desks) ValueNoun() string { return "desks" }
 
-// The answer to a DesksRequest. The node with the keys `bundle` has signed the request and `desks`, because the asker
-// may not know its certificate. `connect` is as in a Welcome, and counts only if the asker does.
+// The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the caller
+// may not know its certificate. `connect` is as in `Welcome`, and is trusted only if that certificate is known.
 type DesksAnswer struct {
 	Desks     Desks     `json:"desks"`
 	Connect   []string  `json:"connect"`
@@ -1368,7 +1368,7 @@ type DesksAnswer struct {
 
 func (DesksAnswer) ValueNoun() string { return "desks_answer" }
 
-// A member asks for the certificates and addresses of the present governors.
+// A member's request for the certificates and addresses of the current governors.
 type DesksRequest struct {
 	Network Digest    `json:"network"`
 	Bundle  KeyBundle `json:"bundle"`
@@ -1377,10 +1377,10 @@ type DesksRequest struct {
 
 func (DesksRequest) ValueNoun() string { return "desks_request" }
 
-// What the job of a jury disputes. The ledger opens its escrow only if all of this is true. `members` agreed on the
-// result with this `status` and `tag`. A contract sees `sender` as its caller. The `harmed` get what is left of the
-// bonds when the jury is paid. Each member has `surety_micro` at stake above the bond of the network. The input of a
-// sealed job is sealed to the digest of its `core`.
+// The disputed result, as stated in a jury's job. The ledger opens the jury's escrow only if all fields are true.
+// `members` agreed on the result with this `status` and `tag`. A contract sees `sender` as its caller. The accounts in
+// `harmed` get what remains of the bonds after the jury is paid. Each member risks `surety_micro` in addition to the
+// network's bond. For a sealed job, `core` is the digest of the job's core, to which its input is sealed.
 type Dispute struct {
 	Job         Digest   `json:"job"`
 	Agreement   Digest   `json:"agreement"`
@@ -1393,7 +1393,7 @@ type Dispute struct {
 	Core        []byte   `json:"core"`
 }
 
-// The sender's result for a draft. Its `logs` need not be equal to those of others, and are not signed.
+// The sender's result for a draft. `logs` are not signed, and may differ between members.
 type DraftRan struct {
 	Signed SignedDraftResult `json:"signed"`
 	Logs   [][]byte          `json:"logs"`
@@ -1401,8 +1401,8 @@ type DraftRan struct {
 
 func (DraftRan) ValueNoun() string { return "draft_ran" }
 
-// In `term`, a member has run the `messages` with these digests on the head `before`, with the clock at `time_ms`.
-// `ends` names the chunk with the `CallEnd` of each.
+// A member's statement that in `term` it ran the `messages` with these digests on the head `before`, with the clock at
+// `time_ms`. `ends` has the digest of each message's `CallEnd` chunk.
 type DraftResult struct {
 	Service  Digest   `json:"service"`
 	Term     int64    `json:"term"`
@@ -1422,9 +1422,9 @@ type Draw struct {
 	Escrow    Proven `json:"escrow"`
 }
 
-// Pays the payee what `voucher` adds to earlier draws. Anyone may send it. `then` says what follows. `stay`: nothing.
-// `close` by the payee: the channel ends. `close` by the payer or its node: a window opens for higher vouchers. `end`:
-// the channel ends, if that window is over. At the end, the payer gets the rest.
+// Transaction: pays the payee the part of `voucher` that was not yet paid out. Anyone may send it. With `then` set to
+// `stay`, the channel stays open. `close` ends it if the payee signs; if the payer or its node signs, a window for
+// higher vouchers opens. `end` ends it after that window. The payer gets the remainder when the channel ends.
 type DrawChannel struct {
 	Network Digest  `json:"network"`
 	Channel Digest  `json:"channel"`
@@ -1444,8 +1444,8 @@ type DrawPanel struct {
 
 func (DrawPanel) ValueNoun() string { return "draw_panel" }
 
-// The first entry of a block that draws, or makes a coin: what each seat added to its vote for the block before, or no
-// bytes.
+// The first entry of a block that draws a beacon or creates a threshold coin. `proofs` has the data that each
+// validator attached to its vote for the previous block, which may be empty.
 type DrawShares struct {
 	Proofs [][]byte `json:"proofs"`
 }
@@ -1466,7 +1466,7 @@ type Draws struct {
 
 func (Draws) ValueNoun() string { return "draws" }
 
-// What the machine with this `name` has earned in all.
+// The total earnings of the machine with this `name`.
 type Earnings struct {
 	Name        string `json:"name"`
 	EarnedMicro int64  `json:"earned_micro"`
@@ -1508,13 +1508,13 @@ type Endorse struct {
 
 func (Endorse) ValueNoun() string { return "endorse" }
 
-// The signature of a validator under the validators of the next era.
+// A validator's signature over the validator set of the next era.
 type Endorsement struct {
 	Account   Digest `json:"account"`
 	Signature []byte `json:"signature"`
 }
 
-// The answer to `AskEngine`. It is empty if the engine has none.
+// The response to `AskEngine`. `answer` is empty if the engine has no response.
 type EngineAnswer struct {
 	Nonce  Digest `json:"nonce"`
 	Answer []byte `json:"answer"`
@@ -1522,8 +1522,8 @@ type EngineAnswer struct {
 
 func (EngineAnswer) ValueNoun() string { return "engine_answer" }
 
-// Everything that one node sends to another at once: plain statements, leaves with their stamp, and the stamps of
-// quoted evidence. Plain statements come first, because the others may refer to them.
+// Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the stamps
+// of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to them.
 type Envelope struct {
 	Stamp   *Stamp   `json:"stamp"`
 	Plain   []Plain  `json:"plain"`
@@ -1569,7 +1569,7 @@ type EscrowOpened struct {
 
 func (EscrowOpened) ValueNoun() string { return "escrow_opened" }
 
-// All events of the stream from message `since` to before `until`. With `is_cut`, the member has no older ones.
+// The stream's events from message `since` to before `until`. `is_cut` means that older events are unavailable.
 type EventsShown struct {
 	Service Digest          `json:"service"`
 	Stream  string          `json:"stream"`
@@ -1581,7 +1581,7 @@ type EventsShown struct {
 
 func (EventsShown) ValueNoun() string { return "events_shown" }
 
-// A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
+// A client's request for evidence, with a fresh nonce, from these jobs' members. It may wait up to `wait_ms`.
 type EvidenceOrder struct {
 	Jobs   []Digest `json:"jobs"`
 	Nonce  Digest   `json:"nonce"`
@@ -1590,15 +1590,15 @@ type EvidenceOrder struct {
 
 func (EvidenceOrder) ValueNoun() string { return "evidence_order" }
 
-// The bytes of a job and of its result. The ledger has their digests.
+// The bytes of a job and of its result, sent to the ledger because it stores only their digests.
 type EvmExhibit struct {
 	Job    []byte `json:"job"`
 	Result []byte `json:"result"`
 }
 
-// A `statement` about `job`, signed by more than two thirds of the power of the signers to whom `handovers` lead.
-// `constructor` has the arguments that make a contract for these signers, and `calldata` calls its `check`. Without a
-// statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
+// A `statement` about `job`, signed with more than two thirds of the signers' voting power. `handovers` prove who the
+// signers are. `constructor` has the arguments to deploy a verifying contract for them, and `calldata` calls its
+// `check`. Without a statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
 type EvmReceipt struct {
 	Network     Digest         `json:"network"`
 	Job         Digest         `json:"job"`
@@ -1612,13 +1612,13 @@ type EvmReceipt struct {
 
 func (EvmReceipt) ValueNoun() string { return "evm_receipt" }
 
-// r, s and v, by the key that the seat of `account` names.
+// An ECDSA signature (r, s and v) by the EVM key of the ledger signer `account`.
 type EvmSignature struct {
 	Account   Digest `json:"account"`
 	Signature []byte `json:"signature"`
 }
 
-// The answer of one signer: its `signature`, or the word of its `refusal`. A refutation has no `statement`.
+// One signer's response: its `signature`, or the reason for its `refusal`. A refutation has no `statement`.
 type EvmSignatureGiven struct {
 	Nonce     Digest        `json:"nonce"`
 	Refusal   string        `json:"refusal"`
@@ -1628,9 +1628,9 @@ type EvmSignatureGiven struct {
 
 func (EvmSignatureGiven) ValueNoun() string { return "evm_signature_given" }
 
-// The block at `height` paid the `agreed` members of a job for one `result`. `task` is the digest of its `EvmTask`.
-// `output` is SHA-256 of the standard output in that result. A jury can be called until `disputable_until_s`, which is
-// 0 if no jury can judge such a job.
+// A statement that the block at `height` paid `agreed` members of a job for one `result`. `task` is the digest of the
+// job's `EvmTask`. `output` is the SHA-256 of the result's standard output. The job can be disputed until
+// `disputable_until_s`, which is 0 if no jury can judge such a job.
 type EvmStatement struct {
 	Program          Digest `json:"program"`
 	Task             Digest `json:"task"`
@@ -1641,8 +1641,8 @@ type EvmStatement struct {
 	DisputableUntilS int64  `json:"disputable_until_s"`
 }
 
-// What a job computes, whoever asks and whenever. `input` is the digest of the input, which for a script has its
-// source and its files.
+// What a job computes, independent of its requester and time. `input` is the digest of the input, which for a script
+// includes its source and its files.
 type EvmTask struct {
 	Program   Program  `json:"program"`
 	Arguments []string `json:"arguments"`
@@ -1660,13 +1660,13 @@ type Expire struct {
 
 func (Expire) ValueNoun() string { return "expire" }
 
-// The modification time that a file or folder of the job has on the user's machine.
+// The modification time that a file or directory of the job has on the user's machine.
 type FileTime struct {
 	Path       string `json:"path"`
 	ModifiedNs int64  `json:"modified_ns"`
 }
 
-// A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state.
+// A file or a directory. For a directory, `size_bytes` is what its contents count towards the state limit.
 type FolderItem struct {
 	Name      string `json:"name"`
 	IsFolder  bool   `json:"is_folder"`
@@ -1674,7 +1674,7 @@ type FolderItem struct {
 	Piece     Digest `json:"piece"`
 }
 
-// The content of one folder, sorted by name.
+// The contents of one directory, sorted by name.
 type FolderListing struct {
 	Items []FolderItem `json:"items"`
 }
@@ -1704,8 +1704,8 @@ type ForceReveal struct {
 func (ForceReveal) ValueNoun() string { return "force_reveal" }
 
 // Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
-// requester's side stalls or cheats. `sealed_opening` is for the member alone: it gets it back if it loses its store
-// while its bond is at stake. It may be empty.
+// requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
+// it loses its store while its bond is at stake.
 type ForceRound struct {
 	Network       Digest   `json:"network"`
 	Agreement     Digest   `json:"agreement"`
@@ -1724,7 +1724,8 @@ type ForwardOpening struct {
 
 func (ForwardOpening) ValueNoun() string { return "forward_opening" }
 
-// The public keys of one organisation. Its desk is at `address`. Its validator, node and engine have the next ports.
+// The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
+// consensus engine use the following ports. `seat` has the validator's consensus keys.
 type FoundingCard struct {
 	Operator     string    `json:"operator"`
 	Address      string    `json:"address"`
@@ -1756,8 +1757,8 @@ type FunctionSignature struct {
 	Parameters []Parameter `json:"parameters"`
 }
 
-// The warrant of a visitor's message: `gateway` has signed service, name and request. Without an `Idempotency-Key`,
-// the name follows from `salt` and the request.
+// The proof that a visitor's message came through `gateway`, which signs the service, the message's name and the
+// request. Without an `Idempotency-Key`, the name is derived from `salt` and the request.
 type GatewayWarrant struct {
 	Gateway   Digest `json:"gateway"`
 	Salt      Digest `json:"salt"`
@@ -1766,7 +1767,7 @@ type GatewayWarrant struct {
 
 func (GatewayWarrant) ValueNoun() string { return "gateway_warrant" }
 
-// What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys.
+// The members' evidence, which the node has not verified. `waiting` lists the jobs that still need keys.
 type GatheredEvidence struct {
 	Waiting  []Digest         `json:"waiting"`
 	Evidence []MemberEvidence `json:"evidence"`
@@ -1782,19 +1783,18 @@ type Gathering struct {
 
 func (Gathering) ValueNoun() string { return "gathering" }
 
-// The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints. If they are
-// validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With `sequencer_evm`,
-// a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites. `threshold` is the
-// fraction of members that must agree if a job names no number, such as (7, 10); the number is rounded up.
-// `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers give
-// `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger keeps
-// for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the
-// beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
-// contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
-// longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
-// closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
-// with which the proofs of jobs are made and checked. A network without one has no proof `stark`. `contracts` are
-// there from the start.
+// The initial configuration of a network. - `version` is the first protocol. `seed` makes each genesis unique.
+// `suites` are the accepted signature suites. - `ledger` has the keys that sign checkpoints. `validators` has each
+// validator's other keys, in the same order, and is empty for a sequencer. With `sequencer_evm`, a sequencer signs
+// receipts for EVM contracts. - `threshold` is the fraction of members that must agree by default, such as (7, 10).
+// The count is rounded up. - `reputation_gate` is the lowest reputation, out of 10,000, with which a provider may be
+// drawn. - Providers pay `fee_per_mille` of their earnings into a pool for rewards. - Deploying a contract costs
+// `kibibyte_micro` for each KiB that the ledger keeps permanently. It may be 0. - `draw_blocks` selects the block that
+// gives an escrow its beacon: 0 for the block that opens it, 1 for the next. - `contracts` exist from the start.
+// `epoch_ms` is the length of an epoch for contracts. - `term_ms_max` is the longest term of an agreement. Withdrawing
+// stake takes a day longer than that. - With `hubs`, nodes communicate through a few public nodes, instead of
+// directly. - After a payer has closed a channel, the payee has `channel_window_ms` to present a higher voucher. -
+// `verifier` is the digest of the file that makes and checks proofs of jobs. The proof method `stark` requires it.
 type Genesis struct {
 	Version         int64             `json:"version"`
 	Name            string            `json:"name"`
@@ -1836,8 +1836,8 @@ type GenesisAccount struct {
 	StakeMicro    int64     `json:"stake_micro"`
 }
 
-// A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which is
-// not the digest of `deployment`: that release wrote no proof into a deployment.
+// A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is not
+// the digest of `deployment`, because deployments of that release had no `proof` field.
 type GenesisContract struct {
 	Contract     Digest     `json:"contract"`
 	Deployment   Deployment `json:"deployment"`
@@ -1854,7 +1854,7 @@ type GiveServiceKey struct {
 
 func (GiveServiceKey) ValueNoun() string { return "give_service_key" }
 
-// A holder's answer to a `RecoveryRequest`.
+// A holder's response to a `RecoveryRequest`.
 type GivenShare struct {
 	Account Digest `json:"account"`
 	Holder  Digest `json:"holder"`
@@ -1863,28 +1863,28 @@ type GivenShare struct {
 
 func (GivenShare) ValueNoun() string { return "given_share" }
 
-// A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after.
+// A node's notice that its process is exiting. `now_ms` orders it against the same node's `Hello` messages.
 type Goodbye struct {
 	NowMs int64 `json:"now_ms"`
 }
 
 func (Goodbye) ValueNoun() string { return "goodbye" }
 
-// The member that signs for one organisation. It admits newcomers at `address`, and certifies their TLS keys under
-// `authority_pem`. Both are empty until it has named them.
+// The member that signs for one organisation. It admits new members at `address`, and signs their TLS certificates
+// with the authority `authority_pem`. Both are empty until it has published them.
 type Governor struct {
 	Account      Digest `json:"account"`
 	AuthorityPem []byte `json:"authority_pem"`
 	Address      string `json:"address"`
 }
 
-// `threshold` of the `members` decide. Each belongs to another organisation.
+// The governors, each from a different organisation. A decision needs `threshold` of the `members`.
 type Governors struct {
 	Members   []Governor `json:"members"`
 	Threshold int64      `json:"threshold"`
 }
 
-// Ledger event: these are the `governors` from now on. `number` counts the changes of members.
+// Ledger event: these are the `governors` from now on. `number` counts the membership changes.
 type GovernorsChanged struct {
 	Network   Digest    `json:"network"`
 	Number    int64     `json:"number"`
@@ -1906,8 +1906,8 @@ type GrantOrder struct {
 
 func (GrantOrder) ValueNoun() string { return "grant_order" }
 
-// The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot put
-// a key of its own in its place.
+// The public key for which others wrap the keys that they grant. `signature` is over the digest of `seal_key`, so that
+// the node cannot substitute its own key.
 type Grantee struct {
 	Bundle    KeyBundle `json:"bundle"`
 	SealKey   []byte    `json:"seal_key"`
@@ -1916,8 +1916,8 @@ type Grantee struct {
 
 func (Grantee) ValueNoun() string { return "grantee" }
 
-// A party sends this to both peers at each change and each second, under their pair seed. It is `queued` until it has
-// a slot. `frames` is how many it has sent to this peer in this attempt, so that a loss shows.
+// A party's status, sent to each peer on every change and every second, under the seed that the two share. `frames`
+// counts the data frames sent to this peer in this attempt, so that a loss can be detected.
 type Greeting struct {
 	Plan    Digest `json:"plan"`
 	Attempt int64  `json:"attempt"`
@@ -1928,7 +1928,7 @@ type Greeting struct {
 
 func (Greeting) ValueNoun() string { return "greeting" }
 
-// Proves `validators` to whoever knows those of the era before. `bundles` has the keys of the new ones.
+// Proves the set `validators` to anyone who trusts the previous era's. `bundles` has the new validators' keys.
 type Handover struct {
 	Validators   ValidatorSet  `json:"validators"`
 	Bundles      []KeyBundle   `json:"bundles"`
@@ -1949,22 +1949,22 @@ type Head struct {
 	Panel        Panel      `json:"panel"`
 }
 
-// The answer to `AskHead`.
+// The response to `AskHead`.
 type HeadShown struct {
 	Head ServiceHead `json:"head"`
 }
 
 func (HeadShown) ValueNoun() string { return "head_shown" }
 
-// One share, wrapped for its holder. `check` is the digest of the share, by which a wrong one is noticed.
+// One share, wrapped for its holder. `check` is the digest of the share, to detect a wrong share.
 type HeldShare struct {
 	Holder Digest `json:"holder"`
 	Check  Digest `json:"check"`
 	Wrap   []byte `json:"wrap"`
 }
 
-// Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
-// receiver can notice a wrong clock. `service` says whether it takes new work.
+// A node's introduction: its key bundle, whose digest is its NodeId, and its current time, so that the receiver can
+// detect a wrong clock. `service` says whether it accepts new work.
 type Hello struct {
 	Bundle  KeyBundle `json:"bundle"`
 	Role    string    `json:"role"`
@@ -1974,7 +1974,8 @@ type Hello struct {
 
 func (Hello) ValueNoun() string { return "hello" }
 
-// Whole entries, none if the member lacks the first. If the first is too large, a part of it, and its size.
+// Encoded history entries, or none if the member lacks the first. If the first entry is too large, `entries` has only
+// a part of it, and `first_bytes` is its full size.
 type HistoryPart struct {
 	Entries    [][]byte `json:"entries"`
 	FirstBytes int64    `json:"first_bytes"`
@@ -1982,8 +1983,8 @@ type HistoryPart struct {
 
 func (HistoryPart) ValueNoun() string { return "history_part" }
 
-// A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
-// are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
+// How a provider commits its machine. A `firm` job runs to its end; a `stoppable` job may be stopped after notice.
+// `reserved` keeps `machines` machines from `from_ms` until `until_ms`. These three fields are 0 for other kinds.
 type Hold struct {
 	Kind     string `json:"kind"`
 	FromMs   int64  `json:"from_ms"`
@@ -1991,8 +1992,8 @@ type Hold struct {
 	Machines int64  `json:"machines"`
 }
 
-// The signer is willing to hold shares that are wrapped for `seal_key`. `signature` is over the digest of that key, so
-// no node can put a key of its own in its place. It expires like a transfer.
+// Transaction: the signer offers to hold shares that are wrapped for `seal_key`. `signature` is over the digest of
+// that key, so that no node can substitute its own key. The transaction expires like a transfer.
 type HoldShares struct {
 	Network   Digest `json:"network"`
 	SealKey   []byte `json:"seal_key"`
@@ -2002,10 +2003,10 @@ type HoldShares struct {
 
 func (HoldShares) ValueNoun() string { return "hold_shares" }
 
-// The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
-// in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold. `reputation` is
-// the score of its operator. `movements` has the newest first. `machines` are the providers of its operator that have
-// earned most. Its earnings go into notes of `payout_note_micro`, unless that is 0.
+// The money of one account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving`
+// lists withdrawals, earliest first, and is not part of `stake_micro`. `channels_micro` is the money in its channels.
+// `reputation` is its operator's score. `movements` has the newest first. `machines` are its operator's providers with
+// the highest earnings. If `payout_note_micro` is not 0, earnings are paid as notes of that amount.
 type Holdings struct {
 	Account         Digest         `json:"account"`
 	Name            string         `json:"name"`
@@ -2025,8 +2026,8 @@ type Holdings struct {
 	PayoutNoteMicro int64          `json:"payout_note_micro"`
 }
 
-// A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
-// message, for 10^9 of fuel, and for keeping a mebibyte for a day.
+// A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute in
+// which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
 type HostingOffer struct {
 	Key              Digest `json:"key"`
 	MinuteMicro      int64  `json:"minute_micro"`
@@ -2034,8 +2035,8 @@ type HostingOffer struct {
 	MebibyteDayMicro int64  `json:"mebibyte_day_micro"`
 }
 
-// The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain bytes,
-// and the commitment to its key.
+// One member's input, in a job whose members get different inputs: the sealed blob, the salted commitment to the plain
+// bytes, and the commitment to its key.
 type InputPart struct {
 	Digest        Digest `json:"digest"`
 	SizeBytes     int64  `json:"size_bytes"`
@@ -2043,8 +2044,8 @@ type InputPart struct {
 	KeyCommitment Digest `json:"key_commitment"`
 }
 
-// Until `expires_ms`, the governor `sponsor` may admit so many `machines` of one `operator`, by its invitation `id`.
-// `roles` are as in `Register`. Only with `node` among them may a machine bring a user.
+// Permission for the governor `sponsor` to admit up to `machines` machines of one `operator` with its invitation `id`,
+// until `expires_ms`. `roles` are as in `Register`. Only the role `node` lets a machine register a user.
 type InvitationTerms struct {
 	Sponsor       Digest   `json:"sponsor"`
 	ID            string   `json:"id"`
@@ -2055,11 +2056,11 @@ type InvitationTerms struct {
 	ExpiresMs     int64    `json:"expires_ms"`
 }
 
-// The core, and everything that depends on its digest: the input blob, both commitments to the input, the key
-// commitments and the ownership proof. For a public job, all of these except `input_digest` and `input_bytes` are
-// empty. The job id is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no
-// blob, and `input_bytes` is the size of the largest. `module_keys` has the keys of the core's `sealed_modules`,
-// encrypted for those who have the content key.
+// The job's core, and everything that depends on the core's digest: the input blob, both commitments to the input, the
+// key commitments and the ownership proof. For a public job, only `input_digest` and `input_bytes` are set. The job id
+// is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no blob, and
+// `input_bytes` is the size of the largest part. `module_keys` has the keys of the core's `sealed_modules`, encrypted
+// for the holders of the content key.
 type Job struct {
 	Core             JobCore     `json:"core"`
 	InputDigest      Digest      `json:"input_digest"`
@@ -2075,7 +2076,7 @@ type Job struct {
 
 func (Job) ValueNoun() string { return "job" }
 
-// Says whether the provider has the copy. `sealed` is empty unless it was asked for.
+// The provider's response: whether it has the copy. `sealed` is set only in a response to `AskJobCopy`.
 type JobCopyNews struct {
 	Nonce  Digest `json:"nonce"`
 	IsKept bool   `json:"is_kept"`
@@ -2084,14 +2085,14 @@ type JobCopyNews struct {
 
 func (JobCopyNews) ValueNoun() string { return "job_copy_news" }
 
-// The part of a job that all seals and proofs refer to. `requester` owns the job and pays for it. `node` runs its life
-// cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
-// `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
-// deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
-// `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
-// copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
-// case. If the program is sealed, `sealed_modules` has the digests of the ciphertexts that are sent in place of its
-// last modules, in the order of program and dependencies.
+// The part of a job that all seals and proofs refer to. - `requester` owns and pays for the job. `node` signs the
+// agreement, the assignments and the closing of rounds. - `elements` is 1 for an ordinary job. If it is higher, the
+// input is an `ArrayInput`. A public job has empty keys. - With a `call`, the program is a deployed contract, the
+// input is a `CallArguments`, and the job is public. - The guest's clock begins at `started_ms`. `data` names the data
+// sets of the sealed input, in their order. - A job that `disputes` another job is a copy of it, for a jury. A job
+// with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
+// program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
+// `program.modules` (the program, then its dependencies).
 type JobCore struct {
 	Network           Digest        `json:"network"`
 	Requester         Digest        `json:"requester"`
@@ -2139,7 +2140,7 @@ type JobFile struct {
 
 func (JobFile) ValueNoun() string { return "job_file" }
 
-// Asks about jobs. The answer may wait up to `wait_ms`.
+// A request about several jobs. The response may wait up to `wait_ms`.
 type JobIds struct {
 	Jobs   []Digest `json:"jobs"`
 	WaitMs int64    `json:"wait_ms"`
@@ -2147,8 +2148,8 @@ type JobIds struct {
 
 func (JobIds) ValueNoun() string { return "job_ids" }
 
-// The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the content
-// key and the salt, `result_key` a seal key file.
+// The key file of a job from before vaults existed. `body` is the signed job, `input_secret` is the content key and
+// the salt, and `result_key` is a serialized `SealKey`.
 type JobKeyFile struct {
 	Body            []byte `json:"body"`
 	InputSecret     []byte `json:"input_secret"`
@@ -2175,9 +2176,9 @@ type JobLimits struct {
 	OutputBytes int64 `json:"output_bytes"`
 }
 
-// A `share` has the recipient as `subject`, the id of a grant of the result as `nonce`, and the wrapped key of the
-// input as `content`. A `copy` has the new job as `subject`. A `comment` has `job` as `subject` too, and its text as
-// `content`, sealed if the job is.
+// One post about `job`. For a `share`, `subject` is the recipient, `nonce` is the id of a grant of the result, and
+// `content` is the wrapped key of the input. For a `copy`, `subject` is the new job. For a `comment`, `subject` is
+// `job` again, and `content` is the text, sealed if the job is sealed.
 type JobPost struct {
 	Network Digest `json:"network"`
 	Job     Digest `json:"job"`
@@ -2191,8 +2192,8 @@ type JobPost struct {
 
 func (JobPost) ValueNoun() string { return "job_post" }
 
-// What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
-// `granted` is wrapped for the recipient of a grant.
+// The data needed to decrypt a private job. `body` is the job as it was signed. `kept` is its key, sealed for its
+// owner's vault. `granted` has a key wrapped for the recipient of each grant.
 type JobSecrets struct {
 	Body    []byte   `json:"body"`
 	Kept    []byte   `json:"kept"`
@@ -2209,15 +2210,15 @@ type JobThread struct {
 
 func (JobThread) ValueNoun() string { return "job_thread" }
 
-// For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
+// One job's wrapped keys. For enclaves, `evidence` has an entry for each non-empty wrap, in the same order.
 type JobWraps struct {
 	Job      Digest           `json:"job"`
 	Wraps    []MemberWrap     `json:"wraps"`
 	Evidence []MemberEvidence `json:"evidence"`
 }
 
-// The identity with the keys `bundle` asks to become a member, and for a certificate for `tls_key`. A requester's node
-// brings the keys of its `user`. Without the `secret` of an invitation, `solution` must solve the puzzle.
+// A request to admit the identity with the keys `bundle`, and to issue a certificate for `tls_key`. A requester's node
+// adds the keys of its `user`. Without the `secret` of an invitation, `solution` must be a proof of work.
 type JoinRequest struct {
 	Network  Digest     `json:"network"`
 	Name     string     `json:"name"`
@@ -2232,8 +2233,8 @@ type JoinRequest struct {
 
 func (JoinRequest) ValueNoun() string { return "join_request" }
 
-// The secret of an invitation, a sign-in of the key that joins, and the `register` with which this key opens its
-// account on the ledger.
+// A request to join a tenant: the secret of an invitation, a sign-in by the joining key, and the `register`
+// transaction that opens this key's account on the ledger.
 type JoinTenant struct {
 	Secret       Digest      `json:"secret"`
 	Proof        SignInOrder `json:"proof"`
@@ -2243,8 +2244,9 @@ type JoinTenant struct {
 
 func (JoinTenant) ValueNoun() string { return "join_tenant" }
 
-// Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and given `credits_micro`
-// to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node notices a gap.
+// Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and has given
+// `credits_micro` to its `user`, or to the account itself if it has none. `number` counts the membership changes from
+// 1, so that a node can detect a gap.
 type Joined struct {
 	Network       Digest     `json:"network"`
 	Number        int64      `json:"number"`
@@ -2263,7 +2265,7 @@ type Joined struct {
 
 func (Joined) ValueNoun() string { return "joined" }
 
-// An owner's consent, and the sealed parts that it names.
+// An owner's consent, and the sealed secret shares that the consent names.
 type JoinedFile struct {
 	Signed SignedConsent `json:"signed"`
 	Parts  [][]byte      `json:"parts"`
@@ -2271,11 +2273,11 @@ type JoinedFile struct {
 
 func (JoinedFile) ValueNoun() string { return "joined_file" }
 
-// How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
-// validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
-// provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
-// invitation, for a puzzle of this difficulty. If there are `governors`, they take the place of `authority`, decide by
-// so many `approvals`, and have the balance of `treasury` in common.
+// The rules for joining the network. `authority` admits members and `treasury` funds them; both are accounts of the
+// genesis. The treasury lends `stake_micro` to each invited provider or validator, and gives `credits_micro` to the
+// user of each invited node and `provider_credits_micro` to each invited provider. If `puzzle_bits` is not 0, a proof
+// of work of this difficulty can replace an invitation. If there are `governors`, they replace `authority` and control
+// the treasury together; a decision needs `approvals` of them.
 type Joining struct {
 	Authority            Digest   `json:"authority"`
 	Treasury             Digest   `json:"treasury"`
@@ -2287,8 +2289,8 @@ type Joining struct {
 	Approvals            int64    `json:"approvals"`
 }
 
-// The sequencer asks what a member keeps. The member first saves `notice` and `piece`, but only if `after` is the
-// nonce of the last request that it saved. `summary` is for its status. With a `fix`, the ledger is waiting.
+// The sequencer's request for what a member has stored. The member first saves `notice` and `piece`, if `after` is the
+// nonce of the last request that it saved. Its status shows `summary`, and `fix` while the ledger is waiting.
 type KeepCopy struct {
 	Nonce   Digest     `json:"nonce"`
 	After   *Digest    `json:"after"`
@@ -2300,15 +2302,15 @@ type KeepCopy struct {
 
 func (KeepCopy) ValueNoun() string { return "keep_copy" }
 
-// Asks a provider to keep `sealed` for the sender. The response has its digest as the nonce.
+// Asks a provider to store `sealed` for the sender. The response's nonce is the digest of `sealed`.
 type KeepJobCopy struct {
 	Sealed []byte `json:"sealed"`
 }
 
 func (KeepJobCopy) ValueNoun() string { return "keep_job_copy" }
 
-// The buyer's node takes an offer of reserved machines, and names the channel that pays for nothing else. It repeats
-// this letter until the end, and pays only while the provider answers.
+// The buyer's acceptance of an offer of reserved machines. `channel` is used only to pay for them. The buyer's node
+// repeats this message until the reservation ends, and pays only while the provider responds.
 type KeepMachines struct {
 	Offer   Digest `json:"offer"`
 	Channel Digest `json:"channel"`
@@ -2318,7 +2320,7 @@ func (KeepMachines) ValueNoun() string { return "keep_machines" }
 
 // All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
 // bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0 are
-// `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields.
+// `dateless`: their NodeId is the digest of the bundle without `created_ms` and `dateless`.
 type KeyBundle struct {
 	Suite     string `json:"suite"`
 	CreatedMs int64  `json:"created_ms"`
@@ -2329,7 +2331,7 @@ type KeyBundle struct {
 
 func (KeyBundle) ValueNoun() string { return "key_bundle" }
 
-// The node passes the wrapped key on. It cannot open it.
+// The service's key, wrapped for `member`. The node forwards it, and cannot decrypt it.
 type KeyForMember struct {
 	Member Digest         `json:"member"`
 	Given  GiveServiceKey `json:"given"`
@@ -2337,7 +2339,7 @@ type KeyForMember struct {
 
 func (KeyForMember) ValueNoun() string { return "key_for_member" }
 
-// The ledger's answer. `bundle` is missing if there is no such account.
+// The response to `AskKeys`. `bundle` is None if there is no such account.
 type KeyNews struct {
 	Network Digest     `json:"network"`
 	Nonce   Digest     `json:"nonce"`
@@ -2347,7 +2349,7 @@ type KeyNews struct {
 
 func (KeyNews) ValueNoun() string { return "key_news" }
 
-// What the ledger keeps beside the keys of an account. `replaced` counts its replacements.
+// The recovery data that the ledger stores for an account. `replaced` counts its key replacements.
 type KeyRecord struct {
 	Plan     *RecoveryPlan `json:"plan"`
 	Holding  *HoldShares   `json:"holding"`
@@ -2363,7 +2365,7 @@ type KeyReplacement struct {
 
 func (KeyReplacement) ValueNoun() string { return "key_replacement" }
 
-// A `KeysReplaced` event, with all that a reader needs who has the genesis.
+// A `KeysReplaced` event, with everything needed to verify it against the genesis.
 type KeysProof struct {
 	Replaced  Proven     `json:"replaced"`
 	Handovers []Handover `json:"handovers"`
@@ -2372,8 +2374,8 @@ type KeysProof struct {
 
 func (KeysProof) ValueNoun() string { return "keys_proof" }
 
-// Ledger event: after this block `account` signs with `bundle`, and no longer with `former`. `number` counts it among
-// the changes of members, so every node hears of it.
+// Ledger event: after this block, `account` signs with `bundle`, and no longer with `former`. The event has a `number`
+// among the membership changes, so that every node receives it.
 type KeysReplaced struct {
 	Network Digest    `json:"network"`
 	Number  int64     `json:"number"`
@@ -2386,7 +2388,7 @@ type KeysReplaced struct {
 
 func (KeysReplaced) ValueNoun() string { return "keys_replaced" }
 
-// A file of a result that is stored and transferred apart from it.
+// A file of a result that is stored and transferred separately.
 type LargeFile struct {
 	Path      string `json:"path"`
 	SizeBytes int64  `json:"size_bytes"`
@@ -2400,7 +2402,7 @@ type LargeFiles struct {
 
 func (LargeFiles) ValueNoun() string { return "large_files" }
 
-// An owner's wraps for the three places of a job. Without wraps, it withdraws.
+// An owner's final decision: its wrapped keys for the job's three members, or no keys to withdraw.
 type LastWord struct {
 	Proposal Digest   `json:"proposal"`
 	Wraps    [][]byte `json:"wraps"`
@@ -2408,7 +2410,7 @@ type LastWord struct {
 
 func (LastWord) ValueNoun() string { return "last_word" }
 
-// `signature` is the owner's, over the digest of its word.
+// The file with an owner's final decision. `signature` is the owner's, over the digest of `word`.
 type LastWordFile struct {
 	Word      LastWord  `json:"word"`
 	Bundle    KeyBundle `json:"bundle"`
@@ -2417,7 +2419,7 @@ type LastWordFile struct {
 
 func (LastWordFile) ValueNoun() string { return "last_word_file" }
 
-// The sender wishes for the next term, and for one `without` this member.
+// The sender's call for a new term with a new leader, and for the removal of the member `without`, if set.
 type LeaderDoubted struct {
 	Service Digest  `json:"service"`
 	Term    int64   `json:"term"`
@@ -2435,7 +2437,7 @@ type Leaf struct {
 	Path  []Digest `json:"path"`
 }
 
-// The place of a leaf among the `size` leaves of an agreed slot.
+// The Merkle proof of one of the `size` leaves of an agreed slot.
 type LeafProof struct {
 	Agreed AgreedSlot `json:"agreed"`
 	Index  int64      `json:"index"`
@@ -2443,7 +2445,7 @@ type LeafProof struct {
 	Path   []Digest   `json:"path"`
 }
 
-// Stake that is on its way back. It can be slashed until `due_ms`, and is free from then on.
+// Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
 type LeavingStake struct {
 	AmountMicro int64 `json:"amount_micro"`
 	DueMs       int64 `json:"due_ms"`
@@ -2455,7 +2457,7 @@ type LedgerTrust struct {
 	Signers []Digest `json:"signers"`
 }
 
-// A member's signature, for the members of the service `to`. They answer with `MessageServed`.
+// A letter with one member's signature, for the members of the service `to`. They respond with `MessageServed`.
 type LetterSent struct {
 	To        Digest      `json:"to"`
 	Named     NamedLetter `json:"named"`
@@ -2464,7 +2466,7 @@ type LetterSent struct {
 
 func (LetterSent) ValueNoun() string { return "letter_sent" }
 
-// The warrant of a message that message `number` of `service` has sent as a letter.
+// The proof that a message is a letter that `service` sent while handling its message `number`.
 type LetterWarrant struct {
 	Service    Digest          `json:"service"`
 	Number     int64           `json:"number"`
@@ -2486,7 +2488,7 @@ type Log struct {
 
 func (Log) ValueNoun() string { return "log" }
 
-// The bytes of a stream before position `end`, as far back as they were asked for and the member still has them. They
+// The bytes of a stream before position `end`, as far back as they were requested and the member still has them. They
 // are sealed for a private job.
 type LogPart struct {
 	Agreement Digest `json:"agreement"`
@@ -2497,7 +2499,7 @@ type LogPart struct {
 
 func (LogPart) ValueNoun() string { return "log_part" }
 
-// `root` is None if the log is shorter.
+// The response to `AskLogRoot`. `root` is None if the log has fewer events.
 type LogRootNews struct {
 	Nonce Digest  `json:"nonce"`
 	Root  *Digest `json:"root"`
@@ -2505,7 +2507,7 @@ type LogRootNews struct {
 
 func (LogRootNews) ValueNoun() string { return "log_root_news" }
 
-// The provider keeps the machines, unless it gives a `refusal`. It has got `paid_micro` for them.
+// The provider's confirmation of a reservation, unless `refusal` is set. It has received `paid_micro` so far.
 type MachinesKept struct {
 	Offer     Digest `json:"offer"`
 	Refusal   string `json:"refusal"`
@@ -2514,9 +2516,9 @@ type MachinesKept struct {
 
 func (MachinesKept) ValueNoun() string { return "machines_kept" }
 
-// Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
-// evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
-// which is empty here and names this value there.
+// Evidence that a member's enclave holds `key` for one agreement. It either responds to a challenge with `nonce`, or
+// is final. Final evidence has an empty nonce and attests `claim`: a copy of the member's claim with an empty
+// `evidence` field. In the real claim, that field is the digest of this value.
 type MemberEvidence struct {
 	Agreement   Digest      `json:"agreement"`
 	Member      Digest      `json:"member"`
@@ -2528,7 +2530,7 @@ type MemberEvidence struct {
 
 func (MemberEvidence) ValueNoun() string { return "member_evidence" }
 
-// Changes of members, in order, each with its proof.
+// A list of membership changes, in order, each with its proof.
 type MemberNews struct {
 	Network Digest   `json:"network"`
 	Changes []Proven `json:"changes"`
@@ -2536,7 +2538,7 @@ type MemberNews struct {
 
 func (MemberNews) ValueNoun() string { return "member_news" }
 
-// A member tells the seats that it keeps the service, has `count` messages, and is so busy with reads.
+// A member's report to the voting replicas that it hosts the service, with its message count and read load.
 type MemberTally struct {
 	Service      Digest `json:"service"`
 	Count        int64  `json:"count"`
@@ -2545,7 +2547,7 @@ type MemberTally struct {
 
 func (MemberTally) ValueNoun() string { return "member_tally" }
 
-// A statement that a member has signed with its identity.
+// A statement that a member has signed with its identity key.
 type MemberWord struct {
 	Signed Signed    `json:"signed"`
 	Stamp  Stamp     `json:"stamp"`
@@ -2557,8 +2559,8 @@ type MemberWrap struct {
 	Sealed []byte `json:"sealed"`
 }
 
-// A leaf: the message with this id had this `number`, and got this reply from this release. `request` and `reply` are
-// digests of the values. `rest` is a keyed digest of state, log and fuel, which a visitor must not guess.
+// A Merkle leaf: the message with this id had this `number`, and got this reply from this release. `request` and
+// `reply` are digests. `rest` covers state, log and fuel, and is keyed so that a visitor cannot test guesses.
 type MessageAnswered struct {
 	Service Digest  `json:"service"`
 	Number  int64   `json:"number"`
@@ -2580,7 +2582,7 @@ type MessageDone struct {
 
 func (MessageDone) ValueNoun() string { return "message_done" }
 
-// What one message has led to. `state` is the state after it.
+// The effects of one message. `state` is the state after it.
 type MessageOutcome struct {
 	Answered MessageAnswered `json:"answered"`
 	Reply    WebReply        `json:"reply"`
@@ -2591,7 +2593,7 @@ type MessageOutcome struct {
 	Letters  []ServiceLetter `json:"letters"`
 }
 
-// The sender does not take the message with this id now, and `reply` says why. Another member may have taken it.
+// The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted it.
 type MessageRefused struct {
 	Service Digest   `json:"service"`
 	Message Digest   `json:"message"`
@@ -2600,7 +2602,7 @@ type MessageRefused struct {
 
 func (MessageRefused) ValueNoun() string { return "message_refused" }
 
-// A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on.
+// A message from a gateway to the leader. Without a response, it is resent to all members, who forward it.
 type MessageSent struct {
 	Service Digest         `json:"service"`
 	Message ServiceMessage `json:"message"`
@@ -2608,7 +2610,7 @@ type MessageSent struct {
 
 func (MessageSent) ValueNoun() string { return "message_sent" }
 
-// The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie.
+// The agreed reply to a message. A gateway accepts it with a `proof`, or from more members than may be faulty.
 type MessageServed struct {
 	Answered MessageAnswered `json:"answered"`
 	Reply    WebReply        `json:"reply"`
@@ -2617,9 +2619,9 @@ type MessageServed struct {
 
 func (MessageServed) ValueNoun() string { return "message_served" }
 
-// Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
-// slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
-// run before it was opened, and do not run again (docs/adr/services.md).
+// A batch of ordered messages. The first has this `number`, and `before` is the digest of the preceding head. A slot
+// does not name its term, so that the next leader can propose it again. The messages of a slot with a `decision` have
+// already run as a draft, and do not run again (docs/adr/services.md).
 type MessageSlot struct {
 	Service  Digest           `json:"service"`
 	Number   int64            `json:"number"`
@@ -2631,7 +2633,7 @@ type MessageSlot struct {
 
 func (MessageSlot) ValueNoun() string { return "message_slot" }
 
-// A place in the history: `count` messages have led to the head with this digest.
+// A position in the history: `count` messages have led to the head with this digest.
 type Milestone struct {
 	Count int64  `json:"count"`
 	Head  Digest `json:"head"`
@@ -2647,8 +2649,8 @@ type MoneyOrder struct {
 
 func (MoneyOrder) ValueNoun() string { return "money_order" }
 
-// What governors decide. It has exactly one field. `upgrade` is a protocol. `hand_over` is the sequencer, which may
-// then hand the ledger over to validators.
+// What the governors vote on. Exactly one field is set. `upgrade` is a protocol number. `hand_over` names the
+// sequencer, which may then hand the ledger over to validators.
 type Motion struct {
 	Invite   *InvitationTerms `json:"invite"`
 	Remove   *Digest          `json:"remove"`
@@ -2658,8 +2660,8 @@ type Motion struct {
 	HandOver *Digest          `json:"hand_over"`
 }
 
-// Money that came to an account or left it, from its balance or its stake. `why` is a word of `WHY`. `job` and
-// `other`, the account on the other side, may be empty. `count` is the size of a jury, or a number of hours or notes.
+// Money that entered or left an account's balance or stake. `why` is a key of `WHY`. `job` and `other`, the
+// counterparty, may be empty. `count` is the size of a jury, or a number of hours or notes.
 type Movement struct {
 	AmountMicro int64  `json:"amount_micro"`
 	Why         string `json:"why"`
@@ -2669,7 +2671,7 @@ type Movement struct {
 	TimeMs      int64  `json:"time_ms"`
 }
 
-// Transaction: a governor replaces its own `authority_pem` and `address`. It expires like a transfer.
+// Transaction: a governor publishes its certificate and admission address. It expires like a transfer.
 type NameDesk struct {
 	Network      Digest `json:"network"`
 	AuthorityPem []byte `json:"authority_pem"`
@@ -2680,7 +2682,7 @@ type NameDesk struct {
 
 func (NameDesk) ValueNoun() string { return "name_desk" }
 
-// Asks the ledger to end the term of these vows, and to name the next leader.
+// Asks the ledger to end the current term and name the next leader. `vows` are the view-change votes for it.
 type NameLeader struct {
 	Network Digest      `json:"network"`
 	Service Digest      `json:"service"`
@@ -2689,7 +2691,7 @@ type NameLeader struct {
 
 func (NameLeader) ValueNoun() string { return "name_leader" }
 
-// The signer names its first recovery key. Each later one is named by the one before it.
+// Transaction: the signer sets its first recovery key. Only the current recovery key can set the next one.
 type NameRecovery struct {
 	Network Digest       `json:"network"`
 	Plan    RecoveryPlan `json:"plan"`
@@ -2697,7 +2699,7 @@ type NameRecovery struct {
 
 func (NameRecovery) ValueNoun() string { return "name_recovery" }
 
-// What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`.
+// What each member signs for a letter that it saw agreed. `name` identifies the letter to the receiving service.
 type NamedLetter struct {
 	Letter ServiceLetter `json:"letter"`
 	Name   Digest        `json:"name"`
@@ -2705,8 +2707,8 @@ type NamedLetter struct {
 
 func (NamedLetter) ValueNoun() string { return "named_letter" }
 
-// The tree of `kind` now has this `root` over `size` notes, of so many `accounts`. Accounts that a ticket or a note
-// has opened do not count.
+// Ledger event: the tree of `kind` now has this `root` and `size` notes, added by `accounts` different accounts.
+// Accounts that were opened with a ticket or a note are not counted.
 type NoteAdded struct {
 	Network  Digest   `json:"network"`
 	Kind     NoteKind `json:"kind"`
@@ -2717,8 +2719,8 @@ type NoteAdded struct {
 
 func (NoteAdded) ValueNoun() string { return "note_added" }
 
-// What a note is worth: `amount_micro`, or else the fact of an agreed result of `program`. Each kind has a tree and a
-// crowd of its own.
+// What a note is worth: either `amount_micro`, or the fact of an agreed result of `program`. Each kind has its own
+// Merkle tree, and so its own anonymity set.
 type NoteKind struct {
 	AmountMicro int64   `json:"amount_micro"`
 	Program     *Digest `json:"program"`
@@ -2726,7 +2728,7 @@ type NoteKind struct {
 
 func (NoteKind) ValueNoun() string { return "note_kind" }
 
-// The bytes of the `event`, empty if there is none, and a page of `leaves`. The proof arrives as `Proven`.
+// The response to `AskNotes`: the encoded `event`, if any, and a page of `leaves`. A `Proven` proves the event.
 type NoteNews struct {
 	Network Digest  `json:"network"`
 	Nonce   Digest  `json:"nonce"`
@@ -2737,8 +2739,8 @@ type NoteNews struct {
 
 func (NoteNews) ValueNoun() string { return "note_news" }
 
-// The newest event of a tree, if it has one, and a page of its `leaves`. `node` is who answers, and `puzzle_bits` the
-// difficulty of its puzzle for a spend. It `lets_in` a fresh identity that a note pays, or not.
+// The newest event of a tree, if any, and a page of its `leaves`. `node` is the responding node, and `puzzle_bits` is
+// the proof of work that it requires for a spend. `lets_in` is whether it accepts a new identity paid by a note.
 type NotePage struct {
 	Node       Digest       `json:"node"`
 	PuzzleBits int64        `json:"puzzle_bits"`
@@ -2757,7 +2759,7 @@ type NoteQuestion struct {
 
 func (NoteQuestion) ValueNoun() string { return "note_question" }
 
-// A `note_spent` in the log of the network with this `genesis`.
+// The proof of a `note_spent` event in the log of the network with this `genesis`.
 type NoteReceipt struct {
 	Genesis Genesis     `json:"genesis"`
 	Spent   RecordProof `json:"spent"`
@@ -2765,8 +2767,8 @@ type NoteReceipt struct {
 
 func (NoteReceipt) ValueNoun() string { return "note_receipt" }
 
-// A spend for the node to sign, with the solution of its puzzle. A fresh receiver brings its `registration`, and can
-// then sign in.
+// A spend for the node to sign, with the `solution` of its proof of work. A new receiver includes its `registration`,
+// and can then sign in.
 type NoteSpending struct {
 	Spend        SpendNote   `json:"spend"`
 	Registration *MoneyOrder `json:"registration"`
@@ -2775,7 +2777,7 @@ type NoteSpending struct {
 
 func (NoteSpending) ValueNoun() string { return "note_spending" }
 
-// `receiver` has got one of the `size` notes that so many `accounts` had added.
+// Ledger event: `receiver` was paid one of `size` notes, which `accounts` different accounts had added.
 type NoteSpent struct {
 	Network   Digest   `json:"network"`
 	Kind      NoteKind `json:"kind"`
@@ -2793,9 +2795,9 @@ type NumberedEvent struct {
 	Data   []byte `json:"data"`
 }
 
-// An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
-// `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
-// `commit_by_ms`.
+// An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
+// ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
+// opening. It may do so after `commit_by_ms`.
 type Obligation struct {
 	Agreement     Digest `json:"agreement"`
 	MayCancel     bool   `json:"may_cancel"`
@@ -2803,9 +2805,9 @@ type Obligation struct {
 	CommitByMs    int64  `json:"commit_by_ms"`
 }
 
-// The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
-// them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some of
-// those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat.
+// The response to `AskObligations`. `agreements` counts the open agreements that the node made or was drawn for, and
+// `due` lists some of them. `offered_ms` is the time of its newest offer that is not withdrawn, or 0. `channels` lists
+// some of its payment channels. `seats` names the services of which it hosts a replica.
 type Obligations struct {
 	Network    Digest       `json:"network"`
 	Nonce      Digest       `json:"nonce"`
@@ -2818,18 +2820,18 @@ type Obligations struct {
 
 func (Obligations) ValueNoun() string { return "obligations" }
 
-// `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
-// `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
-// machines. Only jobs that ask for it use the `enclave`. One guest may have `memory_bytes_max`. Cores, storage, the
-// speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may have lowered
-// them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the machine holds
-// itself to the memory and speed of a small board; it is not that board. Only `functions` can have a GPU, so
-// `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
-// offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
-// standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
-// `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
-// the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
-// the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
+// A provider's signed statement of what it can run, and at what price. The ledger records its operator. -
+// `capabilities` lists the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`, and
+// the `functions`, such as `function:search`. Only functions can have a GPU, so `gpu_units` is 0. - `isolation` lists
+// the active jail layers. `simulated` lists simulated components that every job would rely on, and is empty on real
+// machines. The `enclave` is used only by jobs that request it. - `memory_bytes_max` and `fuel_per_s` apply to one
+// guest. Cores, storage, speed and bandwidth (of the machine, not of a link) are measured at startup; the operator may
+// lower them. A `device_profile` imitates a small board's limits. - The provider promises to have an offer posted in
+// `uptime_per_mille` of all hours; 0 promises nothing. - `answers` is the digest of a request for offers (`Ask`), or
+// empty for an offer that is open to all jobs. With a digest, the offer is valid only for that request, and for at
+// most `slots` of its jobs. - `credentials` has the digests of blobs with credential presentations. `region` and
+// `build` are unverified; `build` is the SHA-256 of the list of the provider's installed files, or empty if there is
+// no list. - `protocol` is the newest protocol that the provider supports.
 type Offer struct {
 	Network            Digest          `json:"network"`
 	Provider           Digest          `json:"provider"`
@@ -2866,7 +2868,8 @@ type Offer struct {
 
 func (Offer) ValueNoun() string { return "offer" }
 
-// Puts free money of the signer aside for `payee`. Only `node` may sign its vouchers. It expires like a transfer.
+// Transaction: sets aside part of the signer's free balance for `payee`. Only `node` may sign the channel's vouchers.
+// The transaction expires like a transfer.
 type OpenChannel struct {
 	Network     Digest `json:"network"`
 	Node        Digest `json:"node"`
@@ -2878,9 +2881,9 @@ type OpenChannel struct {
 
 func (OpenChannel) ValueNoun() string { return "open_channel" }
 
-// Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
-// has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
-// that answer `ask`. They do not stand, so the ledger has not seen them.
+// Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
+// signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
+// to `ask`, a request for offers. They are included because they were never posted on the ledger.
 type OpenEscrow struct {
 	Network   Digest    `json:"network"`
 	Job       Signed    `json:"job"`
@@ -2892,8 +2895,8 @@ type OpenEscrow struct {
 
 func (OpenEscrow) ValueNoun() string { return "open_escrow" }
 
-// The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws
-// `members`, 4 or 1, from the offers. It expires like a transfer.
+// Transaction: the signer opens a service with a name that is unique in the network, and pays `amount_micro` into it.
+// The ledger draws `members` providers, 4 or 1, from the offers. The transaction expires like a transfer.
 type OpenService struct {
 	Network     Digest       `json:"network"`
 	Name        string       `json:"name"`
@@ -2922,15 +2925,15 @@ type Opening struct {
 
 func (Opening) ValueNoun() string { return "opening" }
 
-// The published score of an operator, of 10,000.
+// The published score of an operator, out of 10,000.
 type OperatorScore struct {
 	Operator string `json:"operator"`
 	Score    int64  `json:"score"`
 }
 
 // One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
-// content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself, and only if the
-// node is to run the job (proof `own`).
+// content key of a private job, sealed for its owner's vault. `wrap` is the same key wrapped for the node, and is set
+// only if the node runs the job itself (proof method `own`).
 type Order struct {
 	Job  Signed `json:"job"`
 	Key  string `json:"key"`
@@ -2956,9 +2959,9 @@ type Outcome struct {
 
 func (Outcome) ValueNoun() string { return "outcome" }
 
-// `revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says why
-// the service refuses visitors. After a new release, the member says all this again. `upload_bytes` and `run_ms` are
-// those of the release.
+// A member's status, which it sends again after a new release. `revision` is that of its `ServiceRecord`. If release
+// `version` is a static site, `site` is the digest of its directory. `halted` is the reason why the service refuses
+// visitors, if it does. `upload_bytes` and `run_ms` are the release's limits.
 type OutlookShown struct {
 	Service     Digest  `json:"service"`
 	Nonce       Digest  `json:"nonce"`
@@ -2973,8 +2976,8 @@ type OutlookShown struct {
 
 func (OutlookShown) ValueNoun() string { return "outlook_shown" }
 
-// How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those that
-// are new or changed in its working folder, sorted by path.
+// How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
+// changed files in its working directory, sorted by path.
 type Output struct {
 	Status   string    `json:"status"`
 	ExitCode int64     `json:"exit_code"`
@@ -2984,8 +2987,8 @@ type Output struct {
 
 func (Output) ValueNoun() string { return "output" }
 
-// `offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is missing
-// if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`.
+// A node's ability to run its owner's jobs. `offer` has its self-test results and the key for wrapping inputs, or is
+// None if it runs no jobs for this caller. `busy` jobs run or wait there, and a job takes about `usual_ms`.
 type OwnMachine struct {
 	DeviceClass string `json:"device_class"`
 	Offer       *Offer `json:"offer"`
@@ -2995,8 +2998,8 @@ type OwnMachine struct {
 
 func (OwnMachine) ValueNoun() string { return "own_machine" }
 
-// The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
-// has dropped out is empty.
+// The wrapped keys in an assignment of a job with several owners: the proposer's, and one for each consent. The entry
+// of an owner that has dropped out is empty.
 type OwnerKeys struct {
 	Proposer []byte   `json:"proposer"`
 	Owners   [][]byte `json:"owners"`
@@ -3011,9 +3014,9 @@ type OwnerPermit struct {
 	Signature []byte `json:"signature"`
 }
 
-// Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
-// input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
-// not see: the names of the columns. No owner gives its keys after `expires_ms`.
+// A proposed computation, whose result only `proposer` learns. It runs only if at least `least` owners give their
+// keys, which none does after `expires_ms`. Each owner's last input is the number 1, and the last output is their sum.
+// `sheet` is the digest of the part that operators do not see, such as the names of the columns.
 type OwnersProposal struct {
 	Network   Digest      `json:"network"`
 	Proposer  Digest      `json:"proposer"`
@@ -3027,8 +3030,8 @@ type OwnersProposal struct {
 
 func (OwnersProposal) ValueNoun() string { return "proposal" }
 
-// One build, whose result must have this `sha256` and size. It sees the R packages that it `needs`, by their conda
-// names, all conda packages of the lock that are neither for R nor built, and its own `wheels`.
+// One build, whose result must have this `sha256` and size. The build can use the R packages in `needs` (by conda
+// name), all of the lock's conda packages that are neither for R nor built from source, and its own `wheels`.
 type PackageBuild struct {
 	Source    SourceArchive `json:"source"`
 	Needs     []string      `json:"needs"`
@@ -3037,9 +3040,9 @@ type PackageBuild struct {
 	SizeBytes int64         `json:"size_bytes"`
 }
 
-// The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
+// The current panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
 // that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
-// cover them. If `due`, the ledger accepts a `DrawPanel`.
+// cover them. `due` means that the panel may be replaced with a `DrawPanel`.
 type Panel struct {
 	Members []Digest `json:"members"`
 	Prices  []Prices `json:"prices"`
@@ -3063,9 +3066,9 @@ type PanelDrawn struct {
 
 func (PanelDrawn) ValueNoun() string { return "panel_drawn" }
 
-// The members of a contract call, chosen by the ledger from the contract's panel. `roster` has the members. `beacon`
-// puts them before all others of the `operators` in the draw. `passed_over` has providers that came earlier in this
-// order, but had no valid offer.
+// The members that the ledger chose for a contract call or a jury. `roster` lists them. `beacon` seeds the order of
+// the draw among `operators` operators. `passed_over` lists the providers that came earlier in this order, but had no
+// valid offer.
 type PanelMembers struct {
 	Roster     Roster   `json:"roster"`
 	PassedOver []Digest `json:"passed_over"`
@@ -3074,14 +3077,14 @@ type PanelMembers struct {
 	DrawnMs    int64    `json:"drawn_ms"`
 }
 
-// `int` is a signed 64-bit number. `bytes` are passed as an address in the contract's memory.
+// A function's parameter. `int` is a signed 64-bit number. `bytes` are passed as an address in memory.
 type Parameter struct {
 	Name string `json:"name"`
 	Kind string `json:"kind"`
 }
 
-// `account` gets `amount_micro` from the escrow. For a slash, the money comes from the stake of `source`; for a
-// transfer, from the contract `source`. A contract's id is also its account, which gets deposits.
+// A payment of `amount_micro` from the escrow to `account`. For a slash, the money comes from the stake of `source`;
+// for a transfer, from the contract `source`. Deposits go to a contract's account, which is its id.
 type Payment struct {
 	Source      Digest `json:"source"`
 	Account     Digest `json:"account"`
@@ -3089,21 +3092,21 @@ type Payment struct {
 	Reason      string `json:"reason"`
 }
 
-// Also a question: the owner sends the pieces of a release. `PiecesLacking` answers it, and names none.
+// The response to `AskPieces`, or the owner's upload of a release, which gets an empty `PiecesLacking` back.
 type PiecesGiven struct {
 	Pieces [][]byte `json:"pieces"`
 }
 
 func (PiecesGiven) ValueNoun() string { return "pieces_given" }
 
-// Pieces that the member asks for.
+// The pieces that the member still needs.
 type PiecesLacking struct {
 	Digests []Digest `json:"digests"`
 }
 
 func (PiecesLacking) ValueNoun() string { return "pieces_lacking" }
 
-// One unsigned body of an envelope. Only its receiver has to believe it, and the connection shows who sent it.
+// One unsigned body of an envelope. It is never shown to third parties; the connection authenticates its sender.
 type Plain struct {
 	Noun string `json:"noun"`
 	Body []byte `json:"body"`
@@ -3139,7 +3142,7 @@ type PlanStep struct {
 	Attributes []int64 `json:"attributes"`
 }
 
-// Asks the ledger to pay a bill that enough seats have signed. Anybody may bring it.
+// Asks the ledger to pay a bill that enough voting replicas have signed. Anyone may send it.
 type PostBill struct {
 	Network    Digest          `json:"network"`
 	Bill       ServiceBill     `json:"bill"`
@@ -3156,8 +3159,8 @@ type PostOffer struct {
 
 func (PostOffer) ValueNoun() string { return "post_offer" }
 
-// A member shows the ledger a result that is too large for its ForceReveal. `data` lies at `offset` in its result and
-// log, joined. Without data, it asks to begin. The `nonce` tells its attempts apart.
+// One part of a member's result that is too large for its ForceReveal. `data` belongs at `offset` in the result
+// followed by the log. A part without data starts an upload. `nonce` distinguishes the member's attempts.
 type PostResultPart struct {
 	Network     Digest `json:"network"`
 	Agreement   Digest `json:"agreement"`
@@ -3170,20 +3173,20 @@ type PostResultPart struct {
 
 func (PostResultPart) ValueNoun() string { return "post_result_part" }
 
-// One transaction of a block, and its answer.
+// One transaction of a block, and the status of its response.
 type Posted struct {
 	Transaction Signed `json:"transaction"`
 	Status      string `json:"status"`
 }
 
-// The answer to a PresenceRequest.
+// The response to a `PresenceRequest`.
 type PresenceAnswer struct {
 	IsPresent bool `json:"is_present"`
 }
 
 func (PresenceAnswer) ValueNoun() string { return "presence_answer" }
 
-// A member asks whether a node with its keys is connected to this governor's.
+// A member's request to check whether a node with its keys is already connected to this governor's node.
 type PresenceRequest struct {
 	Network Digest    `json:"network"`
 	Bundle  KeyBundle `json:"bundle"`
@@ -3192,8 +3195,8 @@ type PresenceRequest struct {
 
 func (PresenceRequest) ValueNoun() string { return "presence_request" }
 
-// A member's answer to the roll call of `agreement` that ends at `answer_by_ms`. Since it names the end, it is no copy
-// of an answer to an earlier roll call.
+// A member's response to the roll call of `agreement` that ends at `answer_by_ms`. That deadline is included so that a
+// response to an earlier roll call cannot be replayed.
 type Present struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -3202,10 +3205,10 @@ type Present struct {
 
 func (Present) ValueNoun() string { return "present" }
 
-// Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
-// (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
-// apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It
-// is empty unless the provider has proved and verified in its self-test.
+// Prices in micro-credits: for a run, for each 10^6 fuel (rounded up), and for a valid opening in a round without a
+// quorum (R6). A function call is also charged per minute, and per mebibyte of input and result. Prices that do not
+// apply are 0. `prove_micro` has the price of a proof for each table size: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It is
+// empty unless the provider has made and verified a proof in its self-test.
 type Prices struct {
 	BaseMicro        int64   `json:"base_micro"`
 	PerMegaFuelMicro int64   `json:"per_mega_fuel_micro"`
@@ -3215,13 +3218,13 @@ type Prices struct {
 	ProveMicro       []int64 `json:"prove_micro"`
 }
 
-// `kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a WASM
-// module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
-// declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
-// sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
-// is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
-// and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. It
-// `needs_second_engine` if it is a component, or if a module has features that the first engine lacks.
+// The description of a job's program. - `kind` is a name from the registry in `execute/kinds/`, or from that of a
+// newer release. - `profile` is the set of imports that a WASM module may have, or `contract`. It is `repeatable` for
+// a container whose requester declares that every run gives the same bytes, and for a function on which members vote.
+// - For a container, `entry` is the processor architecture. For a function, `entry` and the bytes are its name. -
+// `dependencies` has the sorted digests of all other modules that the program needs, directly or indirectly. -
+// `wasm_tier` is its class of limits. `given` is what it may use besides its arguments and standard streams. -
+// `needs_second_engine` is set for a component, and for a module with features that the first engine lacks.
 type Program struct {
 	Kind              string   `json:"kind"`
 	Digest            Digest   `json:"digest"`
@@ -3245,8 +3248,8 @@ type Proof struct {
 	OneIn     int64  `json:"one_in"`
 }
 
-// What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
-// file that the claim names as its evidence. `proof` is empty for the claim that the run is too long.
+// The files needed to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
+// file that the claim names as its evidence. `proof` is empty for the claim that the run is too long to prove.
 type ProofFiles struct {
 	Job     []byte `json:"job"`
 	Program []byte `json:"program"`
@@ -3254,8 +3257,8 @@ type ProofFiles struct {
 	Proof   []byte `json:"proof"`
 }
 
-// A motion that is open before `until_ms`. `number` is that of its first event. If it is an invitation, `used`
-// machines have joined by it.
+// A motion that is open until `until_ms`. `number` is the number of its first ledger event. For an invitation, `used`
+// counts the machines that have joined with it.
 type Proposal struct {
 	Number    int64    `json:"number"`
 	Proposer  Digest   `json:"proposer"`
@@ -3265,8 +3268,8 @@ type Proposal struct {
 	UntilMs   int64    `json:"until_ms"`
 }
 
-// Ledger event: `transaction` has left `proposal` so. If it `is_done`, it has taken effect, and is closed. One without
-// approvers is closed too. `number` counts the changes of members.
+// Ledger event: `proposal` is in this state after `transaction`. `is_done` means that it has taken effect and is
+// closed. A proposal without approvers is closed too. `number` counts the membership changes.
 type ProposalChanged struct {
 	Network     Digest   `json:"network"`
 	Number      int64    `json:"number"`
@@ -3279,7 +3282,7 @@ type ProposalChanged struct {
 
 func (ProposalChanged) ValueNoun() string { return "proposal_changed" }
 
-// `signature` is the proposer's, over the digest of the proposal.
+// The file that the proposer sends to the owners. `signature` is the proposer's, over the proposal's digest.
 type ProposalFile struct {
 	Proposal  OwnersProposal `json:"proposal"`
 	Sheet     ProposalSheet  `json:"sheet"`
@@ -3289,9 +3292,9 @@ type ProposalFile struct {
 
 func (ProposalFile) ValueNoun() string { return "proposal_file" }
 
-// What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With a
-// `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places. With
-// `epsilon_milli` above 0, its owners add noise.
+// The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
+// owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length of a
+// vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0.
 type ProposalSheet struct {
 	Salt         Digest           `json:"salt"`
 	Columns      []ProposedColumn `json:"columns"`
@@ -3302,8 +3305,8 @@ type ProposalSheet struct {
 
 func (ProposalSheet) ValueNoun() string { return "proposal_sheet" }
 
-// Transaction: a governor proposes `motion`, and approves it. If the same motion is open and is no payment, it
-// approves that one. The transaction expires like a transfer.
+// Transaction: a governor proposes `motion`, and approves it. If an equal motion is already open and is not a payment,
+// the governor approves that instead. The transaction expires like a transfer.
 type Propose struct {
 	Network   Digest `json:"network"`
 	Motion    Motion `json:"motion"`
@@ -3313,7 +3316,7 @@ type Propose struct {
 
 func (Propose) ValueNoun() string { return "propose" }
 
-// The plan has the numbers of this column times 10 to the power of `places`, or the indexes of its `categories`.
+// An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
 type ProposedColumn struct {
 	Name       string   `json:"name"`
 	Places     int64    `json:"places"`
@@ -3331,9 +3334,9 @@ type Proven struct {
 
 func (Proven) ValueNoun() string { return "proven" }
 
-// A member's sign of life for one job, once a second: its stage, the processor time of its guest, and how much the
-// guest has written. `progress` has two bytes, a number from 0 to 1000, sealed for a private job. It is empty until
-// the guest reports one.
+// A member's heartbeat for one job, once a second: its stage, its guest's processor time, and how much the guest has
+// written. `progress` is a number from 0 to 1000 in two bytes, sealed for a private job. It is empty until the guest
+// reports progress.
 type Pulse struct {
 	Agreement   Digest `json:"agreement"`
 	Stage       string `json:"stage"`
@@ -3345,9 +3348,9 @@ type Pulse struct {
 
 func (Pulse) ValueNoun() string { return "pulse" }
 
-// The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
-// `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
-// input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0.
+// A request for a price quote. In `core`, the keys and the nonce may be zero. `program` is the plan of a job on secret
+// shares, and otherwise empty. `input_bytes` is the size of the input as it will be sent; it affects only a function's
+// price, and may otherwise be 0. `colluders_per_mille` is the assumed share of colluding providers.
 type QuoteRequest struct {
 	Core              JobCore `json:"core"`
 	Program           []byte  `json:"program"`
@@ -3363,7 +3366,7 @@ type ReadMoment struct {
 	TimeMs int64     `json:"time_ms"`
 }
 
-// Something that has happened `times` times, last at `time_ms`, and what the app has printed then.
+// Something that has happened in `times` reads, last at `time_ms`. `log` is what the app printed then.
 type ReadNote struct {
 	TimeMs int64  `json:"time_ms"`
 	Times  int64  `json:"times"`
@@ -3372,7 +3375,7 @@ type ReadNote struct {
 	Log    []byte `json:"log"`
 }
 
-// What a member has noted since it started, the oldest first.
+// A member's notes on the reads that it has run since it started, oldest first.
 type ReadNotes struct {
 	Reads int64      `json:"reads"`
 	Load  int64      `json:"load"`
@@ -3381,7 +3384,7 @@ type ReadNotes struct {
 
 func (ReadNotes) ValueNoun() string { return "read_notes" }
 
-// The member leaves this question to the others. `unknown`: it has no such moment. `site`: ask for pieces.
+// A member's refusal of a read. `unknown`: it lacks the requested state. `site`: use `AskSitePieces` instead.
 type ReadPassed struct {
 	Nonce  Digest `json:"nonce"`
 	Reason string `json:"reason"`
@@ -3389,7 +3392,7 @@ type ReadPassed struct {
 
 func (ReadPassed) ValueNoun() string { return "read_passed" }
 
-// `signature` is over the `ReadStatement`. If the app `is_native`, honest members may give other replies.
+// The reply to a read, with a signature over its `ReadStatement`. If `is_native`, honest replies may differ.
 type ReadServed struct {
 	Nonce     Digest     `json:"nonce"`
 	Moment    ReadMoment `json:"moment"`
@@ -3411,7 +3414,7 @@ type ReadStatement struct {
 
 func (ReadStatement) ValueNoun() string { return "read_statement" }
 
-// The gateway has used the response of another member to this read, so the receiver does not count it.
+// A notice that the gateway used another member's response to this read, so the receiver must not count it.
 type ReadWithdrawn struct {
 	Service Digest `json:"service"`
 	Nonce   Digest `json:"nonce"`
@@ -3460,7 +3463,7 @@ type Receipt struct {
 
 func (Receipt) ValueNoun() string { return "receipt" }
 
-// An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis.
+// A ledger event, such as a `ServiceChanged`, with everything needed to verify it against the genesis.
 type RecordProof struct {
 	Proven    Proven     `json:"proven"`
 	Handovers []Handover `json:"handovers"`
@@ -3469,8 +3472,8 @@ type RecordProof struct {
 
 func (RecordProof) ValueNoun() string { return "record_proof" }
 
-// Any `needed` of the `shares` give one secret. From it follow the recovery key, whose bundle has the digest `key`,
-// and the key that opens the owner's `vaults`.
+// Any `needed` of the `shares` reconstruct one secret. Two keys are derived from it: the recovery key, whose bundle
+// has the digest `key`, and the key that decrypts the owner's `vaults`.
 type RecoveryPlan struct {
 	Key    Digest      `json:"key"`
 	Needed int64       `json:"needed"`
@@ -3480,8 +3483,8 @@ type RecoveryPlan struct {
 
 func (RecoveryPlan) ValueNoun() string { return "recovery_plan" }
 
-// A new device asks the holders of `account` to wrap their shares for `seal_key`. Anybody can write one. So a holder
-// compares its code with the one that the owner says.
+// A new device's request to the share holders of `account` to wrap their shares for `seal_key`. Anyone can write such
+// a request, so a holder must confirm the request's code with the owner.
 type RecoveryRequest struct {
 	Network Digest `json:"network"`
 	Account Digest `json:"account"`
@@ -3490,8 +3493,8 @@ type RecoveryRequest struct {
 
 func (RecoveryRequest) ValueNoun() string { return "recovery_request" }
 
-// Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
-// is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
+// Transaction: pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's id, so
+// nobody else can use the ticket. `nonce` distinguishes a second redemption from a copy of the first.
 type RedeemTicket struct {
 	Network   Digest `json:"network"`
 	Key       Digest `json:"key"`
@@ -3503,7 +3506,7 @@ type RedeemTicket struct {
 
 func (RedeemTicket) ValueNoun() string { return "redeem_ticket" }
 
-// A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its puzzle.
+// A new identity's `register` and `redeem_ticket` transactions, under one batch signature, with a proof of work.
 type Redemption struct {
 	Registration Signed    `json:"registration"`
 	Ticket       Signed    `json:"ticket"`
@@ -3514,9 +3517,9 @@ type Redemption struct {
 
 func (Redemption) ValueNoun() string { return "redemption" }
 
-// Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed on
-// that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
-// `restored` has those whom it had refuted for the right result.
+// Ledger event: the job `jury`, with `jurors` members, got a different result from `job`. The `members` that had
+// agreed on the original result lost `lost_micro` in total. The jury's settlement lists the payments. If `job` was
+// itself a jury, `restored` lists the accounts that it had wrongly refuted.
 type Refuted struct {
 	Network   Digest          `json:"network"`
 	Job       Digest          `json:"job"`
@@ -3532,9 +3535,9 @@ type Refuted struct {
 func (Refuted) ValueNoun() string { return "refuted" }
 
 // Registers a key bundle as an account. `role` is provider, requester, node or validator. If a governor signs, the
-// account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who may
-// work together. The `user` of a node gets an account too. Anybody may register itself without these four, but does
-// not become a member. Where several governors must approve, `invitation` is the id of one that they have.
+// account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` groups operators that might
+// collude. The `user` of a node gets an account too. Anyone may self-register without these four fields, but does not
+// become a member. If several governors must approve, `invitation` is the id of an invitation that they approved.
 type Register struct {
 	Network       Digest     `json:"network"`
 	Bundle        KeyBundle  `json:"bundle"`
@@ -3559,15 +3562,15 @@ type Registered struct {
 
 func (Registered) ValueNoun() string { return "registered" }
 
-// `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
-// has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
-// With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value. `migrate` is
-// `module:function`, which runs once when a Python app of edition 2 takes over. `inherits_state` says that edition 1
-// may have written the state, with `instance/` at its top. A native release has a `native_entry`, which names the
-// edition of the native runtime as the entry of a native job does. It has no `runtime`, and its lock is at
-// `LOCK_PATH`. Its field `edition` is 2, because protocol 10 has fixed that field's bound; `app_edition` is the number
-// that users see. `run_ms` limits the time of one request, and `fuel` is what each call is billed. `upload_bytes`
-// limits the body of a request and of the reply to a read. With 0, these have the limits of protocol 10.
+// One version of a service's program. - `files` is the digest of its directory. `runtime` is that of a Python runtime,
+// or None. - `entry` is `module:name` of a WSGI app, or the path of a WASI module. A static site has none. -
+// `memory_bytes` and `fuel` limit one request. `every_ms` sets a timer. `environment` has NAME=value entries. -
+// `migrate` is a `module:function` that runs once when a Python app of edition 2 takes over. - `inherits_state` means
+// that edition 1 may have written the state, with `instance/` at its root. - `upload_bytes` limits the body of a
+// request and of the reply to a read. 0 means the limits of protocol 10. - A native release names the native runtime's
+// edition in `native_entry`, has no `runtime`, and has its lock at `LOCK_PATH`. Its `edition` is 2, the highest that
+// protocol 10 allows; users see `app_edition`. `run_ms` limits the time of one request, and `fuel` is billed for each
+// call.
 type Release struct {
 	Kind          string   `json:"kind"`
 	Files         Digest   `json:"files"`
@@ -3589,8 +3592,8 @@ type Release struct {
 
 func (Release) ValueNoun() string { return "release" }
 
-// The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only right
-// after the version before it, so nobody can bring an old one again.
+// The owner's order to deploy the release with the digest `release`. Versions count from 1. An order is valid only
+// directly after the previous version, so an old order cannot be replayed.
 type ReleaseOrder struct {
 	Service Digest `json:"service"`
 	Version int64  `json:"version"`
@@ -3599,7 +3602,7 @@ type ReleaseOrder struct {
 
 func (ReleaseOrder) ValueNoun() string { return "release_order" }
 
-// At `time_ms`, its signer runs `release`, which speaks every protocol up to `protocol`.
+// A member's report that at `time_ms` it runs `release`, which supports every protocol up to `protocol`.
 type ReleaseReport struct {
 	Network  Digest `json:"network"`
 	Release  string `json:"release"`
@@ -3609,8 +3612,8 @@ type ReleaseReport struct {
 
 func (ReleaseReport) ValueNoun() string { return "release_report" }
 
-// Ends the membership of `account` for ever. The account signs it, or a governor that may decide alone. Its offers
-// end, and all of its stake begins to come back.
+// Ends the membership of `account` permanently. The signer is the account, or a governor that may decide alone. The
+// account's offers end, and the withdrawal of all its stake begins.
 type Remove struct {
 	Network Digest `json:"network"`
 	Account Digest `json:"account"`
@@ -3618,8 +3621,8 @@ type Remove struct {
 
 func (Remove) ValueNoun() string { return "remove" }
 
-// Ledger event: `account` is no member any more, `by` its own wish or that of the governors. `stake_micro` of its own
-// come back until `due_ms`. `number` counts the changes of members.
+// Ledger event: `account` is no longer a member, `by` its own decision or that of the governors. It gets its own
+// stake, `stake_micro`, back by `due_ms`. `number` counts the membership changes.
 type Removed struct {
 	Network    Digest `json:"network"`
 	Number     int64  `json:"number"`
@@ -3633,7 +3636,7 @@ type Removed struct {
 
 func (Removed) ValueNoun() string { return "removed" }
 
-// A member asks for a new certificate for `tls_key`. It needs no old one.
+// A member's request for a new certificate for `tls_key`. It does not need a valid old certificate.
 type RenewRequest struct {
 	Network Digest    `json:"network"`
 	Bundle  KeyBundle `json:"bundle"`
@@ -3643,15 +3646,15 @@ type RenewRequest struct {
 
 func (RenewRequest) ValueNoun() string { return "renew_request" }
 
-// The answer to a RenewRequest.
+// The response to a `RenewRequest`.
 type Renewed struct {
 	CertificatePem []byte `json:"certificate_pem"`
 }
 
 func (Renewed) ValueNoun() string { return "renewed" }
 
-// Ends the present keys of an account. The recovery key and the new keys have each signed the digest of `replacement`.
-// So any account may send it.
+// Transaction: replaces the keys of an account. Both the recovery key and the new keys sign the digest of
+// `replacement`, so any account may send it.
 type ReplaceKeys struct {
 	Network       Digest         `json:"network"`
 	Replacement   KeyReplacement `json:"replacement"`
@@ -3662,7 +3665,7 @@ type ReplaceKeys struct {
 
 func (ReplaceKeys) ValueNoun() string { return "replace_keys" }
 
-// A member tells the ledger what its run has used. `job` is the body of the job, whose limits bound the use.
+// A member's report to the ledger of its run's usage. `job` is the encoded job, whose limits bound the usage.
 type ReportUse struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -3673,16 +3676,16 @@ type ReportUse struct {
 
 func (ReportUse) ValueNoun() string { return "report_use" }
 
-// `kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
-// stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn, with the account's
-// own result. The event `Refuted` then has its new score.
+// A record of an account's behaviour. Every `kind` except attempted, dissented and cleared changes its operator's
+// score. Each `absent` counts one hour. An account is `cleared` if a second jury overturns the jury that refuted it
+// and confirms the account's result. The event `Refuted` then carries the new score.
 type ReputationEvent struct {
 	Account Digest `json:"account"`
 	Kind    string `json:"kind"`
 }
 
-// Requests by `STATUS_CLASSES`, and those that were timed by `LATENCY_BOUNDS_MS`. The last bucket has no bound.
-// `total_ms` is the sum of the times.
+// Request counts by `STATUS_CLASSES`, and a histogram of the timed requests by `LATENCY_BOUNDS_MS`, whose last bucket
+// has no bound. `total_ms` is the sum of the times.
 type RequestCounts struct {
 	Statuses  []int64 `json:"statuses"`
 	Latencies []int64 `json:"latencies"`
@@ -3698,7 +3701,7 @@ type Resources struct {
 	GpuUnits           int64 `json:"gpu_units"`
 }
 
-// An appeal has cleared `account`. Its operator now has this `score`.
+// The new `score` of the operator of `account`, after an appeal has cleared that account.
 type RestoredScore struct {
 	Account Digest `json:"account"`
 	Score   int64  `json:"score"`
@@ -3722,8 +3725,8 @@ type Roster struct {
 
 func (Roster) ValueNoun() string { return "roster" }
 
-// One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the draw,
-// which follows from load, reputation and price (`market.matching`).
+// One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
+// weight in the draw, which is computed from load, reputation and price (`market.matching`).
 type RosterEntry struct {
 	Offer         Digest `json:"offer"`
 	Provider      Digest `json:"provider"`
@@ -3742,9 +3745,9 @@ type RoundAbort struct {
 
 func (RoundAbort) ValueNoun() string { return "round_abort" }
 
-// Closes a round. The requester's node signs it once there are at least T commitments. It lists the members and their
-// commitments in the order of the draw. `salt` reveals the members that were drawn for the round. `audit_seed` reveals
-// the choice of a re-run, and is empty while another commitment is awaited.
+// The closing of a round. The requester's node signs it once the number of commitments reaches the threshold. It lists
+// the members and their commitments in the order of the draw. `salt` reveals which members were drawn for the round.
+// `audit_seed` reveals whether the job is rerun, and is empty while another commitment is awaited.
 type RoundClose struct {
 	Network   Digest   `json:"network"`
 	Agreement Digest   `json:"agreement"`
@@ -3768,7 +3771,7 @@ type RoundRecord struct {
 	Openings    []Opening `json:"openings"`
 }
 
-// A file in the working folder of a program. `path` is relative, with `/` between its names.
+// A file in the working directory of a program. `path` is relative, with `/` as the separator.
 type RunFile struct {
 	Path    string `json:"path"`
 	Content []byte `json:"content"`
@@ -3783,14 +3786,14 @@ type RunInput struct {
 
 func (RunInput) ValueNoun() string { return "run_input" }
 
-// The `steps` run in order until one fails. Their random numbers follow from `seed`, the job's arguments and the
-// standard input. Their clock starts at `clock_ms`, or at the job's `started_ms` if that is 0. The job's files are
-// moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also be opened as
-// `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are imported once for
-// all calls of a function. `patterns` are the file patterns that the user's code contains. `zone_name` and the TZif
-// file `zone` give the time zone; both are empty for UTC. Without `file_times`, each file has the time of the clock,
-// so `make` remakes every target. The `observers` add to the record of the run, and the `findings` are copied into it.
-// Unless the job `skips_missing`, it fails if one of its processes lacked a package.
+// The settings of one run. The `steps` run in order until one fails. Their random numbers derive from `seed`, the
+// job's arguments and the standard input. Their clock starts at `clock_ms`, or if that is 0 at the job's `started_ms`.
+// The job's files are moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also
+// be opened as `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are
+// imported once for all calls of a function. `patterns` are the file patterns that the user's code contains.
+// `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
+// have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
+// record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set.
 type RunSettings struct {
 	Steps            []Step     `json:"steps"`
 	Seed             Digest     `json:"seed"`
@@ -3812,16 +3815,16 @@ type RunSettings struct {
 
 func (RunSettings) ValueNoun() string { return "run_settings" }
 
-// `fuel` is rounded up as in a claim, and processor time counts as fuel. The guest has run for `run_ms`.
+// A run's usage. `fuel` includes processor time, and is rounded up as in a claim. The guest ran for `run_ms`.
 type RunUse struct {
 	Fuel  int64 `json:"fuel"`
 	RunMs int64 `json:"run_ms"`
 }
 
-// Everything of a runtime that results and fuel depend on. The bytes of this value are the job's program. `module` is
+// All parts of a runtime that results and fuel depend on. The bytes of this value are the job's program. `module` is
 // the digest of the interpreter. `library` is the digest of its archive of libraries, if they are not inside the
-// module. `prelude` runs once and imports libraries; `image` is the digest of the memory that it leaves. Each run
-// starts from this image, if there is one, and then runs `starter`, which starts the script.
+// module. `prelude` runs once and imports libraries; `image` is the digest of the memory snapshot taken after it. Each
+// run starts from this snapshot, if there is one, and then runs `starter`, which starts the script.
 type Runtime struct {
 	Name           string   `json:"name"`
 	Version        string   `json:"version"`
@@ -3836,9 +3839,9 @@ type Runtime struct {
 
 func (Runtime) ValueNoun() string { return "runtime" }
 
-// The ledger's answer. The events at `places` come before it, each as a `Proven`. `next` is where to go on. Unless it
-// `is_whole`, the ledger has removed some events after `start`. The last page has the `scores` that have changed since
-// the genesis.
+// One page of the response to `AskScores`. The events at the log positions `places` are sent first, each as a
+// `Proven`. The next page starts at `next`. `is_whole` is false if the ledger has removed some events after `start`.
+// The last page has the `scores` that have changed since the genesis.
 type ScoreNews struct {
 	Network Digest          `json:"network"`
 	Nonce   Digest          `json:"nonce"`
@@ -3851,7 +3854,7 @@ type ScoreNews struct {
 
 func (ScoreNews) ValueNoun() string { return "score_news" }
 
-// A question for `member`. A sender that is no member needs a permit.
+// A sealed request to `member`. A sender that is not a member needs a `permit`.
 type SealedCall struct {
 	Service Digest       `json:"service"`
 	Member  Digest       `json:"member"`
@@ -3862,7 +3865,7 @@ type SealedCall struct {
 
 func (SealedCall) ValueNoun() string { return "sealed_call" }
 
-// `sealed` is empty if the member does not have the key.
+// The sealed response to a `SealedCall`. `sealed` is empty if the member does not have the key.
 type SealedReply struct {
 	Service Digest `json:"service"`
 	Nonce   Digest `json:"nonce"`
@@ -3871,7 +3874,7 @@ type SealedReply struct {
 
 func (SealedReply) ValueNoun() string { return "sealed_reply" }
 
-// The sender is there, and this is the last slot that it saw agreed. A member that knows more answers.
+// A heartbeat with the last slot that the sender saw agreed. A member that is further ahead responds.
 type SeatBeat struct {
 	Service Digest      `json:"service"`
 	Term    int64       `json:"term"`
@@ -3880,8 +3883,8 @@ type SeatBeat struct {
 
 func (SeatBeat) ValueNoun() string { return "seat_beat" }
 
-// The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With `evm` it
-// signs receipts for EVM contracts.
+// The public keys of a validator. Its consensus engine votes with `vote`. Its shares of the threshold coin, the source
+// of random beacons, are encrypted to `draw`. It signs receipts for EVM contracts with `evm`.
 type SeatKeys struct {
 	Vote []byte `json:"vote"`
 	Draw Digest `json:"draw"`
@@ -3899,9 +3902,9 @@ type SentFile struct {
 	Data []byte `json:"data"`
 }
 
-// The first bill has the `number` 1. `count`, `fuel` and `minutes` are those of a head: sums since the first message.
-// The members have kept `stored_bytes` until `until_ms`. Who was `missing` gets nothing. The load asks for so many
-// `copies` from now on.
+// One bill, numbered from 1. `count` (of messages), `fuel` and `minutes` are totals since the first message. The
+// members have stored `stored_bytes` until `until_ms`. The `missing` members are not paid. `copies` is the number of
+// read-only replicas that the load requires from now on.
 type ServiceBill struct {
 	Service     Digest   `json:"service"`
 	Number      int64    `json:"number"`
@@ -3916,7 +3919,7 @@ type ServiceBill struct {
 
 func (ServiceBill) ValueNoun() string { return "service_bill" }
 
-// Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left.
+// Ledger event: the record of a service from `time_ms` on. It is sent to its members and to any that just left.
 type ServiceChanged struct {
 	Network Digest        `json:"network"`
 	Record  ServiceRecord `json:"record"`
@@ -3926,10 +3929,10 @@ type ServiceChanged struct {
 
 func (ServiceChanged) ValueNoun() string { return "service_changed" }
 
-// A service after `count` messages. `before` is the digest of the former head, and `slot` that of the slot between
-// them. `leaves` is the root over the answers, events and letters of that slot. `state`, `release` and `former` name
-// pieces. Fuel, minutes with a message, and bytes of history are sums since the first message. `tick_ms` is the time
-// of the last tick; no ticks come while the app has `paused` them.
+// A service after `count` messages. `before` is the digest of the previous head, and `slot` that of the slot between
+// them. `leaves` is the Merkle root over that slot's replies, events and letters. `state`, `release` and `former` (the
+// previous release) are digests of chunks. `fuel`, `minutes` (with a message) and `history_bytes` are running totals.
+// `tick_ms` is the time of the last timer tick; there are no ticks while the app has `paused` them.
 type ServiceHead struct {
 	Service      Digest  `json:"service"`
 	Count        int64   `json:"count"`
@@ -3951,7 +3954,7 @@ type ServiceHead struct {
 
 func (ServiceHead) ValueNoun() string { return "service_head" }
 
-// A leaf: message `number` has written the file `/out/send/NAME`, for the service of that name.
+// A Merkle leaf: the app wrote `/out/send/NAME`, for the service of that name, while handling message `number`.
 type ServiceLetter struct {
 	Service Digest `json:"service"`
 	Number  int64  `json:"number"`
@@ -3961,15 +3964,15 @@ type ServiceLetter struct {
 
 func (ServiceLetter) ValueNoun() string { return "service_letter" }
 
-// Records as the ledger has told them to the node, by name. They come without proofs.
+// The service records that the node has received from the ledger, sorted by name and without proofs.
 type ServiceListing struct {
 	Records []ServiceRecord `json:"records"`
 }
 
 func (ServiceListing) ValueNoun() string { return "service_listing" }
 
-// A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves its
-// origin. A tick has none, and under protocol 9 a visitor has none.
+// A request that may change the state. Its `name` is secret: anyone who knows it can get the reply. `warrant` proves
+// its origin. It is empty for a timer tick, and under protocol 9 for a visitor's message.
 type ServiceMessage struct {
 	Name    Digest     `json:"name"`
 	Origin  string     `json:"origin"`
@@ -3979,10 +3982,10 @@ type ServiceMessage struct {
 
 func (ServiceMessage) ValueNoun() string { return "service_message" }
 
-// What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
-// `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
-// `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped, had no money,
-// or was behind with its rent; otherwise that is 0.
+// What has been billed so far: the time until `until_ms`, and the `count`, `fuel` and `minutes` of the history's head.
+// The last bill had `stored_bytes`. The ledger has paid `day_micro` on `day` (UTC days since 1970), and has held back
+// `owed_micro` for lack of money or because of the daily limit. `idle_ms` is the time since which the service has been
+// stopped, out of money or behind with its rent, or 0.
 type ServiceMeter struct {
 	Bills       int64 `json:"bills"`
 	UntilMs     int64 `json:"until_ms"`
@@ -3996,7 +3999,7 @@ type ServiceMeter struct {
 	IdleMs      int64 `json:"idle_ms"`
 }
 
-// The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
+// The response to `AskServices`. For a single service, the proof of its last event arrives as `Proven`.
 type ServiceNews struct {
 	Network Digest          `json:"network"`
 	Nonce   Digest          `json:"nonce"`
@@ -4005,7 +4008,7 @@ type ServiceNews struct {
 
 func (ServiceNews) ValueNoun() string { return "service_news" }
 
-// The members that `seats` names have signed one `MessageAnswered`, which has the digests of request and reply.
+// A request and its reply. `words` are the members' signatures over their digests; `seats` proves who they are.
 type ServiceReceipt struct {
 	Trust   []string     `json:"trust"`
 	Request WebRequest   `json:"request"`
@@ -4017,9 +4020,9 @@ type ServiceReceipt struct {
 
 func (ServiceReceipt) ValueNoun() string { return "service_receipt" }
 
-// What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from others,
-// and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and `copies`
-// only read. `term` began at `start`; if `first` is set, no other slot may follow there.
+// The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from `nonce`,
+// and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting replicas, and
+// `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's first slot.
 type ServiceRecord struct {
 	Service      Digest        `json:"service"`
 	Revision     int64         `json:"revision"`
@@ -4041,7 +4044,7 @@ type ServiceRecord struct {
 	Meter        ServiceMeter  `json:"meter"`
 }
 
-// A member, with keys and prices of the offer that it had when it was drawn.
+// One replica of a service: its provider, with the keys and prices of the offer with which it was drawn.
 type ServiceSeat struct {
 	Member   Digest       `json:"member"`
 	Operator string       `json:"operator"`
@@ -4049,9 +4052,9 @@ type ServiceSeat struct {
 	Hosting  HostingOffer `json:"hosting"`
 }
 
-// What the owner may change. The load decides between `copies_min` and `copies_max`. The ledger pays at most
-// `spend_day_micro` in a day. A gateway may serve the service under its `domains`. If the terms name `gateways`, only
-// these nodes may bring the messages of visitors.
+// The settings that the owner may change. The number of read-only copies follows the load, between `copies_min` and
+// `copies_max`. The ledger pays at most `spend_day_micro` a day. A gateway may serve the service under its `domains`.
+// If `gateways` is not empty, only these nodes may forward visitors' messages.
 type ServiceTerms struct {
 	CopiesMin     int64    `json:"copies_min"`
 	CopiesMax     int64    `json:"copies_max"`
@@ -4060,7 +4063,7 @@ type ServiceTerms struct {
 	Gateways      []Digest `json:"gateways"`
 }
 
-// A request for the service with this `name`. The same `nonce` again has no second effect.
+// A request for the service with this `name`. Repeating it with the same `nonce` has no further effect.
 type ServiceVisit struct {
 	Name    string     `json:"name"`
 	Request WebRequest `json:"request"`
@@ -4069,8 +4072,8 @@ type ServiceVisit struct {
 
 func (ServiceVisit) ValueNoun() string { return "service_visit" }
 
-// One party's account of its last attempt. It is the sealed log of its claim. `peer` is the place that `fault` names,
-// or 0. `nonces` and `lines` are in the order of the places, and empty if no attempt began.
+// One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that the
+// error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began.
 type SessionRecord struct {
 	Fault     string       `json:"fault"`
 	Peer      int64        `json:"peer"`
@@ -4095,8 +4098,8 @@ type Settle struct {
 
 func (Settle) ValueNoun() string { return "settle" }
 
-// `verdict` is the digest of the verdict that the ledger computed. `cause` is settle, cancel, expire or force. `call`
-// says how the call ended, if the job is one.
+// Ledger event: an agreement was settled. `verdict` is the digest of the verdict that the ledger computed. `call` is
+// set for a contract call, and describes how it ended.
 type Settlement struct {
 	Network    Digest            `json:"network"`
 	Agreement  Digest            `json:"agreement"`
@@ -4114,8 +4117,8 @@ type Settlement struct {
 
 func (Settlement) ValueNoun() string { return "settlement" }
 
-// From now on, the ledger pays the signer's earnings into notes of `amount_micro`, which all have this `leaf`. An
-// amount of 0 ends that. The transaction expires like a transfer; its effect does not.
+// Transaction: from now on, the ledger pays the signer's earnings as notes of `amount_micro`, all with this `leaf`. An
+// amount of 0 turns that off. The transaction expires like a transfer; its effect does not.
 type ShieldPayouts struct {
 	Network     Digest `json:"network"`
 	AmountMicro int64  `json:"amount_micro"`
@@ -4126,8 +4129,8 @@ type ShieldPayouts struct {
 
 func (ShieldPayouts) ValueNoun() string { return "shield_payouts" }
 
-// A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
-// writes the address that it has dialled there, so a server at another address cannot pass the answer on.
+// A node's challenge, which can be answered once, until `expires_ms`. The node leaves `door` empty. The signer fills
+// in the API address that it connected to, so that a server at another address cannot relay the response.
 type SignIn struct {
 	Network   Digest `json:"network"`
 	Node      Digest `json:"node"`
@@ -4138,7 +4141,7 @@ type SignIn struct {
 
 func (SignIn) ValueNoun() string { return "sign_in" }
 
-// A challenge with the signature over its digest, in the domain `sign_in`, and the keys that made it.
+// A challenge with the signature over its digest, in the domain `sign_in`, and the signer's public keys.
 type SignInOrder struct {
 	SignIn    SignIn    `json:"sign_in"`
 	Bundle    KeyBundle `json:"bundle"`
@@ -4147,7 +4150,7 @@ type SignInOrder struct {
 
 func (SignInOrder) ValueNoun() string { return "sign_in_order" }
 
-// The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it.
+// The issuer's blind signature for `buyer`'s `buy_ticket` with the digest `purchase`. The ledger verifies it.
 type SignTicket struct {
 	Network        Digest `json:"network"`
 	Buyer          Digest `json:"buyer"`
@@ -4157,8 +4160,8 @@ type SignTicket struct {
 
 func (SignTicket) ValueNoun() string { return "sign_ticket" }
 
-// Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
-// guess by the digest in a path.
+// The proof that a value is leaf `index` of the stamp. Each leaf is salted, because otherwise a reader could guess
+// another leaf's value and confirm the guess with a digest in `path`.
 type Signature struct {
 	Stamp Stamp    `json:"stamp"`
 	Index int64    `json:"index"`
@@ -4168,7 +4171,7 @@ type Signature struct {
 
 func (Signature) ValueNoun() string { return "signature" }
 
-// A signed body with its noun and signer, and its leaf under the stamp with digest `stamp`.
+// A signed body with its type tag (`noun`) and signer, and its Merkle path to the stamp with digest `stamp`.
 type Signed struct {
 	Noun   string   `json:"noun"`
 	Body   []byte   `json:"body"`
@@ -4181,7 +4184,7 @@ type Signed struct {
 
 func (Signed) ValueNoun() string { return "signed" }
 
-// `signature` is the owner's, over the digest of the consent.
+// A consent with the owner's signature over its digest.
 type SignedConsent struct {
 	Consent   Consent   `json:"consent"`
 	Bundle    KeyBundle `json:"bundle"`
@@ -4212,7 +4215,7 @@ type SignedVow struct {
 	By  SeatSignature `json:"by"`
 }
 
-// The first piece that was asked for, and as many of the next as fit.
+// The first requested piece, and as many of the following ones as fit.
 type SitePiecesGiven struct {
 	Nonce  Digest   `json:"nonce"`
 	Pieces [][]byte `json:"pieces"`
@@ -4220,8 +4223,8 @@ type SitePiecesGiven struct {
 
 func (SitePiecesGiven) ValueNoun() string { return "site_pieces_given" }
 
-// Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
-// proof does not hold. It loses its bond.
+// Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim with an
+// invalid proof. It loses its bond.
 type Slashed struct {
 	Network    Digest            `json:"network"`
 	Agreement  Digest            `json:"agreement"`
@@ -4234,15 +4237,15 @@ type Slashed struct {
 
 func (Slashed) ValueNoun() string { return "slashed" }
 
-// `ends` names the chunk with the `CallEnd` of each message. If the last message has none, it is undone. `logs` has
-// one member's log of each message.
+// The results chosen for a native service's slot. `ends` has the digest of each message's `CallEnd` chunk. If the last
+// message has none, it is rolled back. `logs` has one member's log of each message.
 type SlotDecision struct {
 	Ends []Digest `json:"ends"`
 	Logs [][]byte `json:"logs"`
 }
 
-// The leader of a native service asks the members to run a slot that has no decision yet. `agreed` proves the place
-// that it follows, unless the term starts there.
+// The request of a native service's leader to run a draft: a slot whose results are not decided yet. `agreed` proves
+// the preceding slot, unless the term starts here.
 type SlotDrafted struct {
 	Service Digest      `json:"service"`
 	Term    int64       `json:"term"`
@@ -4252,7 +4255,7 @@ type SlotDrafted struct {
 
 func (SlotDrafted) ValueNoun() string { return "slot_drafted" }
 
-// One slot in the history. The digest of `head` covers all of it but `agreed`, which may be missing.
+// One slot in the history. The digest of `head` covers every field except `agreed`, which may be None.
 type SlotEntry struct {
 	Slot     MessageSlot      `json:"slot"`
 	Outcomes []MessageOutcome `json:"outcomes"`
@@ -4262,7 +4265,7 @@ type SlotEntry struct {
 
 func (SlotEntry) ValueNoun() string { return "slot_entry" }
 
-// The leader of `term` puts the slot with this digest after `before`.
+// The proposal by the leader of `term` that the slot with this digest follows `before`.
 type SlotLead struct {
 	Service Digest    `json:"service"`
 	Term    int64     `json:"term"`
@@ -4272,8 +4275,8 @@ type SlotLead struct {
 
 func (SlotLead) ValueNoun() string { return "slot_lead" }
 
-// A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there.
-// `results` bear out its decision, unless the ledger requires the slot.
+// A slot with its leader's signature. `agreed` proves the preceding slot, unless the term starts here. `results`
+// justify the slot's decision, unless the ledger's record prescribes this slot.
 type SlotOpened struct {
 	Signed  SignedLead          `json:"signed"`
 	Slot    MessageSlot         `json:"slot"`
@@ -4283,7 +4286,7 @@ type SlotOpened struct {
 
 func (SlotOpened) ValueNoun() string { return "slot_opened" }
 
-// The sender's signature over a result. The lead comes along, so that members notice if they got different ones.
+// The sender's signed result of a slot. It quotes the leader's proposal, so that conflicting ones are detected.
 type SlotRan struct {
 	Signed    SignedLead `json:"signed"`
 	Result    SlotResult `json:"result"`
@@ -4292,7 +4295,7 @@ type SlotRan struct {
 
 func (SlotRan) ValueNoun() string { return "slot_ran" }
 
-// A member has run the slot in `term`, and reached `after`. `leaves` is as in that head.
+// A member's statement that it ran the slot in `term`, and reached the head `after`, with these `leaves`.
 type SlotResult struct {
 	Service Digest    `json:"service"`
 	Term    int64     `json:"term"`
@@ -4303,10 +4306,10 @@ type SlotResult struct {
 
 func (SlotResult) ValueNoun() string { return "slot_result" }
 
-// The source of one package. A job names no address: each machine asks its own mirror of the `origin`. `reference` is
-// empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a host of git repositories, and the file's
-// name for PyPI. `folder` is that of the package in a repository, and is empty for its top. One that `is_elsewhere` is
-// from a repository in CRAN's format that only its author knows, so no mirror is asked.
+// The source of one package. A job names no URL: each machine downloads from its own mirror of the `origin`.
+// `reference` is empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a git host, and the file
+// name for PyPI. `folder` is the package's directory in a repository, or empty for the root. `is_elsewhere` marks a
+// package from a CRAN-format repository that only the job's author has configured; no mirror is tried for it.
 type SourceArchive struct {
 	Origin      string `json:"origin"`
 	Package     string `json:"package"`
@@ -4330,8 +4333,8 @@ type SourceLock struct {
 
 func (SourceLock) ValueNoun() string { return "source_lock" }
 
-// Gives one of the first `size` notes of `kind` to `receiver`. The `proof` is its only authority. A member signs the
-// transaction, and so answers for the time that a false proof costs.
+// Transaction: pays one of the first `size` notes of `kind` to `receiver`. Only `proof` authorises the payment. A
+// member signs the transaction, and so is accountable for the time that checking an invalid proof wastes.
 type SpendNote struct {
 	Network   Digest   `json:"network"`
 	Kind      NoteKind `json:"kind"`
@@ -4344,9 +4347,9 @@ type SpendNote struct {
 
 func (SpendNote) ValueNoun() string { return "spend_note" }
 
-// What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
-// after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
-// was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+// The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job, and
+// those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples means
+// that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or empty.
 type SplitTerms struct {
 	Mode             string `json:"mode"`
 	First            int64  `json:"first"`
@@ -4359,7 +4362,7 @@ type SplitTerms struct {
 	Follows          []byte `json:"follows"`
 }
 
-// `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
+// A signature over network, signer, suite, size and root. `suite` must be that of the signer's key bundle.
 type Stamp struct {
 	Network   Digest `json:"network"`
 	Signer    Digest `json:"signer"`
@@ -4371,7 +4374,7 @@ type Stamp struct {
 
 func (Stamp) ValueNoun() string { return "stamp" }
 
-// The ledger's answer at `height`, sorted by provider.
+// The ledger's response to `AskStanding` at `height`, sorted by provider.
 type Standing struct {
 	Network Digest          `json:"network"`
 	Height  int64           `json:"height"`
@@ -4380,8 +4383,8 @@ type Standing struct {
 
 func (Standing) ValueNoun() string { return "standing" }
 
-// A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. Its stake could back a
-// further surety of `free_stake_micro`.
+// A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. `free_stake_micro` is
+// the part of its stake that is still available for sureties, which are bonds above the network's usual bond.
 type StandingEntry struct {
 	Provider       Digest `json:"provider"`
 	Operator       string `json:"operator"`
@@ -4391,7 +4394,7 @@ type StandingEntry struct {
 	FreeStakeMicro int64  `json:"free_stake_micro"`
 }
 
-// `value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`.
+// An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its `size`.
 type StarkArgument struct {
 	Name  string  `json:"name"`
 	Kind  string  `json:"kind"`
@@ -4407,9 +4410,9 @@ type StarkProof struct {
 
 func (StarkProof) ValueNoun() string { return "stark_proof" }
 
-// `verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode. `trap` is 0 if
-// the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`: they would tell
-// which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
+// What a STARK proves. `verifier` is the digest of the file that proves and verifies, and `program` is that of the
+// bytecode. `trap` is 0 if the run succeeded. With a hidden argument there is a `commitment`, and `pc` and `cycles`
+// are None because they would reveal the branches taken. `purpose` binds the proof to a job, clause or challenge.
 type StarkStatement struct {
 	Verifier   Digest          `json:"verifier"`
 	Program    Digest          `json:"program"`
@@ -4430,8 +4433,9 @@ type StarkStatement struct {
 
 func (StarkStatement) ValueNoun() string { return "stark_statement" }
 
-// The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the run
-// clock. With `is_repeating`, the member is past the time limit, because it repeats a crashed run to find its bill.
+// A member's notice that it has fetched and checked everything and started the guest. The transfer timeout ends and
+// the run timeout begins. `is_repeating` means that the member is past the time limit, because it is repeating a
+// crashed run to compute its bill.
 type Started struct {
 	Network     Digest `json:"network"`
 	Agreement   Digest `json:"agreement"`
@@ -4459,7 +4463,7 @@ type Step struct {
 	ImportFolders []string `json:"import_folders"`
 }
 
-// A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`.
+// A member's notice that it will stop the job when the program next saves, and at the latest after `notice_ms`.
 type Stopping struct {
 	Agreement Digest `json:"agreement"`
 	Cause     string `json:"cause"`
@@ -4468,7 +4472,7 @@ type Stopping struct {
 
 func (Stopping) ValueNoun() string { return "stopping" }
 
-// A leaf: message `number` has written the file `/out/stream/NAME`.
+// A Merkle leaf: the app wrote the file `/out/stream/NAME` while handling message `number`.
 type StreamEvent struct {
 	Service Digest `json:"service"`
 	Number  int64  `json:"number"`
@@ -4479,7 +4483,7 @@ type StreamEvent struct {
 func (StreamEvent) ValueNoun() string { return "stream_event" }
 
 // Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
-// answer may wait up to `wait_ms` for the draws of these jobs.
+// response may wait up to `wait_ms` for the draws of these jobs.
 type Submission struct {
 	Orders  []Order     `json:"orders"`
 	Stamps  []Stamp     `json:"stamps"`
@@ -4498,7 +4502,7 @@ type Submitted struct {
 
 func (Submitted) ValueNoun() string { return "submitted" }
 
-// A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`.
+// A provider's notice to a node that it is a friend, with its debt. The node responds with `Vouched`.
 type Tab struct {
 	OwedMicro int64 `json:"owed_micro"`
 }
@@ -4513,7 +4517,7 @@ type TakeSeat struct {
 
 func (TakeSeat) ValueNoun() string { return "take_seat" }
 
-// Puts stake of the signer on its way back to the free balance. It expires like a transfer.
+// Starts a withdrawal from the signer's stake to its free balance. It expires like a transfer.
 type TakeStake struct {
 	Network     Digest `json:"network"`
 	AmountMicro int64  `json:"amount_micro"`
@@ -4533,7 +4537,7 @@ type Tally struct {
 	Silent    []Digest `json:"silent"`
 }
 
-// `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
+// One named array. `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
 type Tensor struct {
 	Name  string  `json:"name"`
 	Dtype string  `json:"dtype"`
@@ -4557,8 +4561,8 @@ type TextOrder struct {
 func (TextOrder) ValueNoun() string { return "text_order" }
 
 // The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
-// ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
-// The digest of this value names the key.
+// ledger accepts only one such key. `sealed_prime` is encrypted for that node, so that it can recover the private key
+// if it loses its store. The digest of this value is the key's id.
 type TicketKey struct {
 	Network     Digest `json:"network"`
 	Issuer      Digest `json:"issuer"`
@@ -4570,7 +4574,7 @@ type TicketKey struct {
 
 func (TicketKey) ValueNoun() string { return "ticket_key" }
 
-// The newest event of each key. Their proofs arrive as `Proven`.
+// The response to `AskTickets`: the newest event of each key. Their proofs arrive as `Proven`.
 type TicketNews struct {
 	Network Digest        `json:"network"`
 	Nonce   Digest        `json:"nonce"`
@@ -4579,8 +4583,8 @@ type TicketNews struct {
 
 func (TicketNews) ValueNoun() string { return "ticket_news" }
 
-// The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the difficulty
-// of the puzzle for a redemption.
+// The valid ticket keys of a node, each as its newest `tickets_sold` event with the proof. `puzzle_bits` is the
+// difficulty of the proof of work that a redemption requires.
 type TicketSales struct {
 	Issuer     Digest     `json:"issuer"`
 	PuzzleBits int64      `json:"puzzle_bits"`
@@ -4591,8 +4595,8 @@ type TicketSales struct {
 
 func (TicketSales) ValueNoun() string { return "ticket_sales" }
 
-// An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
-// Accounts that have redeemed a ticket do not count as buyers.
+// Ledger event for each new key and each signed ticket: `sold` tickets have been sold under `key`, to `buyers`
+// different accounts. Accounts that have redeemed a ticket do not count as buyers.
 type TicketsSold struct {
 	Key    TicketKey `json:"key"`
 	Sold   int64     `json:"sold"`
@@ -4601,7 +4605,7 @@ type TicketsSold struct {
 
 func (TicketsSold) ValueNoun() string { return "tickets_sold" }
 
-// A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices.
+// A privacy tier that the provider offers, and the factor on its prices for that tier, in thousandths.
 type TierPrice struct {
 	Name     string `json:"name"`
 	PerMille int64  `json:"per_mille"`
@@ -4618,7 +4622,7 @@ type Timeouts struct {
 	ProveMs    int64 `json:"prove_ms"`
 }
 
-// The owner's node adds the traffic of this service to its metrics. Without a `grant`, it stops doing so.
+// Asks the owner's node to add this service's traffic to its metrics, or without a `grant` to stop doing so.
 type TrafficExport struct {
 	Service Digest        `json:"service"`
 	Grant   *TrafficGrant `json:"grant"`
@@ -4626,22 +4630,22 @@ type TrafficExport struct {
 
 func (TrafficExport) ValueNoun() string { return "traffic_export" }
 
-// A key and a permit with which a node can ask `AskTraffic`, and nothing else.
+// A key and a permit with which a node can send `AskTraffic`, and nothing else.
 type TrafficGrant struct {
 	Secret Digest      `json:"secret"`
 	Permit OwnerPermit `json:"permit"`
 }
 
-// A member counts the reads that it has run, and all messages of visitors. It times messages only as the leader.
-// `minute` counts from 1970.
+// One member's counts for one minute since 1970: the reads that it ran, and all visitors' messages. It measures the
+// latency of messages only while it is the leader.
 type TrafficMinute struct {
 	Minute   int64         `json:"minute"`
 	Reads    RequestCounts `json:"reads"`
 	Messages RequestCounts `json:"messages"`
 }
 
-// The recent minutes that had requests. The member has counted since `since_ms`, and `start` says why. `is_site` says
-// that the service is a static site now, whose requests reach no member.
+// The recent minutes that had requests. The member has counted since `since_ms`, and `start` is what happened then.
+// `is_site` means that the service is now a static site, whose requests reach no member.
 type TrafficShown struct {
 	Start   string          `json:"start"`
 	SinceMs int64           `json:"since_ms"`
@@ -4663,14 +4667,14 @@ type TransferCredits struct {
 
 func (TransferCredits) ValueNoun() string { return "transfer" }
 
-// The treasury gives money `to` an account.
+// A motion to pay `amount_micro` from the treasury to the account `to`.
 type TreasuryPayment struct {
 	To          Digest `json:"to"`
 	AmountMicro int64  `json:"amount_micro"`
 }
 
-// A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
-// `lines` then says why. All others are warnings.
+// The result of a trial. A release has `failed` if it does not start, and is `harmful` if it loses data or breaks a
+// page. The first of the `lines` then gives the reason. All other lines are warnings.
 type TrialShown struct {
 	Verdict string   `json:"verdict"`
 	Lines   []string `json:"lines"`
@@ -4678,9 +4682,9 @@ type TrialShown struct {
 
 func (TrialShown) ValueNoun() string { return "trial_shown" }
 
-// Transaction: the governors put `protocol` in force. `reports` are those of validators with more than two thirds of
-// the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
-// release that cannot keep them.
+// Transaction: the governors put `protocol` in force. `reports` must come from validators with more than two thirds of
+// the voting power; a sequencer needs none. The offers of the `absent` members are withdrawn, because those members
+// may return with a release that cannot honour them.
 type Upgrade struct {
 	Network  Digest   `json:"network"`
 	Protocol int64    `json:"protocol"`
@@ -4690,8 +4694,8 @@ type Upgrade struct {
 
 func (Upgrade) ValueNoun() string { return "upgrade" }
 
-// Ledger event: `protocol` is in force, from this event of block `height` on. `number` counts it among the changes of
-// members, so that every node hears of it.
+// Ledger event: `protocol` is in force from this event of block `height` on. It has a `number` among the membership
+// changes, so that every node receives it.
 type Upgraded struct {
 	Network  Digest `json:"network"`
 	Number   int64  `json:"number"`
@@ -4702,7 +4706,7 @@ type Upgraded struct {
 
 func (Upgraded) ValueNoun() string { return "upgraded" }
 
-// A seat tells the others that it has stored the body of this message, or else that it is still fetching it.
+// A voting replica's report to the others: it has stored this message's body, or is still fetching it.
 type UploadReport struct {
 	Service Digest         `json:"service"`
 	Message ServiceMessage `json:"message"`
@@ -4711,14 +4715,14 @@ type UploadReport struct {
 
 func (UploadReport) ValueNoun() string { return "upload_report" }
 
-// What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`.
+// A provider's promised uptime. It has missed `missed_hours` of the `hours` with a block since its promise.
 type Uptime struct {
 	PromisedPerMille int64 `json:"promised_per_mille"`
 	Hours            int64 `json:"hours"`
 	MissedHours      int64 `json:"missed_hours"`
 }
 
-// A validator tells a node its era, and whether it waits for blocks in vain.
+// A validator's heartbeat to a node: its era, and whether it has long been without blocks or a quorum of peers.
 type ValidatorPulse struct {
 	Era     int64 `json:"era"`
 	Stalled bool  `json:"stalled"`
@@ -4726,7 +4730,7 @@ type ValidatorPulse struct {
 
 func (ValidatorPulse) ValueNoun() string { return "validator_pulse" }
 
-// One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it.
+// One validator. Its voting `power` depends on its stake. `evm` repeats its key, so that a handover proves it.
 type ValidatorSeat struct {
 	Account  Digest `json:"account"`
 	Operator string `json:"operator"`
@@ -4734,7 +4738,7 @@ type ValidatorSeat struct {
 	Evm      []byte `json:"evm"`
 }
 
-// The validators of one era, sorted by account, with their stakes of `time_ms`. The genesis names those of era 0.
+// The validators of one era, sorted by account, with their stakes as of `time_ms`. The genesis defines era 0.
 type ValidatorSet struct {
 	Era    int64           `json:"era"`
 	Seats  []ValidatorSeat `json:"seats"`
@@ -4743,8 +4747,8 @@ type ValidatorSet struct {
 
 func (ValidatorSet) ValueNoun() string { return "validator_set" }
 
-// Ledger event: `offender` has voted for two blocks at once, or dealt a wrong share. Its stake is burnt, and it loses
-// its seat.
+// Ledger event: `offender` has voted for two blocks at once, or dealt an invalid share of the threshold coin. Its
+// stake is burnt, and it is no longer a validator.
 type ValidatorSlashed struct {
 	Network    Digest `json:"network"`
 	Offender   Digest `json:"offender"`
@@ -4755,7 +4759,7 @@ type ValidatorSlashed struct {
 
 func (ValidatorSlashed) ValueNoun() string { return "validator_slashed" }
 
-// `rule` describes method, K and T in words. `reason` is empty if a vote was accepted.
+// The result of a job's vote. `rule` describes the proof method in words. `reason` is empty if it is accepted.
 type Verdict struct {
 	Network    Digest  `json:"network"`
 	Agreement  Digest  `json:"agreement"`
@@ -4769,8 +4773,8 @@ type Verdict struct {
 
 func (Verdict) ValueNoun() string { return "verdict" }
 
-// Two claims agree if their votes are equal. `tag` stands for the output; it is keyed for a private job (R1).
-// `fuel_bucket` is the fuel, rounded up (R15). It is 1 for a run that is billed by processor time.
+// The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
+// keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed.
 type Vote struct {
 	Status     string `json:"status"`
 	Tag        Digest `json:"tag"`
@@ -4778,16 +4782,16 @@ type Vote struct {
 	FuelBucket int64  `json:"fuel_bucket"`
 }
 
-// All nodes for which the sender vouches now. It bears what they do not pay.
+// All nodes for which the sender currently vouches. The sender is liable for their unpaid debts.
 type Vouched struct {
 	Nodes []Digest `json:"nodes"`
 }
 
 func (Vouched) ValueNoun() string { return "vouched" }
 
-// Signed by the payer's node: `paid_micro` of the channel belong to the payee, in all. The sum only grows, so the
-// highest voucher is the newest. `part_micro` of it pay for `agreement`, which is empty if the voucher only repeats
-// the sum. With `last`, the node asks the payee to end the channel. The ledger reads only the sum.
+// A statement, signed by the payer's node, that the payee has earned a total of `paid_micro`. The total only grows, so
+// the highest voucher is the newest. `part_micro` of it pays for `agreement`, which is empty if the voucher only
+// repeats the total. `last` asks the payee to end the channel. The ledger reads only the total.
 type Voucher struct {
 	Network   Digest `json:"network"`
 	Channel   Digest `json:"channel"`
@@ -4799,9 +4803,9 @@ type Voucher struct {
 
 func (Voucher) ValueNoun() string { return "voucher" }
 
-// The member signs no more results in `term`. `agreed` is the last slot that it saw agreed in this term, and `open`
-// the one that it holds after that, or after the start of the term. `twice` has two leads for one place, if it saw
-// such. It wishes the next term to be `without` this member.
+// A view-change vote: the member promises to sign no more results in `term`. `agreed` is the last slot that it saw
+// agreed in this term, and `open` is the proposal that it holds for the next slot. `twice` has two conflicting
+// proposals of the leader, if it saw any. `without` names a member to remove in the next term.
 type Vow struct {
 	Service Digest       `json:"service"`
 	Term    int64        `json:"term"`
@@ -4813,20 +4817,20 @@ type Vow struct {
 
 func (Vow) ValueNoun() string { return "vow" }
 
-// A vow, for the other members. Each of them brings enough vows to the ledger.
+// A view-change vote, sent to the other members. Each member posts the votes to the ledger once it has enough.
 type VowGiven struct {
 	Signed SignedVow `json:"signed"`
 }
 
 func (VowGiven) ValueNoun() string { return "vow_given" }
 
-// `name` is in lower case.
+// An HTTP header, with its `name` in lower case.
 type WebHeader struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 }
 
-// What an app has answered, or what Quorate answers in its place. Only the reply to a read can be `chunked`.
+// The reply of an app, or of Quorate in its place. Only the reply to a read can be `chunked`.
 type WebReply struct {
 	Status  int64        `json:"status"`
 	Headers []WebHeader  `json:"headers"`
@@ -4836,7 +4840,7 @@ type WebReply struct {
 
 func (WebReply) ValueNoun() string { return "web_reply" }
 
-// `target` has path and query, as they were sent. With `chunked`, `body` is empty.
+// An HTTP request. `target` has the path and the query as they were sent. With `chunked`, `body` is empty.
 type WebRequest struct {
 	Method  string       `json:"method"`
 	Target  string       `json:"target"`
@@ -4847,8 +4851,8 @@ type WebRequest struct {
 
 func (WebRequest) ValueNoun() string { return "web_request" }
 
-// The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
-// governor's processes on the mesh. `desks` is the value of that name.
+// The response to a successful `JoinRequest`, with everything that the new member needs to start. `connect` has the
+// mesh addresses of the governor's processes. `desks` is an encoded `Desks`: the governors' admission endpoints.
 type Welcome struct {
 	Genesis        []byte   `json:"genesis"`
 	AuthorityPem   []byte   `json:"authority_pem"`
@@ -4863,7 +4867,7 @@ type Welcome struct {
 
 func (Welcome) ValueNoun() string { return "welcome" }
 
-// One file of a package. A job names no address: each provider asks its own sources.
+// One wheel file. A job names no URL: each provider downloads it from its own sources.
 type Wheel struct {
 	FileName  string `json:"file_name"`
 	Sha256    Digest `json:"sha256"`
@@ -4877,16 +4881,17 @@ type WheelLock struct {
 
 func (WheelLock) ValueNoun() string { return "wheel_lock" }
 
-// The windows of a forced round, in milliseconds of block time: members first commit, then open.
+// The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel.
 type Windows struct {
 	CommitMs int64 `json:"commit_ms"`
 	RevealMs int64 `json:"reveal_ms"`
 	CancelMs int64 `json:"cancel_ms"`
 }
 
-// Ledger event: windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. `force`: members
-// commit until `commit_by_ms`, and open after it. `cancel` and `settle`: both times are equal, and until then a member
-// may show its commitment or force its round. `roll`: a member must answer until then, or its offers become invalid.
+// Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the cause
+// `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are equal,
+// and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must respond
+// by then, or its offers become invalid.
 type WindowsOpened struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -4909,8 +4914,8 @@ type WithdrawOffer struct {
 
 func (WithdrawOffer) ValueNoun() string { return "withdraw_offer" }
 
-// What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
-// `environment` has entries of the form NAME=value. The files of `data` lie beside `files`, and cannot be changed.
+// What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
+// `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
 type Workspace struct {
 	Name        string    `json:"name"`
 	Environment []string  `json:"environment"`
@@ -4918,8 +4923,8 @@ type Workspace struct {
 	Data        []DataSet `json:"data"`
 }
 
-// The purpose of a wrap. `key` is the digest of the recipient's seal key. `agreement` is the digest of the agreement,
-// or of the job if there is no agreement yet.
+// The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the
+// digest of the agreement, or of the job if there is no agreement yet.
 type WrapInfo struct {
 	Network   Digest `json:"network"`
 	Job       Digest `json:"job"`
@@ -4932,15 +4937,15 @@ type WrapInfo struct {
 
 func (WrapInfo) ValueNoun() string { return "wrap_info" }
 
-// The wrapped input keys of several jobs. They are saved when the node has answered. After that, the jobs no longer
-// need the client.
+// The wrapped input keys of several jobs. The node saves them before it responds. After that, the jobs no longer need
+// the client.
 type Wraps struct {
 	Jobs []JobWraps `json:"jobs"`
 }
 
 func (Wraps) ValueNoun() string { return "wraps" }
 
-// The content of an identity file after a recovery: the account, its present `keys`, and a digest over both.
+// An identity file after an account recovery: the account, its current `keys`, and a checksum over both.
 type LaterKeys struct {
 	Account Digest `json:"account"`
 	Keys    []byte `json:"keys"`
@@ -4949,8 +4954,7 @@ type LaterKeys struct {
 
 func (LaterKeys) ValueNoun() string { return "later_keys" }
 
-// The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
-// damaged seed would give a valid but different identity.
+// An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new identity.
 type SecretKeys struct {
 	Suite     string `json:"suite"`
 	CreatedMs int64  `json:"created_ms"`
@@ -4962,8 +4966,7 @@ type SecretKeys struct {
 
 func (SecretKeys) ValueNoun() string { return "secret_keys" }
 
-// The content of a seal key file: the seed and its digest. Without the digest, a damaged seed would give another valid
-// key.
+// A seal key file: the seed, and a checksum without which a damaged seed would give another valid key.
 type SecretSeed struct {
 	Seed  Digest `json:"seed"`
 	Check Digest `json:"check"`
@@ -4971,7 +4974,7 @@ type SecretSeed struct {
 
 func (SecretSeed) ValueNoun() string { return "secret_seal_key" }
 
-// One call of a verb. `about` names what it asked for. `outcome` is ok, or the name of the error.
+// One API call. `verb` is the endpoint, and `about` is its subject. `outcome` is ok, or the name of the error.
 type AccessLine struct {
 	TimeMs  int64  `json:"time_ms"`
 	Tenant  string `json:"tenant"`
@@ -4982,16 +4985,16 @@ type AccessLine struct {
 	Outcome string `json:"outcome"`
 }
 
-// Lines of the access log, newest first. Unless `before` is 0, ask with it for older ones, also after an empty page.
+// Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is empty.
 type AccessPage struct {
 	Lines  []AccessLine `json:"lines"`
 	Before int64        `json:"before"`
 }
 
-// The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
-// in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of its
-// operator, of 10,000. `movements` has the newest first. `machines` says what the providers of its operator have
-// earned. Its earnings go into notes of `payout_note_micro`, unless that is 0.
+// The money of an account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving` lists
+// withdrawals, which are not part of `stake_micro`. `channels_micro` is the money in its channels. `reputation` is its
+// operator's score, out of 10,000. `movements` has the newest first. `machines` has the earnings of its operator's
+// providers. If `payout_note_micro` is not 0, earnings are paid as notes of that amount.
 type AccountView struct {
 	Account         string         `json:"account"`
 	Name            string         `json:"name"`
@@ -5011,7 +5014,7 @@ type AccountView struct {
 	PayoutNoteMicro int64          `json:"payout_note_micro"`
 }
 
-// `owner` is the account that pays for the steps. `entries` is the size of the log.
+// An agent's status. `owner` is the account that pays for the steps. `entries` is the size of the audit log.
 type AgentView struct {
 	Name         string `json:"name"`
 	Owner        string `json:"owner"`
@@ -5022,13 +5025,13 @@ type AgentView struct {
 	Entries      int64  `json:"entries"`
 }
 
-// `members` are names or ids, one for each organisation. Without a `threshold`, more than half of them decide.
+// A request for new governors: one name or id per organisation. `threshold` defaults to more than half of them.
 type AppointmentOrder struct {
 	Members   []string `json:"members"`
 	Threshold *int64   `json:"threshold"`
 }
 
-// `proposal` is a number from the list of proposals.
+// A request to approve the proposal with this number, or to `withdraw` the approval.
 type ApprovalOrder struct {
 	Proposal int64 `json:"proposal"`
 	Withdraw bool  `json:"withdraw"`
@@ -5043,7 +5046,7 @@ type BackupView struct {
 	KeptApart []string `json:"kept_apart"`
 }
 
-// Whom the node takes the caller for. Only a person has a `role`, and only a tenant has `quotas`.
+// The caller as the node has authenticated it. Only a person has a `role`, and only a tenant has `quotas`.
 type CallerView struct {
 	Tenant string    `json:"tenant"`
 	Name   string    `json:"name"`
@@ -5054,9 +5057,9 @@ type CallerView struct {
 	Used   *QuotaUse `json:"used"`
 }
 
-// One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
-// says who stands behind it. A line that is not `final` will still change. Only a step that is `verified` has a
-// finding.
+// One line of a case's history: its trigger, a policy decision, a step or a payment. `what` is the result, and `how`
+// describes who vouches for it. A line that is not `final` will still change. A step has a result only if it is
+// `verified`.
 type CaseLine struct {
 	Kind     string `json:"kind"`
 	Name     string `json:"name"`
@@ -5075,15 +5078,15 @@ type CaseLineage struct {
 	OtherCases int64         `json:"other_cases"`
 }
 
-// Cases that owe money come first, then the newest. `more` says that the limit has left some out.
+// A list of cases: first those that owe money, then the newest. `more` means that the limit cut the list short.
 type CaseList struct {
 	Cases []CaseView `json:"cases"`
 	More  bool       `json:"more"`
 }
 
-// One event under one clause. `short` is the shortest beginning of its id that names only this case. `clause` is
-// name@version. `step` is the one in progress, or the last one. `changes` grows with each change. `entries` are the
-// indexes of its entries in the log. A list leaves `lines` and `entries` empty.
+// One run of a clause for one event. `short` is the shortest unique prefix of the case's id. `clause` is name@version.
+// `step` is the current or last step. `changes` increases with each change. `entries` are the indexes of the case's
+// entries in the log. In a list of cases, `lines` and `entries` are empty.
 type CaseView struct {
 	Case         string     `json:"case"`
 	Short        string     `json:"short"`
@@ -5109,9 +5112,9 @@ type ChannelList struct {
 	Channels []ChannelView `json:"channels"`
 }
 
-// A channel as one of its sides knows it. `side` is payer or payee. Vouchers have given `paid_micro` to the payee, and
-// the ledger has paid out `drawn_micro` of that. `left_micro` can still pay for jobs, or went back at the end.
-// `owed_micro` is delivered work without a voucher. After `ends_ms` the payer gets the rest without the payee.
+// A channel as seen from one `side`, payer or payee. Vouchers total `paid_micro`, of which the ledger has paid out
+// `drawn_micro`. `left_micro` can still pay for jobs, or was refunded at the end. `owed_micro` is for delivered work
+// without a voucher. After `ends_ms`, the payer can take the remainder without the payee's consent.
 type ChannelView struct {
 	Channel     string `json:"channel"`
 	Side        string `json:"side"`
@@ -5147,8 +5150,8 @@ type CosignedNotes struct {
 	Notes []CosignedNote `json:"notes"`
 }
 
-// The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
-// not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
+// Counts of the caller's jobs. `periods` are oldest first and have no gaps; `total` covers them all. `open` jobs have
+// not ended, and `need_wraps` of those wait for keys from their client. `escrow_micro` is now in escrow.
 type Counts struct {
 	Per         string        `json:"per"`
 	Periods     []PeriodCount `json:"periods"`
@@ -5158,14 +5161,14 @@ type Counts struct {
 	EscrowMicro int64         `json:"escrow_micro"`
 }
 
-// `presentation` is the text itself. Only the `issuers` count. An `at_ms` of 0 means now.
+// A request to verify the text `presentation`, trusting only `issuers`. An `at_ms` of 0 means now.
 type CredentialCheck struct {
 	Presentation string   `json:"presentation"`
 	Issuers      []string `json:"issuers"`
 	AtMs         int64    `json:"at_ms"`
 }
 
-// Says what a file was: a credential, a status list or a DID document.
+// The response to adding a file. `added` describes it: a credential, a status list or a DID document.
 type CredentialFile struct {
 	Added string `json:"added"`
 }
@@ -5174,8 +5177,8 @@ type CredentialList struct {
 	Credentials []CredentialView `json:"credentials"`
 }
 
-// The `subject` of a node or a person is its did:quorate. That of any other kind is `urn:sha256:` and the digest of
-// its file.
+// A request to issue a credential. The `subject` of a node or a person is its did:quorate. For any other kind it is
+// `urn:sha256:` followed by the digest of the file.
 type CredentialOrder struct {
 	Kind    string            `json:"kind"`
 	Subject string            `json:"subject"`
@@ -5183,7 +5186,7 @@ type CredentialOrder struct {
 	Days    int64             `json:"days"`
 }
 
-// `text` is the SD-JWT with exactly these `claims`. `fault` says why it does not hold, and is empty if it does.
+// A credential. `text` is the SD-JWT with exactly these `claims`. `fault` is why it is invalid, or empty.
 type CredentialView struct {
 	ID        string            `json:"id"`
 	Kind      string            `json:"kind"`
@@ -5196,21 +5199,22 @@ type CredentialView struct {
 	Text      string            `json:"text"`
 }
 
-// Names one `file`, or a `case` with all its private files. `reason` goes into the public log.
+// A request to delete one `file`, or all private files of a `case`. `reason` goes into the public log.
 type DeletionOrder struct {
 	File   string `json:"file"`
 	Case   string `json:"case"`
 	Reason string `json:"reason"`
 }
 
-// `shared` files stay, because a standing clause or another case needs them.
+// The result of a deletion. `shared` files were kept, because an active clause or another case needs them.
 type Deletions struct {
 	Deleted []string `json:"deleted"`
 	Shared  []string `json:"shared"`
 }
 
-// A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
-// their own stake, and what their channels still hold. Stake that is on its way back is free at `due_ms`.
+// The money of a node that has left, and of its user. The node stays a `member` while either has money. `free_micro`
+// can be sent now. `stake_micro` is their own stake plus the money in their channels. Stake that is being withdrawn is
+// free at `due_ms`.
 type DepartureView struct {
 	Member     bool  `json:"member"`
 	FreeMicro  int64 `json:"free_micro"`
@@ -5224,8 +5228,8 @@ type EventAnswer struct {
 	Effects []EventEffect `json:"effects"`
 }
 
-// What an event has done under one clause. `reading` is what its condition has compared. `case` is empty if the
-// condition was not met.
+// The effect of an event under one clause. `reading` is the value that the clause's condition compared. `case` is
+// empty if the condition was not met.
 type EventEffect struct {
 	Clause  string `json:"clause"`
 	Outcome string `json:"outcome"`
@@ -5234,8 +5238,8 @@ type EventEffect struct {
 	Short   string `json:"short"`
 }
 
-// `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it. `runs_failed` is that of the
-// job's `JobView`.
+// Why a job is in its state. `clock` is the phase whose timeout is running, or `none`, and `clock_left_ms` is the time
+// left. `runs_failed` is as in `JobView`.
 type Explanation struct {
 	Job         string        `json:"job"`
 	State       string        `json:"state"`
@@ -5253,20 +5257,20 @@ type Explanation struct {
 	RunsFailed  *int64        `json:"runs_failed"`
 }
 
-// `region` is the label of a job. Without `providers`, all that can be reached are meant.
+// A request for the facts that policies use. `region` is a job's label. `providers` defaults to all reachable.
 type FactsWanted struct {
 	Region    string   `json:"region"`
 	Providers []string `json:"providers"`
 }
 
-// The newest of `total` entries that fit, in the order of the log.
+// The newest of the `total` matching entries, in the order of the log.
 type FoundEntries struct {
 	Entries []FoundEntry `json:"entries"`
 	Total   int64        `json:"total"`
 }
 
-// `text` is the entry itself, one line of JSON. `line` says it in words. The ledger has dated the entry at
-// `anchored_ms`, in the block `anchor_height`; both are 0 until then.
+// The log entry at position `place`. `text` is its line of JSON, and `line` is a readable description. The ledger
+// timestamped it at `anchored_ms`, in the block `anchor_height`; both are 0 until then.
 type FoundEntry struct {
 	Place        int64  `json:"place"`
 	Kind         string `json:"kind"`
@@ -5284,8 +5288,8 @@ type FriendList struct {
 	Friends []FriendView `json:"friends"`
 }
 
-// `node` is the name or id of a member. Its jobs run `free` here, or on credit until it owes `credit_micro`. With
-// `vouch`, it may use a tenth of this node's credit at others, and this node bears what it does not pay.
+// A request to make the member `node` (a name or id) a friend. Its jobs run here for `free`, or on credit up to
+// `credit_micro`. With `vouch`, it may use a tenth of this node's credit at other providers, at this node's risk.
 type FriendOrder struct {
 	Node        string `json:"node"`
 	Free        bool   `json:"free"`
@@ -5293,8 +5297,8 @@ type FriendOrder struct {
 	Vouch       bool   `json:"vouch"`
 }
 
-// A friend, a friend's friend, or a node where this one owes. `vouched_by` names who answers for it here. It owes
-// `owes_micro`, and may use `left_micro` more. `you_owe_micro` is that node's own word.
+// A friend, a friend's friend, or a node to which this node owes money. `vouched_by` is the friend that is liable for
+// it. It owes `owes_micro`, and may use `left_micro` more. `you_owe_micro` is the debt that it claims from us.
 type FriendView struct {
 	Node        string `json:"node"`
 	Name        string `json:"name"`
@@ -5324,7 +5328,7 @@ type GatewayAddress struct {
 	Note string `json:"note"`
 }
 
-// `address` is where it admits newcomers. It is empty if the ledger knows none.
+// A governor. `address` is its admission endpoint, or empty if the ledger has none.
 type GovernorView struct {
 	ID           string `json:"id"`
 	Name         string `json:"name"`
@@ -5332,7 +5336,7 @@ type GovernorView struct {
 	Address      string `json:"address"`
 }
 
-// `threshold` of the `governors` decide. `treasury` is the id to which anybody can send credits.
+// The governors, of which `threshold` must approve a decision. Anyone can send credits to the id `treasury`.
 type GovernorsView struct {
 	Governors     []GovernorView `json:"governors"`
 	Threshold     int64          `json:"threshold"`
@@ -5341,7 +5345,7 @@ type GovernorsView struct {
 	Proposals     []ProposalView `json:"proposals"`
 }
 
-// A grant that holds now. `owner` and `to` begin with `did:quorate:`.
+// A grant that is currently valid. `owner` and `to` begin with `did:quorate:`.
 type GrantView struct {
 	ID        string `json:"id"`
 	Owner     string `json:"owner"`
@@ -5352,12 +5356,12 @@ type GrantView struct {
 	ExpiresMs int64  `json:"expires_ms"`
 }
 
-// The answer to a probe that holds.
+// The response to a successful liveness or readiness probe.
 type Health struct {
 	Status string `json:"status"`
 }
 
-// `is_new` is false if the statement has changed nothing: it was known, or the case has gone on.
+// The response to a witness's statement. `is_new` is false if it was already known, or the case has moved on.
 type Heard struct {
 	IsNew bool `json:"is_new"`
 }
@@ -5369,8 +5373,8 @@ type HeldData struct {
 	MissingChunks int64  `json:"missing_chunks"`
 }
 
-// A checkpoint says that the log of `size` events had this `root`. `eras` has the digests of the validator sets from
-// era 1 up to its own.
+// A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
+// from era 1 up to the checkpoint's era.
 type HistoryClaim struct {
 	Network string   `json:"network"`
 	Eras    []string `json:"eras"`
@@ -5378,27 +5382,27 @@ type HistoryClaim struct {
 	Root    string   `json:"root"`
 }
 
-// `unpinned` means that the claim could not be compared. `detail` says why.
+// The result of the check: `pinned` (confirmed), `forged`, or `unpinned` (not checkable; `detail` says why).
 type HistoryView struct {
 	History string `json:"history"`
 	Detail  string `json:"detail"`
 }
 
-// Digests in hexadecimal, for questions and answers about blobs.
+// Digests in hexadecimal, for requests and responses about blobs.
 type Ids struct {
 	Digests []string `json:"digests"`
 }
 
-// `digest` covers every row of the index. `digest_before` is empty if the old index could not be read.
+// A rebuilt index of the log. `digest` covers every row. `digest_before` is empty if the old one was unreadable.
 type IndexView struct {
 	Entries      int64  `json:"entries"`
 	Digest       string `json:"digest"`
 	DigestBefore string `json:"digest_before"`
 }
 
-// Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it has, or
-// is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first two. With
-// the operator `*`, each machine becomes its own operator, so whoever has the code gets several votes.
+// A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
+// operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
+// the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first two.
 type InvitationOrder struct {
 	Operator      string `json:"operator"`
 	Neighbourhood string `json:"neighbourhood"`
@@ -5407,8 +5411,8 @@ type InvitationOrder struct {
 	Minutes       int64  `json:"minutes"`
 }
 
-// An invitation without its secret. `used` of its `machines` have joined. It admits nobody while its `proposal` is
-// `lacking` approvals of governors. Both are 0 if it has none.
+// An invitation without its secret. `used` of its `machines` have joined. It admits nobody while `lacking` governors
+// still have to approve the proposal with the number `proposal`. Both are 0 if there is no proposal.
 type InvitationView struct {
 	ID            string   `json:"id"`
 	State         string   `json:"state"`
@@ -5429,8 +5433,8 @@ type IssuerPapers struct {
 	StatusList string `json:"status_list"`
 }
 
-// Jobs without their notes, newest first or in the order of the question. `results` are there only if they were asked
-// for. `next` is the cursor of the next page, or empty at the end.
+// Jobs without their notes, newest first or in the order of the request. `results` are included only on request.
+// `next` is the cursor of the next page, or empty at the end.
 type JobList struct {
 	Jobs    []JobView `json:"jobs"`
 	Results []Ready   `json:"results"`
@@ -5522,14 +5526,14 @@ type JobView struct {
 	Runs           *int64      `json:"runs"`
 }
 
-// Stake that can be slashed until `due_ms`, and is free from then on.
+// Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
 type LeavingView struct {
 	AmountMicro int64 `json:"amount_micro"`
 	DueMs       int64 `json:"due_ms"`
 }
 
-// Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator knows
-// `height`, the last block of its engine.
+// Who orders the ledger, as one node sees it. `halted` is the reason why the ledger has stopped, or empty. Only a
+// validator reports `height`, the last block of its consensus engine.
 type LedgerView struct {
 	Kind            string          `json:"kind"`
 	Era             int64           `json:"era"`
@@ -5540,8 +5544,8 @@ type LedgerView struct {
 	Height          int64           `json:"height"`
 }
 
-// One thing that a case has used or made. `id` is the digest of a file, the id of a job, or the place of an entry.
-// `parents` are the ids of what it comes from. `place` is that of the entry that records it.
+// One thing that a case has used or produced. `id` is a file's digest, a job's id, or an entry's position. `parents`
+// are the ids of its sources. `place` is the position of the log entry that records it.
 type LineageLink struct {
 	Role    string   `json:"role"`
 	Step    string   `json:"step"`
@@ -5567,8 +5571,8 @@ type LivePart struct {
 	Data   []byte `json:"data"`
 }
 
-// What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
-// `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these.
+// What the members of a job report while they work, which is not voted on. The members that are fetching need
+// `fetching_bytes` of data sets in total, of which the node has sent about `fetched_bytes`.
 type LiveView struct {
 	Agreement     string        `json:"agreement"`
 	Ended         bool          `json:"ended"`
@@ -5578,8 +5582,8 @@ type LiveView struct {
 	FetchingBytes int64         `json:"fetching_bytes"`
 }
 
-// What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry that
-// says so. No entry and no clause names the `unnamed` files: a crash leaves such files behind.
+// The result of checking the whole log. `findings` lists at most 100 of the `faults` errors. `deleted` counts files
+// whose deletion is logged. No entry or clause refers to the `unnamed` files, which a crash can leave behind.
 type LogReport struct {
 	Entries  int64    `json:"entries"`
 	Cases    int64    `json:"cases"`
@@ -5591,8 +5595,8 @@ type LogReport struct {
 	Findings []string `json:"findings"`
 }
 
-// `key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
-// `anchored_ms`.
+// The state of an audit log. `key` verifies its checkpoints. The ledger has timestamped the first `anchored` entries,
+// most recently at `anchored_ms`.
 type LogView struct {
 	Origin     string `json:"origin"`
 	Key        string `json:"key"`
@@ -5604,8 +5608,8 @@ type LogView struct {
 	AnchoredMs int64  `json:"anchored_ms"`
 }
 
-// One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is missing
-// if it has not answered a question of this node. It is `confirmed` if the ledger has listed the offer.
+// One provider's offer, with the prices of the requested function, or else of programs. `answer_ms` is its response
+// time, or None if it has never responded to this node. `confirmed` means that the ledger lists the offer.
 type MarketOffer struct {
 	Node             string   `json:"node"`
 	Name             string   `json:"name"`
@@ -5621,7 +5625,7 @@ type MarketOffer struct {
 	Sells            []string `json:"sells"`
 }
 
-// What the node has found. It `is_sample` if the network may have more such offers than the node looks for.
+// What the node has found. `is_sample` means that the network may have more matching offers than were fetched.
 type MarketView struct {
 	Offers   []MarketOffer `json:"offers"`
 	Medians  []MedianPrice `json:"medians"`
@@ -5629,7 +5633,7 @@ type MarketView struct {
 	IsSample bool          `json:"is_sample"`
 }
 
-// How many sell a kind of program, a function or a privacy tier, and the median of each of their prices.
+// How many providers sell a kind of program, a function or a privacy tier, and the median of each price.
 type MedianPrice struct {
 	What             string `json:"what"`
 	Providers        int64  `json:"providers"`
@@ -5640,8 +5644,8 @@ type MedianPrice struct {
 	PerMebibyteMicro int64  `json:"per_mebibyte_micro"`
 }
 
-// One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
-// lost its place.
+// One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it was
+// dropped.
 type Member struct {
 	Node  string `json:"node"`
 	Round int64  `json:"round"`
@@ -5649,8 +5653,8 @@ type Member struct {
 	Holds bool   `json:"holds"`
 }
 
-// One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
-// silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+// One member of the current round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+// silent after three missed heartbeats. `cpu_ms` and `progress` come from its last heartbeat.
 type MemberPulse struct {
 	Node     string `json:"node"`
 	Stage    string `json:"stage"`
@@ -5658,9 +5662,9 @@ type MemberPulse struct {
 	Progress []byte `json:"progress"`
 }
 
-// A member's own word: its `release`, and the newest `protocol` that it speaks. Both are null if it has not answered.
-// Release 0.2.0 never answers. `problems` has the codes of the problems that it reports. They are not signed, and
-// releases before 0.4.0 report none.
+// What a member reports: its `release`, and the newest `protocol` that it supports. Both are null if it has not
+// responded, and release 0.2.0 never does. `problems` has the codes of its problems. They are not signed, and releases
+// before 0.4.0 report none.
 type MemberRelease struct {
 	ID        string   `json:"id"`
 	Name      string   `json:"name"`
@@ -5670,8 +5674,8 @@ type MemberRelease struct {
 	Problems  []string `json:"problems"`
 }
 
-// A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
-// `recovering` and `left` are the member's own word.
+// A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. The member
+// itself reports the states `drained`, `recovering` and `left`.
 type MemberView struct {
 	ID            string `json:"id"`
 	Name          string `json:"name"`
@@ -5682,8 +5686,8 @@ type MemberView struct {
 	JoinedMs      int64  `json:"joined_ms"`
 }
 
-// Money that came or went. `why` is one word, and `line` says it for people. `job` and `other`, the account on the
-// other side, may be empty.
+// Money that entered or left an account. `why` is a short code, and `line` is a readable description. `job` and
+// `other`, the counterparty, may be empty.
 type MovementView struct {
 	AmountMicro int64  `json:"amount_micro"`
 	Why         string `json:"why"`
@@ -5709,7 +5713,7 @@ type NetworkView struct {
 	RunsJobs       bool             `json:"runs_jobs"`
 }
 
-// `line` is what a newcomer pastes. It has the secret, which the node does not keep.
+// A new invitation. The invitee pastes `line`, which contains the secret. The node does not store the secret.
 type NewInvitation struct {
 	ID            string   `json:"id"`
 	State         string   `json:"state"`
@@ -5742,11 +5746,10 @@ type NodeProblem struct {
 	Fix   string `json:"fix"`
 }
 
-// What a node says about itself. It is healthy if it has no `problems`, which are listed the most serious first.
-// `waits_for` is what it still needs before it can start its work. `capabilities` are those of its own standing offer.
-// A requester's node has `offers` of providers, and still lacks `offers_missing` that the ledger lists.
-// `removed_founders` are the names from the genesis that are no members any more. `copies` says how far the bucket has
-// followed, if there is one. `protocol` is in force. `ledger_copies` says which members keep a sequencer's ledger.
+// A node's own status. It is healthy if it has no `problems`, which are listed most serious first. `waits_for` is what
+// it still needs before it can work. `capabilities` come from its own posted offer. A requester's node has `offers`
+// offers, and lacks `offers_missing` more that the ledger lists. `removed_founders` names the genesis members that
+// were removed. `copies` is the backlog of its bucket, if any. `ledger_copies` says who stores ledger copies.
 type NodeView struct {
 	Network         string        `json:"network"`
 	Node            string        `json:"node"`
@@ -5774,9 +5777,9 @@ type NoteView struct {
 	Text   string `json:"text"`
 }
 
-// One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
-// costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact` is false
-// if the provider says that the results of the function differ between machines.
+// One offer of the roster: its prices for a run and per 10^6 fuel (rounded up), the least and the most that a run
+// costs there, and its fee for an attempt. Minutes and mebibytes are billed only for a function. `is_exact` is false
+// if the provider declares that the function's results differ between machines.
 type OfferLine struct {
 	Provider         string   `json:"provider"`
 	Operator         string   `json:"operator"`
@@ -5807,8 +5810,8 @@ type OpenAuction struct {
 	ClosesInMs int64    `json:"closes_in_ms"`
 }
 
-// The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of those
-// no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits.
+// The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of those
+// had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits.
 type PeriodCount struct {
 	StartMs   int64 `json:"start_ms"`
 	Jobs      int64 `json:"jobs"`
@@ -5823,14 +5826,14 @@ type PeriodCount struct {
 	PaidMicro int64 `json:"paid_micro"`
 }
 
-// A key with its role. The node knows nothing else of a person.
+// A user's account and role. The node stores nothing else about a person.
 type PersonView struct {
 	Account string `json:"account"`
 	Role    string `json:"role"`
 }
 
-// A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
-// Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
+// A provider in one round (0 for a reserve), with the times of its assignment and responses. Equal votes have equal
+// `vote_digest`. `gone` is the reason why it was dropped. `has_key` means that it was sent the input key.
 type PlaceView struct {
 	Node        string   `json:"node"`
 	Name        string   `json:"name"`
@@ -5849,7 +5852,7 @@ type PlaceView struct {
 	PaidMicro   int64    `json:"paid_micro"`
 }
 
-// A decision of the log that another policy would make differently. `entry` is its index.
+// A logged decision that another policy would make differently. `entry` is its index in the log.
 type PolicyChange struct {
 	Entry  int64  `json:"entry"`
 	Case   string `json:"case"`
@@ -5858,8 +5861,8 @@ type PolicyChange struct {
 	After  string `json:"after"`
 }
 
-// Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
-// deleted. For `without_offers`, no policy stood, so only the start of the job can be compared.
+// Logged `decisions`, made again with another policy. `changed` would differ, and `changes` lists the newest. `gone`
+// had their inputs deleted. `without_offers` had no policy in force, so only the job's start is compared.
 type PolicyComparison struct {
 	Decisions     int64          `json:"decisions"`
 	Changed       int64          `json:"changed"`
@@ -5868,7 +5871,7 @@ type PolicyComparison struct {
 	Changes       []PolicyChange `json:"changes"`
 }
 
-// `open` counts the jobs of the region that are under way. A tenant is told 0.
+// The response to `FactsWanted`. `open` counts the region's unfinished jobs; for a tenant it is always 0.
 type PolicyFacts struct {
 	Open   int64        `json:"open"`
 	Offers []ShownOffer `json:"offers"`
@@ -5883,21 +5886,21 @@ type PolicyText struct {
 	Text string `json:"text"`
 }
 
-// `facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1.
+// A request to try a policy on `facts` such as `job.purpose=flood`. Other facts default to empty, false or 1.
 type PolicyTrial struct {
 	Text  string   `json:"text"`
 	Facts []string `json:"facts"`
 }
 
-// Each of the `conflicts` names a deny that overrules an allow.
+// The result of checking a policy. Each of the `conflicts` names a deny rule that overrides an allow rule.
 type PolicyVerdict struct {
 	Policy    string   `json:"policy"`
 	Conflicts []string `json:"conflicts"`
 	Warnings  []string `json:"warnings"`
 }
 
-// A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
-// operator's own. `until_ms` is the end of an order.
+// A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities is
+// the operator's own. `until_ms` is when an order expires.
 type PolicyView struct {
 	Kind        string   `json:"kind"`
 	Name        string   `json:"name"`
@@ -5912,13 +5915,13 @@ type PolicyView struct {
 	Warnings    []string `json:"warnings"`
 }
 
-// `credential` is an id, or the beginning of it. The presentation shows these `claims` and no others.
+// A request for a presentation that shows only these `claims`. `credential` is an id or a prefix of it.
 type PresentationOrder struct {
 	Credential string   `json:"credential"`
 	Claims     []string `json:"claims"`
 }
 
-// None leaves a setting as it is. `proof_micro` is the price of a proof of the smallest class.
+// A request to change prices; None keeps a setting. `proof_micro` is the price of the smallest size of proof.
 type PriceOrder struct {
 	FloorMicro    *int64 `json:"floor_micro"`
 	StandingMicro *int64 `json:"standing_micro"`
@@ -5927,9 +5930,9 @@ type PriceOrder struct {
 	Proves        *bool  `json:"proves"`
 }
 
-// A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
-// slots in use since it last moved; without `auto`, at this moment. `prove_micro` is the price of a proof for each
-// class of table, and empty if the provider sells none.
+// A provider's prices. `standing_micro` is the posted price, and `floor_micro` its minimum. A run also costs
+// `base_micro`. With `auto`, the price follows the load and next changes at `moves_ms`. `busy_per_mille` is the share
+// of slots in use since the last change, or now without `auto`. `prove_micro` has a price per proof size, if sold.
 type PriceView struct {
 	StandingMicro int64   `json:"standing_micro"`
 	FloorMicro    int64   `json:"floor_micro"`
@@ -5953,8 +5956,8 @@ type Problem struct {
 	RetryAfterS int64  `json:"retry_after_s"`
 }
 
-// `motion` says in words what is proposed. An invitation or an upgrade is `approved` until it has been used. `lacking`
-// further governors must approve.
+// A proposal. `motion` describes it in words, and `lacking` more governors must approve it. An invitation or an
+// upgrade stays in the state `approved` until it has been used.
 type ProposalView struct {
 	Number     int64    `json:"number"`
 	Motion     string   `json:"motion"`
@@ -5964,16 +5967,16 @@ type ProposalView struct {
 	ExpiresMs  int64    `json:"expires_ms"`
 }
 
-// The providers that are members, by name.
+// The providers that are members, sorted by name.
 type ProviderList struct {
 	NowMs     int64          `json:"now_ms"`
 	Providers []ProviderView `json:"providers"`
 }
 
-// A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
-// caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
-// `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
-// `protocol` is the newest one that its offer names, or 0 if that is unknown.
+// A provider as this node sees it. `why` is the reason it is not ready, phrased to follow "it". `busy` counts only the
+// caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on come from its newest offer, if any.
+// `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer from it.
+// `protocol` is the newest protocol that it supports, or 0 if that is unknown.
 type ProviderView struct {
 	Node               string         `json:"node"`
 	Name               string         `json:"name"`
@@ -6002,7 +6005,7 @@ type ProviderView struct {
 	Protocol           int64          `json:"protocol"`
 }
 
-// What a tenant uses. Until a job is settled, it counts with its highest price.
+// What a tenant currently uses. Until a job is settled, it counts with its highest possible price.
 type QuotaUse struct {
 	JobsOpen       int64 `json:"jobs_open"`
 	SpendDayMicro  int64 `json:"spend_day_micro"`
@@ -6010,8 +6013,8 @@ type QuotaUse struct {
 	Streams        int64 `json:"streams"`
 }
 
-// What a tenant may use. Days are those of UTC. Without `spend_day_micro`, only the credits of its people limit it.
-// `rate` is in points a second, for each person and token; reading a status takes one.
+// What a tenant may use. Days are in UTC. Without `spend_day_micro`, only its users' credits limit spending. `rate` is
+// in points per second, for each person and token; reading a status costs one point.
 type Quotas struct {
 	JobsOpen       int64  `json:"jobs_open"`
 	SpendDayMicro  *int64 `json:"spend_day_micro"`
@@ -6072,9 +6075,9 @@ type Quote struct {
 	SealsProgram      bool          `json:"seals_program"`
 }
 
-// A provider in the roster. Its chance in the draw goes by `weight`, which follows its score and its price. `drawn` is
-// its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node has
-// measured last.
+// A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
+// `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
+// measured response time.
 type RankedNode struct {
 	Node         string `json:"node"`
 	Operator     string `json:"operator"`
@@ -6085,28 +6088,28 @@ type RankedNode struct {
 	AnswerMs     *int64 `json:"answer_ms"`
 }
 
-// A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
-// copy. If the copy is empty, the client has to fetch it.
+// A result that is sent along with the state of its job. `result` is the encoded `Outcome`, and `copy` is the first
+// member's copy of the output. If `copy` is empty, the client has to fetch it.
 type Ready struct {
 	Result []byte `json:"result"`
 	Copy   []byte `json:"copy"`
 }
 
-// `protocol` is in force, from block `height` on.
+// The members' releases, and the `protocol` that is in force from block `height` on.
 type ReleasesView struct {
 	Protocol int64           `json:"protocol"`
 	Height   int64           `json:"height"`
 	Members  []MemberRelease `json:"members"`
 }
 
-// `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
-// and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
+// A request to remove the member `node`: its name, or at least eight digits of its id. Its invitation is revoked too,
+// unless `keep_invitation` is set, because the member could use the secret to rejoin with new keys.
 type RemovalOrder struct {
 	Node           string `json:"node"`
 	KeepInvitation bool   `json:"keep_invitation"`
 }
 
-// `revoked` is the id of the invitation that was revoked with the member, if one was.
+// A removed member. `revoked` is the id of the invitation that was revoked with it, if any.
 type RemovalView struct {
 	ID      string `json:"id"`
 	Name    string `json:"name"`
@@ -6121,13 +6124,13 @@ type RemovedNode struct {
 	TimeMs int64  `json:"time_ms"`
 }
 
-// The operator notes that `node` has paid back so much, in whatever way.
+// The operator's record that `node` has paid back `amount_micro`, by any means.
 type Repayment struct {
 	Node        string `json:"node"`
 	AmountMicro int64  `json:"amount_micro"`
 }
 
-// An empty `step` is the last verified one, and `attempt` 0 the newest. The same `key` finds the same job.
+// A request to rerun a step, by default the last verified step of the newest attempt. `key` makes it idempotent.
 type RerunOrder struct {
 	Case    string `json:"case"`
 	Step    string `json:"step"`
@@ -6135,8 +6138,8 @@ type RerunOrder struct {
 	Key     string `json:"key"`
 }
 
-// `digest` is the SHA-256 of the output of both runs. It is empty while `job` still runs: ask again with the same key.
-// `job` is empty for a run on this machine.
+// The result of a rerun. `digest` is the SHA-256 of the output of both runs. While `job` still runs it is empty:
+// repeat the request with the same key. `job` is empty for a run on this machine.
 type RerunView struct {
 	Case     string `json:"case"`
 	Attempt  int64  `json:"attempt"`
@@ -6147,18 +6150,18 @@ type RerunView struct {
 	Digest   string `json:"digest"`
 }
 
-// Those that have not ended, and those of the last 30 days. The earliest comes first.
+// The reservations that have not ended, and those of the last 30 days, earliest first.
 type ReservationList struct {
 	Reservations []ReservationView `json:"reservations"`
 }
 
-// Takes the offer with the id `reservation`. The new `channel` to its provider holds its whole price.
+// A request to accept the offer with the id `reservation`. The new `channel` to its provider holds the price.
 type ReservationOrder struct {
 	Reservation string `json:"reservation"`
 	Channel     string `json:"channel"`
 }
 
-// `stage` is offered, booking, kept or ended. One machine costs `minute_micro` a minute, used or not.
+// A reservation. `stage` is offered, booking, kept or ended. A machine costs `minute_micro` a minute, even idle.
 type ReservationView struct {
 	Reservation  string `json:"reservation"`
 	Stage        string `json:"stage"`
@@ -6173,7 +6176,7 @@ type ReservationView struct {
 	WhyEnded     string `json:"why_ended"`
 }
 
-// So many `machines` of one provider that has these `capabilities`. A `from_ms` of 0 is now.
+// A request to reserve `machines` machines of one provider with these `capabilities`. `from_ms` 0 means now.
 type ReservationWish struct {
 	UntilMs      int64    `json:"until_ms"`
 	FromMs       int64    `json:"from_ms"`
@@ -6182,7 +6185,7 @@ type ReservationWish struct {
 	MemoryBytes  int64    `json:"memory_bytes"`
 }
 
-// `attempt` is the one that the caller has seen, so that a repeated order does not rewind twice.
+// A request to rewind a case to `step`. It names the current `attempt`, so that a retry does not rewind twice.
 type RewindOrder struct {
 	Case    string `json:"case"`
 	Attempt int64  `json:"attempt"`
@@ -6190,7 +6193,7 @@ type RewindOrder struct {
 	Reason  string `json:"reason"`
 }
 
-// The odds in parts per 10^9, if this many operators of the roster collude and have the highest weights.
+// The odds of a wrong result or a stall, in parts per 10^9, if the highest-weighted `colluders` collude.
 type Risk struct {
 	Operators         int64  `json:"operators"`
 	Colluders         int64  `json:"colluders"`
@@ -6202,8 +6205,8 @@ type Risk struct {
 	UnderLoad         string `json:"under_load"`
 }
 
-// What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only the kind
-// `restored` has a `score`: the one that an appeal has given back.
+// What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.
+// Only the kind `restored` has a `score`: the score after a successful appeal.
 type ScoreChange struct {
 	Place    int64  `json:"place"`
 	Operator string `json:"operator"`
@@ -6213,8 +6216,8 @@ type ScoreChange struct {
 	Score    *int64 `json:"score"`
 }
 
-// One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
-// `is_whole`, the ledger has removed events before this page. Only the last page has the published `scores`.
+// One page of the feed, with each event verified against a signed checkpoint. The next page starts at `next`.
+// `is_whole` is false if the ledger has removed earlier events. Only the last page has the published `scores`.
 type ScoreFeed struct {
 	Changes []ScoreChange     `json:"changes"`
 	Next    int64             `json:"next"`
@@ -6222,14 +6225,15 @@ type ScoreFeed struct {
 	Scores  *map[string]int64 `json:"scores"`
 }
 
-// `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
+// A node's state: serving, drained, recovering or left. `jobs_open` includes jobs that have it as a reserve.
 type ServiceView struct {
 	Service  string `json:"service"`
 	JobsOpen int64  `json:"jobs_open"`
 }
 
-// What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends `upload_bytes`.
-// `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says so.
+// The traffic of a job on secret shares: each member sends `sent_bytes` in `rounds` rounds, and the client sends
+// `upload_bytes`. `odds_ppb` are the odds, in parts per 10^9, that enough colluders are drawn to read the data.
+// `sentence` states these odds in words.
 type SessionQuote struct {
 	Rounds      int64  `json:"rounds"`
 	SentBytes   int64  `json:"sent_bytes"`
@@ -6238,7 +6242,7 @@ type SessionQuote struct {
 	Sentence    string `json:"sentence"`
 }
 
-// A session. Send `token` as a bearer until `expires_ms`, or until the node restarts.
+// A session. Send `token` as a bearer token until `expires_ms`, or until the node restarts.
 type SessionView struct {
 	Token     string `json:"token"`
 	ExpiresMs int64  `json:"expires_ms"`
@@ -6260,13 +6264,13 @@ type ShownOffer struct {
 	Presentations []string `json:"presentations"`
 }
 
-// `valid` lifts a suspension. Nothing lifts a revocation.
+// A request to set a credential's status. `valid` lifts a suspension. A revocation is permanent.
 type StatusOrder struct {
 	Credential string `json:"credential"`
 	Status     string `json:"status"`
 }
 
-// One of the seven steps of a job. `detail` says what came of it, in a few words.
+// One of the seven steps of a job. `detail` is a short description of its result.
 type StepView struct {
 	Name    string `json:"name"`
 	State   string `json:"state"`
@@ -6275,12 +6279,12 @@ type StepView struct {
 	Detail  string `json:"detail"`
 }
 
-// `case` is the one that has failed.
+// A request to start the event of the failed `case` again, under the current version of its clause.
 type TakeoverOrder struct {
 	Case string `json:"case"`
 }
 
-// `invitation` is the secret line for `quorate tenant join`. It leads to the door at `url`.
+// An invitation to a tenant. `invitation` is the secret text for `quorate tenant join`; the API is at `url`.
 type TenantInvitation struct {
 	Invitation   string `json:"invitation"`
 	Tenant       string `json:"tenant"`
@@ -6297,7 +6301,7 @@ type TenantInvitationOrder struct {
 	Days   int64  `json:"days"`
 }
 
-// A tenant with its terms. Each newcomer who may submit gets `credits_micro` from the tenant's pool.
+// A request to set up a tenant. Each new user who may submit jobs gets `credits_micro` from the tenant's pool.
 type TenantOrder struct {
 	Name         string `json:"name"`
 	Quotas       Quotas `json:"quotas"`
@@ -6305,7 +6309,7 @@ type TenantOrder struct {
 }
 
 // A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After a
-// restore it is `paused`: its people cannot sign in.
+// restore from backup it is `paused`: its users cannot sign in.
 type TenantView struct {
 	Name            string       `json:"name"`
 	Quotas          Quotas       `json:"quotas"`
@@ -6322,8 +6326,8 @@ type TextList struct {
 	Texts []TextView `json:"texts"`
 }
 
-// A published text. `digest` is the SHA-256 of `text`. `signers` of its `authorities` have signed, and `needed` had
-// to. `waits_for` says what starts the cases of a clause. A list leaves `text` empty.
+// A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are the
+// `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger.
 type TextView struct {
 	Kind        string   `json:"kind"`
 	Name        string   `json:"name"`
@@ -6344,16 +6348,16 @@ type TicketAmount struct {
 	AmountMicro int64 `json:"amount_micro"`
 }
 
-// Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
-// sold stay good. If it `takes_notes`, it lets in everybody who pays with a note.
+// Whether a node `sells` tickets; tickets already sold stay valid. Its proof of work takes about 2^`puzzle_bits`
+// tries. With `takes_notes`, it accepts anyone who pays with a note.
 type TicketTerms struct {
 	Sells      bool  `json:"sells"`
 	PuzzleBits int64 `json:"puzzle_bits"`
 	TakesNotes bool  `json:"takes_notes"`
 }
 
-// One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
-// `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job.
+// One privacy tier, with the job's price in it at the providers of the roster. `state` is `chosen`, `available` or
+// `not for this job`. If there is no price, `why_not` gives the reason. The other fields do not depend on the job.
 type TierLine struct {
 	Name         string `json:"name"`
 	State        string `json:"state"`
@@ -6368,8 +6372,8 @@ type TierLine struct {
 	ExtraWork    string `json:"extra_work"`
 }
 
-// All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
-// clock ends. `trace` is the id of its trace on every node.
+// The full timeline of one job. Its history is in `job.notes`. `needed` is the number of votes that must agree.
+// `deadline_ms` is when the current phase times out. `trace` is the id of the job's trace on every node.
 type Timeline struct {
 	Job           JobView     `json:"job"`
 	NowMs         int64       `json:"now_ms"`
@@ -6382,7 +6386,7 @@ type Timeline struct {
 	RefundedMicro int64       `json:"refunded_micro"`
 }
 
-// Without a `tenant`, a token belongs to that of the caller. The owner has none: that token sees all tenants.
+// A request for a token. `tenant` defaults to the caller's; for the node's owner, the default is all tenants.
 type TokenOrder struct {
 	Name   string   `json:"name"`
 	Scopes []string `json:"scopes"`
@@ -6399,7 +6403,7 @@ type TokenView struct {
 	ExpiresMs int64    `json:"expires_ms"`
 }
 
-// `to` is the name or the id of an account.
+// A request for a payment from the treasury. `to` is the name or the id of an account.
 type TreasuryOrder struct {
 	To          string `json:"to"`
 	AmountMicro int64  `json:"amount_micro"`
@@ -6416,15 +6420,15 @@ type TriedPolicy struct {
 	Places []TriedPlace `json:"places"`
 }
 
-// `protocol` 0 means the newest one of the asked node. With `skip_absent`, the upgrade does not wait for members that
-// cannot be reached, unless they order the ledger.
+// A request to upgrade to `protocol`; 0 means the newest that the receiving node supports. With `skip_absent`, the
+// upgrade does not wait for unreachable members, unless they order the ledger.
 type UpgradeOrder struct {
 	Protocol   int64 `json:"protocol"`
 	SkipAbsent bool  `json:"skip_absent"`
 }
 
-// `protocol` is in force, from block `height` on. `before` is the same number if nothing had to be done. `skipped` has
-// the names of the members that could not be reached.
+// The result of an upgrade: `protocol` is in force from block `height` on. `before` is the previous protocol, and is
+// equal if nothing had to be done. `skipped` names the members that could not be reached.
 type UpgradeView struct {
 	Protocol int64    `json:"protocol"`
 	Height   int64    `json:"height"`
@@ -6432,7 +6436,7 @@ type UpgradeView struct {
 	Skipped  []string `json:"skipped"`
 }
 
-// A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
+// A validator. Its `power` is 0 if it does not vote. `reached` is whether this node is connected to it.
 type ValidatorView struct {
 	ID       string `json:"id"`
 	Name     string `json:"name"`
@@ -6441,7 +6445,7 @@ type ValidatorView struct {
 	Reached  bool   `json:"reached"`
 }
 
-// One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest.
+// One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest.
 type WayLine struct {
 	Way        string `json:"way"`
 	LeastMicro int64  `json:"least_micro"`

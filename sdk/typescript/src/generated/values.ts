@@ -2,7 +2,7 @@
 
 /**
  * Ledger event: `account` has missed more hours than its promise of uptime allows. `reputation` has one entry for each
- * of them. `burnt_micro` came from its stake.
+ * excess hour. `burnt_micro` was taken from its stake.
  */
 export interface Absent {
   readonly type: "absent";
@@ -15,8 +15,8 @@ export interface Absent {
 }
 
 /**
- * The job ids in the order of the submission, and the draws that are known already. The jobs are saved when the client
- * gets this answer.
+ * The response to a submission, sent once the jobs are saved: their ids in the submitted order, and the draws that are
+ * already known.
  */
 export interface Accepted {
   readonly type: "accepted";
@@ -44,7 +44,7 @@ export interface AccessGrant {
 }
 
 /**
- * The present keys of an account. The first keys need no `proof`, because the id is their digest.
+ * The current keys of an account. Its first keys need no `proof`, because its id is their digest.
  */
 export interface AccountKeys {
   readonly type: "account_keys";
@@ -54,7 +54,7 @@ export interface AccountKeys {
 }
 
 /**
- * The ledger's answer. `holdings` is missing if there is no such account.
+ * The response to `AskAccount`. `holdings` is None if there is no such account.
  */
 export interface AccountNews {
   readonly type: "account_news";
@@ -64,8 +64,8 @@ export interface AccountNews {
 }
 
 /**
- * The member has received the assignment. It measures the run time with its own monotonic clock. If it will not run
- * the job, `refusal` says why.
+ * A member's acknowledgement of its assignment. The member measures the run time with its own monotonic clock. If it
+ * will not run the job, `refusal` gives the reason.
  */
 export interface Ack {
   readonly type: "ack";
@@ -78,8 +78,8 @@ export interface Ack {
 }
 
 /**
- * Adds `leaf` to the tree of `kind`. The signer pays amount and fee. For a result, `job` is the body of a job of the
- * signer that the ledger has settled. It expires like a transfer.
+ * Transaction: adds `leaf` to the tree of `kind`. The signer pays the amount and the fee. For a result, `job` is the
+ * body of a settled job of the signer. The transaction expires like a transfer.
  */
 export interface AddNote {
   readonly type: "add_note";
@@ -99,16 +99,17 @@ export interface AgreedSlot {
 }
 
 /**
- * The terms of one job. `price_max_micro` is the most that one agreeing member is paid. The escrow covers K x price
- * and the attempt fees of all rounds. A member or the requester's side loses `bond_micro` for proven misbehaviour.
- * `proof` always says how many members must agree, even if the job leaves this to the network. `audit_commitment`
- * fixes the choice of a re-run before any claim is made (R13). `engine` is empty if each member may run another one
- * (`execute.kinds`). `roster` is the digest of the roster. For a contract call it is the contract's id, and the ledger
- * names the members. A delivery has the `results` of so many agreeing members. With `by_neighbourhood`, the draw takes
- * one member of each neighbourhood. If it is `attested`, each claim names the evidence of an enclave. `channel` pays
- * for the job, and the roster has only its payee. It is empty if an escrow pays. With `pays_split_vote`, a job whose
- * votes differ has a price also without a quorum (`verify.split_votes`). With `clears_honest_votes`, the verdict does
- * not list a vote for the accepted result as dissent in an earlier round.
+ * The signed terms of one job. - `price_max_micro` is the most that one agreeing member is paid. The escrow covers
+ * this price for each member and the attempt fees of all rounds. A member or the requester's side loses `bond_micro`
+ * for proven misbehaviour. - `proof` always states how many members must agree, even if the job leaves this to the
+ * network. - `audit_commitment` fixes whether the job will be rerun, before any claim is made (R13). - `engine` is
+ * empty if the members may use different engines (`execute.kinds`). - `roster` is the digest of the roster. For a
+ * contract call it is the contract's id; the ledger picks the members. - `results` is the number of agreeing members
+ * whose results must be delivered. - `by_neighbourhood` draws at most one member per neighbourhood. If `attested`,
+ * each claim names enclave evidence. - `channel` is the payment channel, whose payee is then the only provider in the
+ * roster. It is empty for an escrow. - With `pays_split_vote`, members whose votes differ are paid even without a
+ * quorum (`verify.split_votes`). - With `clears_honest_votes`, a vote for the accepted result in an earlier round is
+ * not listed as dissent.
  */
 export interface Agreement {
   readonly type: "agreement";
@@ -137,9 +138,9 @@ export interface Agreement {
 }
 
 /**
- * The signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth` proves that
- * the log begins with the entries of its last anchor (RFC 9162, section 2.1.4). An anchor has no time of its own, so
- * nobody can date it back.
+ * Transaction: the signer's `log` has `size` entries and this `root`. `log` is the SHA-256 of the log's key. `growth`
+ * proves that the log extends its last anchor (RFC 9162, section 2.1.4). An anchor carries no time of its own, so it
+ * cannot be backdated.
  */
 export interface Anchor {
   readonly type: "anchor";
@@ -151,7 +152,7 @@ export interface Anchor {
 }
 
 /**
- * The ledger's answer. `anchored` is missing if the log has no anchor. Its proof arrives as `Proven`.
+ * The response to `AskAnchor`. `anchored` is None if the log has no anchor. Its proof arrives as `Proven`.
  */
 export interface AnchorNews {
   readonly type: "anchor_news";
@@ -161,7 +162,7 @@ export interface AnchorNews {
 }
 
 /**
- * An `Anchored` event, with all that a reader needs who has the genesis.
+ * An `Anchored` event, with everything needed to verify it against the genesis.
  */
 export interface AnchorProof {
   readonly type: "anchor_proof";
@@ -171,7 +172,7 @@ export interface AnchorProof {
 }
 
 /**
- * Ledger event: the first `size` entries of the log existed at `time_ms`, and continue all its earlier anchors.
+ * Ledger event: the first `size` entries of the log existed at `time_ms`, and extend all its earlier anchors.
  */
 export interface Anchored {
   readonly type: "anchored";
@@ -185,8 +186,8 @@ export interface Anchored {
 }
 
 /**
- * The ledger's answer to the transaction with digest `transaction`. `status` is the name of a status. The events
- * arrive as `Proven`, which has their proof.
+ * The ledger's response to the transaction with digest `transaction`. The resulting events arrive separately, as
+ * `Proven` values with their proofs.
  */
 export interface Answer {
   readonly type: "answer";
@@ -198,7 +199,7 @@ export interface Answer {
 }
 
 /**
- * `answered` has the `MessageAnswered`. `head` is the `ServiceHead` after its slot, under the same stamp.
+ * The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp.
  */
 export interface AnswerAttested {
   readonly type: "answer_attested";
@@ -207,7 +208,7 @@ export interface AnswerAttested {
 }
 
 /**
- * These `accounts` replace the governors, and `threshold` of them decide.
+ * A motion to replace the governors with `accounts`, of which `threshold` must then approve each decision.
  */
 export interface Appointment {
   readonly accounts: ReadonlyArray<Uint8Array>;
@@ -252,9 +253,9 @@ export interface ArrayOutcome {
 }
 
 /**
- * Signed by the buyer's `node`, for so many equal `jobs` of `requester`. Each job has `places` for different
- * operators. A run may cost at most `price_micro`; 0 names no price. Answers and bids must arrive by `closes_ms`, and
- * the offers must be valid until `holds_until_ms`.
+ * A request for offers, signed by the buyer's `node`, for `jobs` equal jobs of `requester`. Each job needs `places`
+ * different operators. A run may cost at most `price_micro`; 0 sets no limit. Responses and bids must arrive by
+ * `closes_ms`, and the offers must be valid until `holds_until_ms`.
  */
 export interface Ask {
   readonly type: "ask";
@@ -273,8 +274,8 @@ export interface Ask {
 }
 
 /**
- * A node asks the ledger for the money of an account. The answer repeats `nonce`. `after` is a transaction of this
- * account: a validator that has not applied it yet stays silent.
+ * A request for an account's holdings. The response repeats `nonce`. `after` is a transaction of this account: a
+ * validator that has not applied it yet does not respond.
  */
 export interface AskAccount {
   readonly type: "ask_account";
@@ -285,7 +286,7 @@ export interface AskAccount {
 }
 
 /**
- * A node asks the ledger for the last anchor of a log. A validator stays silent until that has `size` entries.
+ * A request for the last anchor of a log. A validator responds only once that anchor covers `size` entries.
  */
 export interface AskAnchor {
   readonly type: "ask_anchor";
@@ -297,7 +298,7 @@ export interface AskAnchor {
 }
 
 /**
- * A sealed question: the member signs what its history has for message `number`.
+ * A sealed request that the member sign the entry of its history for message `number`.
  */
 export interface AskAttested {
   readonly type: "ask_attested";
@@ -305,8 +306,8 @@ export interface AskAttested {
 }
 
 /**
- * Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Without
- * `digests`, it says that the sender needs no more.
+ * Asks for chunks of the body that is offered under `key`: the id of a message, or the nonce of a read. Empty
+ * `digests` mean that the sender needs no more chunks.
  */
 export interface AskBodyChunks {
   readonly type: "ask_body_chunks";
@@ -316,7 +317,7 @@ export interface AskBodyChunks {
 }
 
 /**
- * A node asks the ledger whether a job can be disputed.
+ * A node's request to the ledger to find out whether a job can be disputed.
  */
 export interface AskCase {
   readonly type: "ask_case";
@@ -325,7 +326,7 @@ export interface AskCase {
 }
 
 /**
- * A node asks the ledger to prove the change of members with this number. The answer is a `Proven`.
+ * A request to the ledger for the proof of the membership change with this number. The response is a `Proven`.
  */
 export interface AskChange {
   readonly type: "ask_change";
@@ -334,8 +335,8 @@ export interface AskChange {
 }
 
 /**
- * A node asks the ledger about a channel. A validator below `height` stays silent. With `proof`, the proof of the
- * opening comes too.
+ * A request for the state of a channel. A validator that has not reached `height` does not respond. With `proof`, the
+ * ledger also sends the proof that the channel was opened.
  */
 export interface AskChannel {
   readonly type: "ask_channel";
@@ -357,7 +358,7 @@ export interface AskContract {
 }
 
 /**
- * The consensus engine of one validator asks that of another, in their own language.
+ * A request from one validator's consensus engine to another's, in the engine's own format.
  */
 export interface AskEngine {
   readonly type: "ask_engine";
@@ -366,7 +367,7 @@ export interface AskEngine {
 }
 
 /**
- * Asks for the events of one stream from message `since` on, and for those that come.
+ * Subscribes to the events of one stream, from message number `since` on.
  */
 export interface AskEvents {
   readonly type: "ask_events";
@@ -376,8 +377,8 @@ export interface AskEvents {
 }
 
 /**
- * A node asks one signer of the ledger to sign that `job` was paid for the result in `exhibit`. Without an exhibit, it
- * asks for the word that a jury has refuted the job.
+ * A request to one of the ledger's signers to sign that `job` was paid for the result in `exhibit`. Without an
+ * exhibit, the request is to sign that a jury has refuted the job.
  */
 export interface AskEvmSignature {
   readonly type: "ask_evm_signature";
@@ -387,7 +388,7 @@ export interface AskEvmSignature {
 }
 
 /**
- * A node tells the node of a public job that it is about to download the program and the input, for a jury.
+ * A notice to the node of a public job that the sender is about to download its program and input, for a jury.
  */
 export interface AskExhibits {
   readonly type: "ask_exhibits";
@@ -404,14 +405,14 @@ export interface AskHandovers {
 }
 
 /**
- * Asks for the member's last agreed head.
+ * Asks for the member's last agreed head: the summary of the service after its latest messages.
  */
 export interface AskHead {
   readonly type: "ask_head";
 }
 
 /**
- * Asks for the encoded entry that has message `number`, from byte `offset` on, and for those after or before it.
+ * Asks for history: the entry with message `number`, from byte `offset` on, and the entries after or before it.
  */
 export interface AskHistory {
   readonly type: "ask_history";
@@ -421,7 +422,7 @@ export interface AskHistory {
 }
 
 /**
- * Asks for the sender's copy with the lowest digest above `after`. The response has that as the nonce.
+ * Asks for the sender's copy with the lowest digest above `after`. The response's nonce is `after`.
  */
 export interface AskJobCopy {
   readonly type: "ask_job_copy";
@@ -450,7 +451,7 @@ export interface AskLog {
 }
 
 /**
- * A node asks for the root that the log had with `size` events. A validator answers once it has reached `era`.
+ * A request for the root that the log had at `size` events. A validator responds once it has reached `era`.
  */
 export interface AskLogRoot {
   readonly type: "ask_log_root";
@@ -460,7 +461,7 @@ export interface AskLogRoot {
 }
 
 /**
- * A node has saved the first `known` changes of members, and asks for the following ones.
+ * A request for the membership changes after the first `known`, which the node has already saved.
  */
 export interface AskMembers {
   readonly type: "ask_members";
@@ -469,8 +470,8 @@ export interface AskMembers {
 }
 
 /**
- * A node asks the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
- * asks for the event of that spend instead. The answer has the root that the tree had at `size`.
+ * A request to the ledger for the newest event of a tree, and for its leaves from `start` on. With a `nullifier`, it
+ * requests the event of that spend instead. The response has the root that the tree had at `size`.
  */
 export interface AskNotes {
   readonly type: "ask_notes";
@@ -483,7 +484,7 @@ export interface AskNotes {
 }
 
 /**
- * A node asks the ledger what it is still bound to. The answer repeats `nonce`.
+ * A node's request to the ledger for its open obligations. The response repeats `nonce`.
  */
 export interface AskObligations {
   readonly type: "ask_obligations";
@@ -501,7 +502,7 @@ export interface AskOffer {
 }
 
 /**
- * The owner sends a message. `MessageDone` answers it once it is agreed.
+ * Asks the members to order and run a message from the owner. The response is `MessageDone`, once it is agreed.
  */
 export interface AskOrdered {
   readonly type: "ask_ordered";
@@ -509,7 +510,7 @@ export interface AskOrdered {
 }
 
 /**
- * A gateway measures how long a member needs to answer this.
+ * A gateway's request for a member's status. The gateway also uses it to measure the member's response time.
  */
 export interface AskOutlook {
   readonly type: "ask_outlook";
@@ -518,7 +519,7 @@ export interface AskOutlook {
 }
 
 /**
- * Answered by `PiecesGiven`, with those that the member has and that fit.
+ * A request for pieces. The response is `PiecesGiven`, with the pieces that the member has and that fit.
  */
 export interface AskPieces {
   readonly type: "ask_pieces";
@@ -526,8 +527,8 @@ export interface AskPieces {
 }
 
 /**
- * The member starts this release on trial. It answers with the `PiecesLacking` that it knows of, which are none if the
- * release has started. If the app does not start, the answer is a `WebReply` with its error.
+ * Asks the member to test-start this release. The response is `PiecesLacking`, with the pieces known to be missing, or
+ * none if the release has started. If the app fails to start, the response is a `WebReply` with its error.
  */
 export interface AskPrepared {
   readonly type: "ask_prepared";
@@ -535,8 +536,8 @@ export interface AskPrepared {
 }
 
 /**
- * Asks for a read from a state with at least `least` messages. With `again`, it repeats what another member has just
- * read. The app's random numbers follow from `nonce`.
+ * Asks a member to run a read on a state with at least `least` messages. With `again`, the member repeats another
+ * member's read at the same state and time. `nonce` seeds the app's random numbers.
  */
 export interface AskRead {
   readonly type: "ask_read";
@@ -548,7 +549,7 @@ export interface AskRead {
 }
 
 /**
- * A sealed question. Reads are not in the history, so only the member that ran one knows how it went.
+ * A sealed request for a member's notes on its reads. Reads are not in the history, so no other member has them.
  */
 export interface AskReadNotes {
   readonly type: "ask_read_notes";
@@ -575,7 +576,7 @@ export interface AskReply {
 }
 
 /**
- * A node asks for the events that change scores, from the place `start` of the log on.
+ * A request for the events that change scores, from position `start` of the log on.
  */
 export interface AskScores {
   readonly type: "ask_scores";
@@ -585,7 +586,7 @@ export interface AskScores {
 }
 
 /**
- * A new member asks the others for the key.
+ * A new member's request to the other members for the service's key.
  */
 export interface AskServiceKey {
   readonly type: "ask_service_key";
@@ -593,7 +594,7 @@ export interface AskServiceKey {
 }
 
 /**
- * A node asks the ledger for the service with this id or this name, or for those that an account owns or runs.
+ * A request for the service with this id or name, or for the services that `account` owns or hosts.
  */
 export interface AskServices {
   readonly type: "ask_services";
@@ -605,7 +606,7 @@ export interface AskServices {
 }
 
 /**
- * Asks for pieces of a site. No member hands out any other piece in this way.
+ * Asks for pieces (content-addressed chunks) of a static site. Members serve no other data this way.
  */
 export interface AskSitePieces {
   readonly type: "ask_site_pieces";
@@ -624,8 +625,8 @@ export interface AskStanding {
 }
 
 /**
- * A node asks the ledger for its own valid keys. The answer repeats `nonce`. `after` is a transaction of this node: a
- * validator that has not applied it yet stays silent.
+ * A node's request to the ledger for its own valid ticket keys. The response repeats `nonce`. `after` is a transaction
+ * of this node: a validator that has not applied it yet does not respond.
  */
 export interface AskTickets {
   readonly type: "ask_tickets";
@@ -635,14 +636,14 @@ export interface AskTickets {
 }
 
 /**
- * A sealed question of the owner. It is the only one that may also be sealed with the key of a `TrafficGrant`.
+ * The owner's sealed request for the counts. No other request may be sealed with the key of a `TrafficGrant`.
  */
 export interface AskTraffic {
   readonly type: "ask_traffic";
 }
 
 /**
- * The member tries a prepared release on a copy of its state. The same `attempt` asks about the same trial.
+ * Asks the member to try a prepared release on a copy of its state. Repeat it with the same `attempt` to poll.
  */
 export interface AskTrial {
   readonly type: "ask_trial";
@@ -651,7 +652,7 @@ export interface AskTrial {
 }
 
 /**
- * A payee that has earned more than its highest voucher asks the payer's node to repeat the sum.
+ * A payee's request to the payer's node for a voucher with the current total, if it has earned more than it got.
  */
 export interface AskVoucher {
   readonly type: "ask_voucher";
@@ -660,8 +661,8 @@ export interface AskVoucher {
 }
 
 /**
- * What an ask tells about its jobs: nothing of program or input but the `capabilities` that they need. `fuel` and
- * `run_ms` are the most that one job can be billed for.
+ * An ask's description of its jobs. It reveals nothing of program or input except the needed `capabilities`. `fuel`
+ * and `run_ms` are the most that one job can be billed for.
  */
 export interface AskedWork {
   readonly capabilities: ReadonlyArray<string>;
@@ -672,8 +673,8 @@ export interface AskedWork {
 }
 
 /**
- * Signed by the requester's node. `cohort` is a salted digest of the members that were drawn for the round. `wrap` is
- * the wrapped input key, and empty for a public job.
+ * An order to one member to run the job, signed by the requester's node. `cohort` is a salted digest of the members
+ * that were drawn for the round. `wrap` is the wrapped input key, and is empty for a public job.
  */
 export interface Assignment {
   readonly type: "assignment";
@@ -686,8 +687,8 @@ export interface Assignment {
 }
 
 /**
- * The evidence of one enclave. `certificates` are DER, in any order. `collateral` is what the vendor says about its
- * chips at present: Intel's JSON, or AMD's list of revoked certificates. It may be empty.
+ * The evidence of one enclave. `certificates` are DER, in any order. `collateral` is the vendor's current status data
+ * for its chips: Intel's JSON, or AMD's certificate revocation list. It may be empty.
  */
 export interface Attestation {
   readonly type: "attestation";
@@ -698,8 +699,8 @@ export interface Attestation {
 }
 
 /**
- * Asks for the states of jobs. The answer comes when all jobs have ended (with `final`: are settled), or after
- * `wait_ms`. With `results`, it includes the available results.
+ * A request for the states of jobs. The node responds when all have ended (with `final`: are settled), or after
+ * `wait_ms`. With `results`, the response includes the available results.
  */
 export interface Await {
   readonly type: "await";
@@ -739,7 +740,7 @@ export interface BidsClosed {
 }
 
 /**
- * A seat proposes a bill to the others, or answers a proposal, with its own signature.
+ * A voting replica's signature on a bill, either to propose it or, with `is_answer`, to accept a proposal.
  */
 export interface BillSigned {
   readonly type: "bill_signed";
@@ -749,8 +750,7 @@ export interface BillSigned {
 }
 
 /**
- * Everything that a replay needs: the context, the transactions with the stamps of their signers, and the resulting
- * digest.
+ * A stored block: its context, its transactions with their batch signatures, and the resulting digests.
  */
 export interface Block {
   readonly type: "block";
@@ -767,7 +767,7 @@ export interface Block {
 }
 
 /**
- * What the engine orders: transactions with every stamp that they need. `courier` gets the answers.
+ * An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`.
  */
 export interface BlockEntry {
   readonly type: "block_entry";
@@ -777,7 +777,7 @@ export interface BlockEntry {
 }
 
 /**
- * Those of the chunks that the sender offers to the node that has asked.
+ * The response to `AskBodyChunks`, with those requested chunks that the sender offers to the requesting node.
  */
 export interface BodyChunksGiven {
   readonly type: "body_chunks_given";
@@ -787,8 +787,8 @@ export interface BodyChunksGiven {
 
 /**
  * Everything that a member needs to check its assignment: the signed job and agreement, the proof of the escrow, and
- * the roster. If a channel pays, `escrow` proves its opening, and `offer` is the one in the roster: the member works
- * out its pay from it.
+ * the roster. If a payment channel pays, `escrow` proves that the channel was opened, and `offer` is the member's
+ * offer in the roster, from which the member computes its pay.
  */
 export interface Brief {
   readonly type: "brief";
@@ -800,9 +800,9 @@ export interface Brief {
 }
 
 /**
- * How a job buys, if not at the standing prices. `price_micro` is the most that it pays one provider for a run; 0
- * leaves that to the budget. Providers have `answer_ms` to answer or to bid. So many equal `jobs` share one auction.
- * The last three fields are those of a reservation.
+ * How a job buys, if not at the posted prices. `price_micro` is the most that it pays one provider for a run; with 0,
+ * only the budget limits the price. Providers have `answer_ms` to respond or to bid. `jobs` is the number of equal
+ * jobs that share one auction. The last three fields describe a reservation.
  */
 export interface Buy {
   readonly way: "auction" | "friend" | "negotiate" | "reserved" | "stoppable";
@@ -815,8 +815,8 @@ export interface Buy {
 }
 
 /**
- * Pays the amount of `key` for a signature of `blinded`. It expires like a transfer. The money comes back with the end
- * of the key if the issuer has not signed.
+ * Transaction: pays the amount of `key` for a signature of `blinded`. It expires like a transfer. If the issuer never
+ * signs, the money is refunded when the key expires.
  */
 export interface BuyTicket {
   readonly type: "buy_ticket";
@@ -844,7 +844,7 @@ export interface CallArguments {
 }
 
 /**
- * The answer to any question that the member cannot serve.
+ * The error response to any request that the member cannot serve.
  */
 export interface CallDeclined {
   readonly type: "call_declined";
@@ -852,7 +852,7 @@ export interface CallDeclined {
 }
 
 /**
- * All that members must have equal after a message to a native service. It is stored as a chunk.
+ * The effects of one message to a native service, on which members must agree. It is stored as a chunk.
  */
 export interface CallEnd {
   readonly type: "call_end";
@@ -865,9 +865,9 @@ export interface CallEnd {
 }
 
 /**
- * How the call ended, with its exact cycles. `state` is the key of the new state, which is the old one with `changes`
+ * How the call ended, with its exact cycles. `state` is the key of the new state: the old state with `changes`
  * applied. Unless the call ended `ok`, it changes nothing and has no results, logs, emitted bytes or transfers. `code`
- * is the argument of ABORT, and `pc` the place where the run ended.
+ * is the argument of ABORT, and `pc` is the program counter at the end of the run.
  */
 export interface CallOutcome {
   readonly type: "call_outcome";
@@ -885,7 +885,7 @@ export interface CallOutcome {
 }
 
 /**
- * Asks the ledger for a roll call. The requester's node of a call sends it if members of the call are silent.
+ * Starts a roll call: a contract call's members must show that they are online. The requester's node sends it.
  */
 export interface CallRoll {
   readonly type: "call_roll";
@@ -894,11 +894,11 @@ export interface CallRoll {
 }
 
 /**
- * How a call ended. `applied`: the head is now `state` at `version`, and the payments include the deposit and the
- * transfers. `read`: the call succeeded and changed nothing. All other calls changed nothing, and their deposits were
- * paid back. `failed`: the members agree that the call failed. `conflict`: another call was settled first.
- * `unpayable`: the call pays an id that no account has. `unseen`: nobody showed the ledger the outcome. `void`: there
- * is no outcome that was accepted and delivered. `state` and `version` are those of the head after the settlement.
+ * How a contract call ended. `state` and `version` are those of the contract's head after the settlement. `applied`:
+ * the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded and
+ * changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the call
+ * failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has. `unseen`:
+ * the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
  */
 export interface CallSettled {
   readonly contract: Uint8Array;
@@ -908,8 +908,8 @@ export interface CallSettled {
 }
 
 /**
- * Everything that a call may know, for the worker that runs it. It is never sent to another node. `state` has the
- * bytes of the state whose key is `call.state`.
+ * All data that a call may read, as passed to the worker that runs it. It is never sent to another node. `state` has
+ * the bytes of the state whose key is `call.state`.
  */
 export interface CallWorld {
   readonly type: "call_world";
@@ -930,8 +930,8 @@ export interface Cancel {
 }
 
 /**
- * The member's answer to a cancellation. `started` says whether its guest had started. The member then earns the
- * attempt fee, or the price of its `use`. The requester's node gets this answer only after the guest has stopped.
+ * A member's response to a cancellation, sent only after the guest has stopped. If the guest had `started`, the member
+ * earns the attempt fee, or the price of its `use`.
  */
 export interface CancelAck {
   readonly type: "cancel_ack";
@@ -962,8 +962,8 @@ export interface Caps {
 }
 
 /**
- * A job that can be disputed until `until_ms`, and the terms of its jury. `job` is its body. `holders` should have its
- * program and its input. No possible juror asks for more than the two prices.
+ * A job that can be disputed until `until_ms`, and the terms of its jury. `job` is the encoded job. `holders` are the
+ * nodes that should have its program and input. The two prices are at least those of every possible juror.
  */
 export interface Case {
   readonly job: Uint8Array;
@@ -977,7 +977,7 @@ export interface Case {
 }
 
 /**
- * The ledger's answer. Without a `case`, `status` and `detail` say why it would refuse a jury.
+ * The ledger's response to `AskCase`. Without a `case`, `status` and `detail` give the reason to refuse a jury.
  */
 export interface CaseNews {
   readonly type: "case_news";
@@ -990,8 +990,8 @@ export interface CaseNews {
 
 /**
  * The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
- * clause's text, which `signed` of its `authorities` have signed. `parents` are the jobs whose outputs this one reads.
- * `policy` is empty if no rule was asked.
+ * clause's text. The clause has `authorities` authorities, and `signed` of them have signed it. `parents` are the jobs
+ * whose outputs this job reads. `policy` is empty if no policy was consulted.
  */
 export interface Cause {
   readonly clause: string;
@@ -1007,8 +1007,8 @@ export interface Cause {
 }
 
 /**
- * The owner pays `amount_micro` more, and may set other `terms`. A stopped service keeps its state and can run again.
- * One that has ended is gone, and its balance comes back. It expires like a transfer.
+ * Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state and
+ * can run again. An ended service is gone, and its balance is refunded. The transaction expires like a transfer.
  */
 export interface ChangeService {
   readonly type: "change_service";
@@ -1022,8 +1022,8 @@ export interface ChangeService {
 }
 
 /**
- * Ledger event: the payee got `amount_micro`, and has `drawn_micro` in all. `ends_ms` is the end of the payer's
- * window, or 0. If the channel has `ended`, the payer got `refund_micro` back.
+ * Ledger event: the payee was paid `amount_micro`, which makes `drawn_micro` in total. `ends_ms` is the end of the
+ * window that the payer opened by closing, or 0. If the channel has `ended`, the payer got `refund_micro` back.
  */
 export interface ChannelDrawn {
   readonly type: "channel_drawn";
@@ -1042,7 +1042,7 @@ export interface ChannelDrawn {
 }
 
 /**
- * The ledger's answer, which repeats `asked_ms`. `standing` is missing if it has no such channel, or no more.
+ * The response to `AskChannel`. It repeats `asked_ms`. `standing` is None if the channel is unknown or ended.
  */
 export interface ChannelNews {
   readonly type: "channel_news";
@@ -1068,7 +1068,7 @@ export interface ChannelOpened {
 }
 
 /**
- * What has happened to an open channel, as in `ChannelDrawn`.
+ * The state of an open channel. The fields are as in `ChannelDrawn`.
  */
 export interface ChannelStanding {
   readonly drawn_micro: bigint;
@@ -1076,9 +1076,9 @@ export interface ChannelStanding {
 }
 
 /**
- * Asks the ledger to check the claim of a member, once. The member sends it if its result is not acknowledged, and the
- * requester's side if the proof does not hold. `opening` opens its signed `commit`. A claim that holds counts as
- * delivered. One that does not costs the member its bond.
+ * Asks the ledger to check a member's claim, once. The member sends it if its result is not acknowledged, and the
+ * requester's side sends it if the proof is invalid. `opening` opens the member's signed `commit`. A valid claim
+ * counts as delivered. An invalid claim costs the member its bond.
  */
 export interface CheckProof {
   readonly type: "check_proof";
@@ -1092,8 +1092,8 @@ export interface CheckProof {
 /**
  * The state of the ledger after `height` blocks: the log has `size` events and the Merkle root `root`, and `state` is
  * the digest of the state. The validators of `era` all sign the same bytes; a sequencer stays in era 0. `protocol` is
- * in force after that block. A checkpoint gets no further field, because a node that is too old learns by it that it
- * must stop.
+ * the protocol in force after that block. No field may ever be added, because an outdated node must still be able to
+ * decode a checkpoint to learn that it has to stop.
  */
 export interface Checkpoint {
   readonly type: "checkpoint";
@@ -1108,7 +1108,7 @@ export interface Checkpoint {
 }
 
 /**
- * The sealed chunks of a data set by their digests. The digest of this value is the set's address: whoever knows it
+ * The digests of a data set's sealed chunks. The digest of this value is the set's address, and anyone who knows it
  * may fetch the chunks.
  */
 export interface ChunkList {
@@ -1119,7 +1119,7 @@ export interface ChunkList {
 }
 
 /**
- * A body that travels beside its request or reply, as the file of Merkle chunks with this `root`.
+ * A body that is sent separately from its request or reply, as a chunked file with this Merkle `root`.
  */
 export interface ChunkedBody {
   readonly root: Uint8Array;
@@ -1127,10 +1127,10 @@ export interface ChunkedBody {
 }
 
 /**
- * The content of a claim: the vote, the digests of the member's sealed result and log, the usage in buckets (memory,
- * processor time, input and output), and the active jail layers. `evidence` is the digest of other evidence for the
- * claim, which is the final attestation of an enclave, or the file of a proof of the run. It is empty if there is
- * neither. `seconds` are the seconds begun of a call of a function, by the member's clock, and 0 for other runs.
+ * The content of a claim: the vote, the digests of the member's sealed result and log, the usage rounded to buckets
+ * (memory, processor time, input and output), and the active jail layers. `evidence` is the digest of an enclave's
+ * final attestation or of a proof of the run, and is empty if there is neither. `seconds` is the duration of a
+ * function call by the member's clock, rounded up, and 0 for other runs.
  */
 export interface ClaimBody {
   readonly type: "claim_body";
@@ -1158,8 +1158,8 @@ export interface CloseForced {
 }
 
 /**
- * Signed by the member. This is the only signature of a claim. `commit` = BLAKE3(network, assignment, member,
- * ClaimBody, nonce).
+ * A member's signed commitment, which is the only signed part of a claim. `commit` = BLAKE3(network, assignment,
+ * member, ClaimBody, nonce).
  */
 export interface Commit {
   readonly type: "commit";
@@ -1172,8 +1172,8 @@ export interface Commit {
 }
 
 /**
- * One file of a conda package. It is of conda-forge, unless it `is_bioconda`. A job names no address: each machine
- * asks its own source for that channel.
+ * One file of a conda package, from conda-forge unless `is_bioconda`. A job names no URL: each machine downloads from
+ * the source that it has configured for that channel.
  */
 export interface CondaPackage {
   readonly subdir: "linux-64" | "noarch";
@@ -1184,8 +1184,8 @@ export interface CondaPackage {
 }
 
 /**
- * The owner at position `owner` of a proposal has sealed these three parts for it. Where tables are joined, `rows` is
- * a keyed digest of the sorted keys of its rows. Otherwise it is zero.
+ * The consent of the owner at position `owner` of a proposal, naming its three sealed shares. If tables are joined,
+ * `rows` is a keyed digest of the sorted keys of its rows. Otherwise it is zero.
  */
 export interface Consent {
   readonly type: "consent";
@@ -1196,9 +1196,9 @@ export interface Consent {
 }
 
 /**
- * What the program declares, in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor
- * compares this value with the program, and refuses a program that declares something else. `state` is the key of the
- * first state. One cycle of a WASM contract is one unit of fuel.
+ * What a contract declares in its binary (bytecode) or in its section `quorate.contract` (WASM). An executor refuses a
+ * program whose declaration differs from this value. `state` is the key of the initial state. One cycle of a WASM
+ * contract is one unit of fuel.
  */
 export interface Contract {
   readonly type: "contract";
@@ -1230,8 +1230,8 @@ export interface ContractCall {
 }
 
 /**
- * The ledger's answer at `height`. `head` is missing if there is no such contract. `balances` has the accounts that
- * exist, in order.
+ * The ledger's response to `AskContract`, at `height`. `head` is None if there is no such contract. `balances` covers
+ * the requested accounts that exist, in order.
  */
 export interface ContractHead {
   readonly type: "contract_head";
@@ -1252,8 +1252,8 @@ export interface ContractTransfer {
 }
 
 /**
- * What a member has on disk: the nonce of the `latest` request that it saved, its notice, and the mark of its complete
- * copy. Nodes on one kernel have the same `machine`.
+ * A member's response about what it has stored: the nonce of the `latest` request that it saved, the notice, and the
+ * mark of its complete copy. Nodes that run on the same kernel report the same `machine`.
  */
 export interface CopyKept {
   readonly type: "copy_kept";
@@ -1266,7 +1266,7 @@ export interface CopyKept {
 }
 
 /**
- * The piece `index` of the copy `stream`. It has a `mark` if the pieces up to here make a complete store.
+ * Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store.
  */
 export interface CopyPiece {
   readonly type: "copy_piece";
@@ -1277,7 +1277,7 @@ export interface CopyPiece {
 }
 
 /**
- * A file of a data set, under its path in the working folder.
+ * A file of a data set, with its path in the working directory.
  */
 export interface DataFile {
   readonly path: string;
@@ -1285,8 +1285,8 @@ export interface DataFile {
 }
 
 /**
- * Asks the requester's node to keep a data set, in the place of the one that had this `label` before. The label stands
- * for the user's name of the set, which the node does not learn.
+ * Asks the requester's node to store a data set, replacing any earlier set with this `label`. The label is a hash that
+ * hides the user's name for the set from the node.
  */
 export interface DataOrder {
   readonly type: "data_order";
@@ -1295,7 +1295,7 @@ export interface DataOrder {
 }
 
 /**
- * `name` is the proposer's word for `account`. The owner gives the next `inputs` inputs of the plan.
+ * One owner of data. `name` is the proposer's label for `account`. It supplies the plan's next `inputs` inputs.
  */
 export interface DataOwner {
   readonly name: string;
@@ -1313,7 +1313,7 @@ export interface DataSet {
 }
 
 /**
- * What a job says in public about one of its data sets. The digest is not enough to fetch the set.
+ * A job's public description of one of its data sets. The digest is not enough to fetch the set.
  */
 export interface DataUse {
   readonly digest: Uint8Array;
@@ -1321,8 +1321,8 @@ export interface DataUse {
 }
 
 /**
- * `schedule` names the table of prices for host functions, as in a binary. `argument_bytes` is the size of the area
- * for bytes arguments. All other fields have the meaning and the limits of those in `Contract`.
+ * The contents of the section. `schedule` is the version of the price table for host functions. `argument_bytes` is
+ * the size of the memory area for bytes arguments. All other fields are as in `Contract`.
  */
 export interface Declaration {
   readonly type: "declaration";
@@ -1346,8 +1346,8 @@ export interface Delivered {
 }
 
 /**
- * The sealed result and log of an agreeing member; plain bytes for a public job. Small ones are included, larger ones
- * named by digest.
+ * The sealed result and log of an agreeing member, or the plain bytes for a public job. Small contents are included,
+ * and larger contents are named by their digest.
  */
 export interface Delivery {
   readonly type: "delivery";
@@ -1362,8 +1362,8 @@ export interface Delivery {
 }
 
 /**
- * Signed by the requester's node: it has received the result with this digest. With it, the agreeing members can be
- * paid.
+ * The signed confirmation by the requester's node that it has received the result with this digest. It allows the
+ * agreeing members to be paid.
  */
 export interface DeliveryAck {
   readonly type: "delivery_ack";
@@ -1418,7 +1418,7 @@ export interface DeployOrder {
 }
 
 /**
- * Ledger event: the contract with the id `contract` has its first head.
+ * Ledger event: the contract with the id `contract` was deployed, and has its initial state.
  */
 export interface Deployed {
   readonly type: "deployed";
@@ -1430,8 +1430,8 @@ export interface Deployed {
 }
 
 /**
- * Signed by `deployer`. `proof` is the proof method of every call. The owner chooses it and not the caller, because a
- * call can move what belongs to others. The nonce gives equal contracts different ids.
+ * The deployment of a contract, signed by `deployer`. `proof` is the proof method of every call. The caller may not
+ * choose it, because a call can move other people's money. The nonce gives equal contracts different ids.
  */
 export interface Deployment {
   readonly type: "deployment";
@@ -1454,7 +1454,7 @@ export interface DepositStake {
 }
 
 /**
- * Why the desk does not do what it was asked. `error` names a class of errors.
+ * The admission endpoint's error response. `error` is the name of an error class.
  */
 export interface DeskRefusal {
   readonly type: "desk_refusal";
@@ -1466,7 +1466,7 @@ export interface DeskRefusal {
 }
 
 /**
- * `body` is a DeskQuestion. The node has signed its digest, and then the user, if it names one.
+ * A signed request. `body` is an `AdmissionQuestion`, whose digest the node signs, and then its user, if any.
  */
 export interface DeskRequest {
   readonly type: "desk_request";
@@ -1476,8 +1476,8 @@ export interface DeskRequest {
 }
 
 /**
- * The desk's answer to an empty question. With `puzzle_bits` 0, it admits nobody without an invitation.
- * `vote_key_bytes` is the length of a validator's public key, which tells its kind; it is 0 under a sequencer.
+ * The endpoint's response to an empty request. With `puzzle_bits` 0, it admits nobody without an invitation.
+ * `vote_key_bytes` is the length of a validator's public key, which identifies the key type, or 0 with a sequencer.
  */
 export interface DeskTerms {
   readonly type: "desk_terms";
@@ -1490,8 +1490,8 @@ export interface DeskTerms {
 }
 
 /**
- * The `governors` after `known` changes of members. The one that tells comes twice while the ledger lacks its new
- * certificate or address.
+ * The `governors`, with their admission endpoints, after `known` membership changes. The responding governor is listed
+ * twice while the ledger lacks its new certificate or address.
  */
 export interface Desks {
   readonly type: "desks";
@@ -1500,8 +1500,8 @@ export interface Desks {
 }
 
 /**
- * The answer to a DesksRequest. The node with the keys `bundle` has signed the request and `desks`, because the asker
- * may not know its certificate. `connect` is as in a Welcome, and counts only if the asker does.
+ * The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the caller
+ * may not know its certificate. `connect` is as in `Welcome`, and is trusted only if that certificate is known.
  */
 export interface DesksAnswer {
   readonly type: "desks_answer";
@@ -1512,7 +1512,7 @@ export interface DesksAnswer {
 }
 
 /**
- * A member asks for the certificates and addresses of the present governors.
+ * A member's request for the certificates and addresses of the current governors.
  */
 export interface DesksRequest {
   readonly type: "desks_request";
@@ -1522,10 +1522,10 @@ export interface DesksRequest {
 }
 
 /**
- * What the job of a jury disputes. The ledger opens its escrow only if all of this is true. `members` agreed on the
- * result with this `status` and `tag`. A contract sees `sender` as its caller. The `harmed` get what is left of the
- * bonds when the jury is paid. Each member has `surety_micro` at stake above the bond of the network. The input of a
- * sealed job is sealed to the digest of its `core`.
+ * The disputed result, as stated in a jury's job. The ledger opens the jury's escrow only if all fields are true.
+ * `members` agreed on the result with this `status` and `tag`. A contract sees `sender` as its caller. The accounts in
+ * `harmed` get what remains of the bonds after the jury is paid. Each member risks `surety_micro` in addition to the
+ * network's bond. For a sealed job, `core` is the digest of the job's core, to which its input is sealed.
  */
 export interface Dispute {
   readonly job: Uint8Array;
@@ -1540,7 +1540,7 @@ export interface Dispute {
 }
 
 /**
- * The sender's result for a draft. Its `logs` need not be equal to those of others, and are not signed.
+ * The sender's result for a draft. `logs` are not signed, and may differ between members.
  */
 export interface DraftRan {
   readonly type: "draft_ran";
@@ -1549,8 +1549,8 @@ export interface DraftRan {
 }
 
 /**
- * In `term`, a member has run the `messages` with these digests on the head `before`, with the clock at `time_ms`.
- * `ends` names the chunk with the `CallEnd` of each.
+ * A member's statement that in `term` it ran the `messages` with these digests on the head `before`, with the clock at
+ * `time_ms`. `ends` has the digest of each message's `CallEnd` chunk.
  */
 export interface DraftResult {
   readonly type: "draft_result";
@@ -1573,9 +1573,9 @@ export interface Draw {
 }
 
 /**
- * Pays the payee what `voucher` adds to earlier draws. Anyone may send it. `then` says what follows. `stay`: nothing.
- * `close` by the payee: the channel ends. `close` by the payer or its node: a window opens for higher vouchers. `end`:
- * the channel ends, if that window is over. At the end, the payer gets the rest.
+ * Transaction: pays the payee the part of `voucher` that was not yet paid out. Anyone may send it. With `then` set to
+ * `stay`, the channel stays open. `close` ends it if the payee signs; if the payer or its node signs, a window for
+ * higher vouchers opens. `end` ends it after that window. The payer gets the remainder when the channel ends.
  */
 export interface DrawChannel {
   readonly type: "draw_channel";
@@ -1597,8 +1597,8 @@ export interface DrawPanel {
 }
 
 /**
- * The first entry of a block that draws, or makes a coin: what each seat added to its vote for the block before, or no
- * bytes.
+ * The first entry of a block that draws a beacon or creates a threshold coin. `proofs` has the data that each
+ * validator attached to its vote for the previous block, which may be empty.
  */
 export interface DrawShares {
   readonly type: "draw_shares";
@@ -1621,7 +1621,7 @@ export interface Draws {
 }
 
 /**
- * What the machine with this `name` has earned in all.
+ * The total earnings of the machine with this `name`.
  */
 export interface Earnings {
   readonly name: string;
@@ -1671,7 +1671,7 @@ export interface Endorse {
 }
 
 /**
- * The signature of a validator under the validators of the next era.
+ * A validator's signature over the validator set of the next era.
  */
 export interface Endorsement {
   readonly account: Uint8Array;
@@ -1679,7 +1679,7 @@ export interface Endorsement {
 }
 
 /**
- * The answer to `AskEngine`. It is empty if the engine has none.
+ * The response to `AskEngine`. `answer` is empty if the engine has no response.
  */
 export interface EngineAnswer {
   readonly type: "engine_answer";
@@ -1688,8 +1688,8 @@ export interface EngineAnswer {
 }
 
 /**
- * Everything that one node sends to another at once: plain statements, leaves with their stamp, and the stamps of
- * quoted evidence. Plain statements come first, because the others may refer to them.
+ * Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the stamps
+ * of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to them.
  */
 export interface Envelope {
   readonly type: "envelope";
@@ -1739,7 +1739,7 @@ export interface EscrowOpened {
 }
 
 /**
- * All events of the stream from message `since` to before `until`. With `is_cut`, the member has no older ones.
+ * The stream's events from message `since` to before `until`. `is_cut` means that older events are unavailable.
  */
 export interface EventsShown {
   readonly type: "events_shown";
@@ -1752,7 +1752,7 @@ export interface EventsShown {
 }
 
 /**
- * A client's fresh nonce for the drawn members of these jobs. The answer may wait up to `wait_ms`.
+ * A client's request for evidence, with a fresh nonce, from these jobs' members. It may wait up to `wait_ms`.
  */
 export interface EvidenceOrder {
   readonly type: "evidence_order";
@@ -1762,7 +1762,7 @@ export interface EvidenceOrder {
 }
 
 /**
- * The bytes of a job and of its result. The ledger has their digests.
+ * The bytes of a job and of its result, sent to the ledger because it stores only their digests.
  */
 export interface EvmExhibit {
   readonly job: Uint8Array;
@@ -1770,9 +1770,9 @@ export interface EvmExhibit {
 }
 
 /**
- * A `statement` about `job`, signed by more than two thirds of the power of the signers to whom `handovers` lead.
- * `constructor` has the arguments that make a contract for these signers, and `calldata` calls its `check`. Without a
- * statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
+ * A `statement` about `job`, signed with more than two thirds of the signers' voting power. `handovers` prove who the
+ * signers are. `constructor` has the arguments to deploy a verifying contract for them, and `calldata` calls its
+ * `check`. Without a statement, this is a refutation: `calldata` calls `refute`, and `stdout` is empty.
  */
 export interface EvmReceipt {
   readonly type: "evm_receipt";
@@ -1787,7 +1787,7 @@ export interface EvmReceipt {
 }
 
 /**
- * r, s and v, by the key that the seat of `account` names.
+ * An ECDSA signature (r, s and v) by the EVM key of the ledger signer `account`.
  */
 export interface EvmSignature {
   readonly account: Uint8Array;
@@ -1795,7 +1795,7 @@ export interface EvmSignature {
 }
 
 /**
- * The answer of one signer: its `signature`, or the word of its `refusal`. A refutation has no `statement`.
+ * One signer's response: its `signature`, or the reason for its `refusal`. A refutation has no `statement`.
  */
 export interface EvmSignatureGiven {
   readonly type: "evm_signature_given";
@@ -1806,9 +1806,9 @@ export interface EvmSignatureGiven {
 }
 
 /**
- * The block at `height` paid the `agreed` members of a job for one `result`. `task` is the digest of its `EvmTask`.
- * `output` is SHA-256 of the standard output in that result. A jury can be called until `disputable_until_s`, which is
- * 0 if no jury can judge such a job.
+ * A statement that the block at `height` paid `agreed` members of a job for one `result`. `task` is the digest of the
+ * job's `EvmTask`. `output` is the SHA-256 of the result's standard output. The job can be disputed until
+ * `disputable_until_s`, which is 0 if no jury can judge such a job.
  */
 export interface EvmStatement {
   readonly program: Uint8Array;
@@ -1821,8 +1821,8 @@ export interface EvmStatement {
 }
 
 /**
- * What a job computes, whoever asks and whenever. `input` is the digest of the input, which for a script has its
- * source and its files.
+ * What a job computes, independent of its requester and time. `input` is the digest of the input, which for a script
+ * includes its source and its files.
  */
 export interface EvmTask {
   readonly type: "evm_task";
@@ -1842,7 +1842,7 @@ export interface Expire {
 }
 
 /**
- * The modification time that a file or folder of the job has on the user's machine.
+ * The modification time that a file or directory of the job has on the user's machine.
  */
 export interface FileTime {
   readonly path: string;
@@ -1850,7 +1850,7 @@ export interface FileTime {
 }
 
 /**
- * A file or a folder. `size_bytes` of a folder is what everything in it counts towards the limit of the state.
+ * A file or a directory. For a directory, `size_bytes` is what its contents count towards the state limit.
  */
 export interface FolderItem {
   readonly name: string;
@@ -1860,7 +1860,7 @@ export interface FolderItem {
 }
 
 /**
- * The content of one folder, sorted by name.
+ * The contents of one directory, sorted by name.
  */
 export interface FolderListing {
   readonly type: "folder_listing";
@@ -1893,8 +1893,8 @@ export interface ForceReveal {
 
 /**
  * Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
- * requester's side stalls or cheats. `sealed_opening` is for the member alone: it gets it back if it loses its store
- * while its bond is at stake. It may be empty.
+ * requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
+ * it loses its store while its bond is at stake.
  */
 export interface ForceRound {
   readonly type: "force_round";
@@ -1915,7 +1915,8 @@ export interface ForwardOpening {
 }
 
 /**
- * The public keys of one organisation. Its desk is at `address`. Its validator, node and engine have the next ports.
+ * The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
+ * consensus engine use the following ports. `seat` has the validator's consensus keys.
  */
 export interface FoundingCard {
   readonly type: "founding_card";
@@ -1952,8 +1953,8 @@ export interface FunctionSignature {
 }
 
 /**
- * The warrant of a visitor's message: `gateway` has signed service, name and request. Without an `Idempotency-Key`,
- * the name follows from `salt` and the request.
+ * The proof that a visitor's message came through `gateway`, which signs the service, the message's name and the
+ * request. Without an `Idempotency-Key`, the name is derived from `salt` and the request.
  */
 export interface GatewayWarrant {
   readonly type: "gateway_warrant";
@@ -1963,7 +1964,7 @@ export interface GatewayWarrant {
 }
 
 /**
- * What the members have answered; the node has not verified it. `waiting` has the jobs that still need keys.
+ * The members' evidence, which the node has not verified. `waiting` lists the jobs that still need keys.
  */
 export interface GatheredEvidence {
   readonly type: "gathered_evidence";
@@ -1981,19 +1982,18 @@ export interface Gathering {
 }
 
 /**
- * The rules of a network. `version` is its first protocol. `ledger` has the keys that sign checkpoints. If they are
- * validators, `validators` has their other keys, in the same order; it is empty for a sequencer. With `sequencer_evm`,
- * a sequencer signs receipts for EVM contracts. `suites` has the accepted signature suites. `threshold` is the
- * fraction of members that must agree if a job names no number, such as (7, 10); the number is rounded up.
- * `reputation_gate` is the lowest reputation, of 10,000, with which a provider may be drawn. Providers give
- * `fee_per_mille` of their pay to a pot for rewards. `kibibyte_micro` is the price of one KiB that the ledger keeps
- * for ever: contracts pay it when they are deployed, and 0 makes that free. `draw_blocks` says which block gives the
- * beacon of an escrow: 0 the one with its transaction, 1 the next one. `epoch_ms` is the length of an epoch for
- * contracts. `seed` makes each genesis unique. `term_ms_max` is the longest term of an agreement; stake takes a day
- * longer to come back. With `hubs`, nodes talk through some public nodes, and not each with each. After a payer has
- * closed a channel, the payee has `channel_window_ms` to show a higher voucher. `verifier` is the digest of the file
- * with which the proofs of jobs are made and checked. A network without one has no proof `stark`. `contracts` are
- * there from the start.
+ * The initial configuration of a network. - `version` is the first protocol. `seed` makes each genesis unique.
+ * `suites` are the accepted signature suites. - `ledger` has the keys that sign checkpoints. `validators` has each
+ * validator's other keys, in the same order, and is empty for a sequencer. With `sequencer_evm`, a sequencer signs
+ * receipts for EVM contracts. - `threshold` is the fraction of members that must agree by default, such as (7, 10).
+ * The count is rounded up. - `reputation_gate` is the lowest reputation, out of 10,000, with which a provider may be
+ * drawn. - Providers pay `fee_per_mille` of their earnings into a pool for rewards. - Deploying a contract costs
+ * `kibibyte_micro` for each KiB that the ledger keeps permanently. It may be 0. - `draw_blocks` selects the block that
+ * gives an escrow its beacon: 0 for the block that opens it, 1 for the next. - `contracts` exist from the start.
+ * `epoch_ms` is the length of an epoch for contracts. - `term_ms_max` is the longest term of an agreement. Withdrawing
+ * stake takes a day longer than that. - With `hubs`, nodes communicate through a few public nodes, instead of
+ * directly. - After a payer has closed a channel, the payee has `channel_window_ms` to present a higher voucher. -
+ * `verifier` is the digest of the file that makes and checks proofs of jobs. The proof method `stark` requires it.
  */
 export interface Genesis {
   readonly type: "genesis";
@@ -2038,8 +2038,8 @@ export interface GenesisAccount {
 }
 
 /**
- * A contract that a network takes over from one of release 0.1.0, with its head. It keeps the id `contract`, which is
- * not the digest of `deployment`: that release wrote no proof into a deployment.
+ * A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is not
+ * the digest of `deployment`, because deployments of that release had no `proof` field.
  */
 export interface GenesisContract {
   readonly contract: Uint8Array;
@@ -2059,7 +2059,7 @@ export interface GiveServiceKey {
 }
 
 /**
- * A holder's answer to a `RecoveryRequest`.
+ * A holder's response to a `RecoveryRequest`.
  */
 export interface GivenShare {
   readonly type: "given_share";
@@ -2069,7 +2069,7 @@ export interface GivenShare {
 }
 
 /**
- * A node says that its process ends now. The time of its clock shows whether a Hello was sent before or after.
+ * A node's notice that its process is exiting. `now_ms` orders it against the same node's `Hello` messages.
  */
 export interface Goodbye {
   readonly type: "goodbye";
@@ -2077,8 +2077,8 @@ export interface Goodbye {
 }
 
 /**
- * The member that signs for one organisation. It admits newcomers at `address`, and certifies their TLS keys under
- * `authority_pem`. Both are empty until it has named them.
+ * The member that signs for one organisation. It admits new members at `address`, and signs their TLS certificates
+ * with the authority `authority_pem`. Both are empty until it has published them.
  */
 export interface Governor {
   readonly account: Uint8Array;
@@ -2087,7 +2087,7 @@ export interface Governor {
 }
 
 /**
- * `threshold` of the `members` decide. Each belongs to another organisation.
+ * The governors, each from a different organisation. A decision needs `threshold` of the `members`.
  */
 export interface Governors {
   readonly members: ReadonlyArray<Governor>;
@@ -2095,7 +2095,7 @@ export interface Governors {
 }
 
 /**
- * Ledger event: these are the `governors` from now on. `number` counts the changes of members.
+ * Ledger event: these are the `governors` from now on. `number` counts the membership changes.
  */
 export interface GovernorsChanged {
   readonly type: "governors_changed";
@@ -2119,8 +2119,8 @@ export interface GrantOrder {
 }
 
 /**
- * The key for which others wrap what they grant. `signature` is over the digest of `seal_key`, so the node cannot put
- * a key of its own in its place.
+ * The public key for which others wrap the keys that they grant. `signature` is over the digest of `seal_key`, so that
+ * the node cannot substitute its own key.
  */
 export interface Grantee {
   readonly type: "grantee";
@@ -2130,8 +2130,8 @@ export interface Grantee {
 }
 
 /**
- * A party sends this to both peers at each change and each second, under their pair seed. It is `queued` until it has
- * a slot. `frames` is how many it has sent to this peer in this attempt, so that a loss shows.
+ * A party's status, sent to each peer on every change and every second, under the seed that the two share. `frames`
+ * counts the data frames sent to this peer in this attempt, so that a loss can be detected.
  */
 export interface Greeting {
   readonly type: "greeting";
@@ -2143,7 +2143,7 @@ export interface Greeting {
 }
 
 /**
- * Proves `validators` to whoever knows those of the era before. `bundles` has the keys of the new ones.
+ * Proves the set `validators` to anyone who trusts the previous era's. `bundles` has the new validators' keys.
  */
 export interface Handover {
   readonly type: "handover";
@@ -2167,7 +2167,7 @@ export interface Head {
 }
 
 /**
- * The answer to `AskHead`.
+ * The response to `AskHead`.
  */
 export interface HeadShown {
   readonly type: "head_shown";
@@ -2175,7 +2175,7 @@ export interface HeadShown {
 }
 
 /**
- * One share, wrapped for its holder. `check` is the digest of the share, by which a wrong one is noticed.
+ * One share, wrapped for its holder. `check` is the digest of the share, to detect a wrong share.
  */
 export interface HeldShare {
   readonly holder: Uint8Array;
@@ -2184,8 +2184,8 @@ export interface HeldShare {
 }
 
 /**
- * Introduces a signer, with its key bundle, whose digest is its NodeId, and the time of its clock, so that the
- * receiver can notice a wrong clock. `service` says whether it takes new work.
+ * A node's introduction: its key bundle, whose digest is its NodeId, and its current time, so that the receiver can
+ * detect a wrong clock. `service` says whether it accepts new work.
  */
 export interface Hello {
   readonly type: "hello";
@@ -2196,7 +2196,8 @@ export interface Hello {
 }
 
 /**
- * Whole entries, none if the member lacks the first. If the first is too large, a part of it, and its size.
+ * Encoded history entries, or none if the member lacks the first. If the first entry is too large, `entries` has only
+ * a part of it, and `first_bytes` is its full size.
  */
 export interface HistoryPart {
   readonly type: "history_part";
@@ -2205,8 +2206,8 @@ export interface HistoryPart {
 }
 
 /**
- * A `firm` job runs to its end. A `stoppable` one may be stopped after a notice. With `reserved`, so many `machines`
- * are kept from `from_ms` until `until_ms`. These three fields are 0 for the other kinds.
+ * How a provider commits its machine. A `firm` job runs to its end; a `stoppable` job may be stopped after notice.
+ * `reserved` keeps `machines` machines from `from_ms` until `until_ms`. These three fields are 0 for other kinds.
  */
 export interface Hold {
   readonly kind: "firm" | "reserved" | "stoppable";
@@ -2216,8 +2217,8 @@ export interface Hold {
 }
 
 /**
- * The signer is willing to hold shares that are wrapped for `seal_key`. `signature` is over the digest of that key, so
- * no node can put a key of its own in its place. It expires like a transfer.
+ * Transaction: the signer offers to hold shares that are wrapped for `seal_key`. `signature` is over the digest of
+ * that key, so that no node can substitute its own key. The transaction expires like a transfer.
  */
 export interface HoldShares {
   readonly type: "hold_shares";
@@ -2228,10 +2229,10 @@ export interface HoldShares {
 }
 
 /**
- * The money of one account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
- * in addition to `stake_micro`, the earliest first. `channels_micro` is what its channels still hold. `reputation` is
- * the score of its operator. `movements` has the newest first. `machines` are the providers of its operator that have
- * earned most. Its earnings go into notes of `payout_note_micro`, unless that is 0.
+ * The money of one account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving`
+ * lists withdrawals, earliest first, and is not part of `stake_micro`. `channels_micro` is the money in its channels.
+ * `reputation` is its operator's score. `movements` has the newest first. `machines` are its operator's providers with
+ * the highest earnings. If `payout_note_micro` is not 0, earnings are paid as notes of that amount.
  */
 export interface Holdings {
   readonly account: Uint8Array;
@@ -2253,8 +2254,8 @@ export interface Holdings {
 }
 
 /**
- * A provider that keeps services. It signs their slots with the Ed25519 `key`. Its prices are for a minute with a
- * message, for 10^9 of fuel, and for keeping a mebibyte for a day.
+ * A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute in
+ * which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
  */
 export interface HostingOffer {
   readonly key: Uint8Array;
@@ -2264,8 +2265,8 @@ export interface HostingOffer {
 }
 
 /**
- * The input of one place, where each member gets another: its sealed blob, the salted commitment to the plain bytes,
- * and the commitment to its key.
+ * One member's input, in a job whose members get different inputs: the sealed blob, the salted commitment to the plain
+ * bytes, and the commitment to its key.
  */
 export interface InputPart {
   readonly digest: Uint8Array;
@@ -2275,8 +2276,8 @@ export interface InputPart {
 }
 
 /**
- * Until `expires_ms`, the governor `sponsor` may admit so many `machines` of one `operator`, by its invitation `id`.
- * `roles` are as in `Register`. Only with `node` among them may a machine bring a user.
+ * Permission for the governor `sponsor` to admit up to `machines` machines of one `operator` with its invitation `id`,
+ * until `expires_ms`. `roles` are as in `Register`. Only the role `node` lets a machine register a user.
  */
 export interface InvitationTerms {
   readonly sponsor: Uint8Array;
@@ -2289,11 +2290,11 @@ export interface InvitationTerms {
 }
 
 /**
- * The core, and everything that depends on its digest: the input blob, both commitments to the input, the key
- * commitments and the ownership proof. For a public job, all of these except `input_digest` and `input_bytes` are
- * empty. The job id is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no
- * blob, and `input_bytes` is the size of the largest. `module_keys` has the keys of the core's `sealed_modules`,
- * encrypted for those who have the content key.
+ * The job's core, and everything that depends on the core's digest: the input blob, both commitments to the input, the
+ * key commitments and the ownership proof. For a public job, only `input_digest` and `input_bytes` are set. The job id
+ * is the digest of this value. With `parts`, `input_digest` is the digest of their list and names no blob, and
+ * `input_bytes` is the size of the largest part. `module_keys` has the keys of the core's `sealed_modules`, encrypted
+ * for the holders of the content key.
  */
 export interface Job {
   readonly type: "job";
@@ -2310,7 +2311,7 @@ export interface Job {
 }
 
 /**
- * Says whether the provider has the copy. `sealed` is empty unless it was asked for.
+ * The provider's response: whether it has the copy. `sealed` is set only in a response to `AskJobCopy`.
  */
 export interface JobCopyNews {
   readonly type: "job_copy_news";
@@ -2320,14 +2321,14 @@ export interface JobCopyNews {
 }
 
 /**
- * The part of a job that all seals and proofs refer to. `requester` owns the job and pays for it. `node` runs its life
- * cycle: it signs the agreement, the assignments and the closing of rounds. The keys are empty for a public job.
- * `elements` is 1 for an ordinary job. If it is higher, the input is an `ArrayInput`. With a `call`, the program is a
- * deployed contract and the input is a `CallArguments`; such a job is always public. The guest's clock begins at
- * `started_ms`. `data` names the data sets of the sealed input, in their order. A job that `disputes` another one is a
- * copy of it, for a jury. Without `buy`, the job buys at the standing prices. A job with a `cause` is a step of a
- * case. If the program is sealed, `sealed_modules` has the digests of the ciphertexts that are sent in place of its
- * last modules, in the order of program and dependencies.
+ * The part of a job that all seals and proofs refer to. - `requester` owns and pays for the job. `node` signs the
+ * agreement, the assignments and the closing of rounds. - `elements` is 1 for an ordinary job. If it is higher, the
+ * input is an `ArrayInput`. A public job has empty keys. - With a `call`, the program is a deployed contract, the
+ * input is a `CallArguments`, and the job is public. - The guest's clock begins at `started_ms`. `data` names the data
+ * sets of the sealed input, in their order. - A job that `disputes` another job is a copy of it, for a jury. A job
+ * with a `cause` is a step of a clause's case. - Without `buy`, the job buys at the providers' posted prices. - If the
+ * program is sealed, `sealed_modules` has the digests of the ciphertexts that replace the last entries of
+ * `program.modules` (the program, then its dependencies).
  */
 export interface JobCore {
   readonly type: "job_core";
@@ -2377,7 +2378,7 @@ export interface JobFile {
 }
 
 /**
- * Asks about jobs. The answer may wait up to `wait_ms`.
+ * A request about several jobs. The response may wait up to `wait_ms`.
  */
 export interface JobIds {
   readonly type: "job_ids";
@@ -2386,8 +2387,8 @@ export interface JobIds {
 }
 
 /**
- * The key file of a job from before there were vaults. `body` is the job as it was signed, `input_secret` the content
- * key and the salt, `result_key` a seal key file.
+ * The key file of a job from before vaults existed. `body` is the signed job, `input_secret` is the content key and
+ * the salt, and `result_key` is a serialized `SealKey`.
  */
 export interface JobKeyFile {
   readonly type: "job_keys";
@@ -2419,9 +2420,9 @@ export interface JobLimits {
 }
 
 /**
- * A `share` has the recipient as `subject`, the id of a grant of the result as `nonce`, and the wrapped key of the
- * input as `content`. A `copy` has the new job as `subject`. A `comment` has `job` as `subject` too, and its text as
- * `content`, sealed if the job is.
+ * One post about `job`. For a `share`, `subject` is the recipient, `nonce` is the id of a grant of the result, and
+ * `content` is the wrapped key of the input. For a `copy`, `subject` is the new job. For a `comment`, `subject` is
+ * `job` again, and `content` is the text, sealed if the job is sealed.
  */
 export interface JobPost {
   readonly type: "job_post";
@@ -2436,8 +2437,8 @@ export interface JobPost {
 }
 
 /**
- * What opens a private job. `body` is the job as it was signed. `kept` is sealed for the vault of its owner. Each of
- * `granted` is wrapped for the recipient of a grant.
+ * The data needed to decrypt a private job. `body` is the job as it was signed. `kept` is its key, sealed for its
+ * owner's vault. `granted` has a key wrapped for the recipient of each grant.
  */
 export interface JobSecrets {
   readonly type: "job_secrets";
@@ -2456,7 +2457,7 @@ export interface JobThread {
 }
 
 /**
- * For a job in enclaves, `evidence` has that of each member whose wrap is not empty, in the same order.
+ * One job's wrapped keys. For enclaves, `evidence` has an entry for each non-empty wrap, in the same order.
  */
 export interface JobWraps {
   readonly job: Uint8Array;
@@ -2465,8 +2466,8 @@ export interface JobWraps {
 }
 
 /**
- * The identity with the keys `bundle` asks to become a member, and for a certificate for `tls_key`. A requester's node
- * brings the keys of its `user`. Without the `secret` of an invitation, `solution` must solve the puzzle.
+ * A request to admit the identity with the keys `bundle`, and to issue a certificate for `tls_key`. A requester's node
+ * adds the keys of its `user`. Without the `secret` of an invitation, `solution` must be a proof of work.
  */
 export interface JoinRequest {
   readonly type: "join_request";
@@ -2482,8 +2483,8 @@ export interface JoinRequest {
 }
 
 /**
- * The secret of an invitation, a sign-in of the key that joins, and the `register` with which this key opens its
- * account on the ledger.
+ * A request to join a tenant: the secret of an invitation, a sign-in by the joining key, and the `register`
+ * transaction that opens this key's account on the ledger.
  */
 export interface JoinTenant {
   readonly type: "join_tenant";
@@ -2494,8 +2495,9 @@ export interface JoinTenant {
 }
 
 /**
- * Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and given `credits_micro`
- * to its `user`, or else to itself. `number` counts the changes of members, from 1, so that a node notices a gap.
+ * Ledger event: a governor has admitted `account`. The treasury has lent it `stake_micro`, and has given
+ * `credits_micro` to its `user`, or to the account itself if it has none. `number` counts the membership changes from
+ * 1, so that a node can detect a gap.
  */
 export interface Joined {
   readonly type: "joined";
@@ -2515,7 +2517,7 @@ export interface Joined {
 }
 
 /**
- * An owner's consent, and the sealed parts that it names.
+ * An owner's consent, and the sealed secret shares that the consent names.
  */
 export interface JoinedFile {
   readonly type: "joined_file";
@@ -2524,11 +2526,11 @@ export interface JoinedFile {
 }
 
 /**
- * How members join. Only `authority` admits them. `treasury` lends `stake_micro` to each invited provider or
- * validator, and gives `credits_micro` to the user of each invited node, and `provider_credits_micro` to each invited
- * provider. Both are accounts of the genesis. If `puzzle_bits` is not 0, the authority also admits without an
- * invitation, for a puzzle of this difficulty. If there are `governors`, they take the place of `authority`, decide by
- * so many `approvals`, and have the balance of `treasury` in common.
+ * The rules for joining the network. `authority` admits members and `treasury` funds them; both are accounts of the
+ * genesis. The treasury lends `stake_micro` to each invited provider or validator, and gives `credits_micro` to the
+ * user of each invited node and `provider_credits_micro` to each invited provider. If `puzzle_bits` is not 0, a proof
+ * of work of this difficulty can replace an invitation. If there are `governors`, they replace `authority` and control
+ * the treasury together; a decision needs `approvals` of them.
  */
 export interface Joining {
   readonly authority: Uint8Array;
@@ -2542,8 +2544,8 @@ export interface Joining {
 }
 
 /**
- * The sequencer asks what a member keeps. The member first saves `notice` and `piece`, but only if `after` is the
- * nonce of the last request that it saved. `summary` is for its status. With a `fix`, the ledger is waiting.
+ * The sequencer's request for what a member has stored. The member first saves `notice` and `piece`, if `after` is the
+ * nonce of the last request that it saved. Its status shows `summary`, and `fix` while the ledger is waiting.
  */
 export interface KeepCopy {
   readonly type: "keep_copy";
@@ -2556,7 +2558,7 @@ export interface KeepCopy {
 }
 
 /**
- * Asks a provider to keep `sealed` for the sender. The response has its digest as the nonce.
+ * Asks a provider to store `sealed` for the sender. The response's nonce is the digest of `sealed`.
  */
 export interface KeepJobCopy {
   readonly type: "keep_job_copy";
@@ -2564,8 +2566,8 @@ export interface KeepJobCopy {
 }
 
 /**
- * The buyer's node takes an offer of reserved machines, and names the channel that pays for nothing else. It repeats
- * this letter until the end, and pays only while the provider answers.
+ * The buyer's acceptance of an offer of reserved machines. `channel` is used only to pay for them. The buyer's node
+ * repeats this message until the reservation ends, and pays only while the provider responds.
  */
 export interface KeepMachines {
   readonly type: "keep_machines";
@@ -2576,7 +2578,7 @@ export interface KeepMachines {
 /**
  * All public keys of one identity. A component that the suite does not use is empty. `created_ms` distinguishes a new
  * bundle from an earlier one. The digest of an account's first bundle is its NodeId. Keys from release 0.1.0 are
- * `dateless`. Their NodeId is the digest of the bundle as that release wrote it, without these two fields.
+ * `dateless`: their NodeId is the digest of the bundle without `created_ms` and `dateless`.
  */
 export interface KeyBundle {
   readonly type: "key_bundle";
@@ -2588,7 +2590,7 @@ export interface KeyBundle {
 }
 
 /**
- * The node passes the wrapped key on. It cannot open it.
+ * The service's key, wrapped for `member`. The node forwards it, and cannot decrypt it.
  */
 export interface KeyForMember {
   readonly type: "key_for_member";
@@ -2597,7 +2599,7 @@ export interface KeyForMember {
 }
 
 /**
- * The ledger's answer. `bundle` is missing if there is no such account.
+ * The response to `AskKeys`. `bundle` is None if there is no such account.
  */
 export interface KeyNews {
   readonly type: "key_news";
@@ -2608,7 +2610,7 @@ export interface KeyNews {
 }
 
 /**
- * What the ledger keeps beside the keys of an account. `replaced` counts its replacements.
+ * The recovery data that the ledger stores for an account. `replaced` counts its key replacements.
  */
 export interface KeyRecord {
   readonly plan: RecoveryPlan | null;
@@ -2627,7 +2629,7 @@ export interface KeyReplacement {
 }
 
 /**
- * A `KeysReplaced` event, with all that a reader needs who has the genesis.
+ * A `KeysReplaced` event, with everything needed to verify it against the genesis.
  */
 export interface KeysProof {
   readonly type: "keys_proof";
@@ -2637,8 +2639,8 @@ export interface KeysProof {
 }
 
 /**
- * Ledger event: after this block `account` signs with `bundle`, and no longer with `former`. `number` counts it among
- * the changes of members, so every node hears of it.
+ * Ledger event: after this block, `account` signs with `bundle`, and no longer with `former`. The event has a `number`
+ * among the membership changes, so that every node receives it.
  */
 export interface KeysReplaced {
   readonly type: "keys_replaced";
@@ -2652,7 +2654,7 @@ export interface KeysReplaced {
 }
 
 /**
- * A file of a result that is stored and transferred apart from it.
+ * A file of a result that is stored and transferred separately.
  */
 export interface LargeFile {
   readonly path: string;
@@ -2669,7 +2671,7 @@ export interface LargeFiles {
 }
 
 /**
- * An owner's wraps for the three places of a job. Without wraps, it withdraws.
+ * An owner's final decision: its wrapped keys for the job's three members, or no keys to withdraw.
  */
 export interface LastWord {
   readonly type: "last_word";
@@ -2678,7 +2680,7 @@ export interface LastWord {
 }
 
 /**
- * `signature` is the owner's, over the digest of its word.
+ * The file with an owner's final decision. `signature` is the owner's, over the digest of `word`.
  */
 export interface LastWordFile {
   readonly type: "last_word_file";
@@ -2688,7 +2690,7 @@ export interface LastWordFile {
 }
 
 /**
- * The sender wishes for the next term, and for one `without` this member.
+ * The sender's call for a new term with a new leader, and for the removal of the member `without`, if set.
  */
 export interface LeaderDoubted {
   readonly type: "leader_doubted";
@@ -2709,7 +2711,7 @@ export interface Leaf {
 }
 
 /**
- * The place of a leaf among the `size` leaves of an agreed slot.
+ * The Merkle proof of one of the `size` leaves of an agreed slot.
  */
 export interface LeafProof {
   readonly agreed: AgreedSlot;
@@ -2719,7 +2721,7 @@ export interface LeafProof {
 }
 
 /**
- * Stake that is on its way back. It can be slashed until `due_ms`, and is free from then on.
+ * Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
  */
 export interface LeavingStake {
   readonly amount_micro: bigint;
@@ -2735,7 +2737,7 @@ export interface LedgerTrust {
 }
 
 /**
- * A member's signature, for the members of the service `to`. They answer with `MessageServed`.
+ * A letter with one member's signature, for the members of the service `to`. They respond with `MessageServed`.
  */
 export interface LetterSent {
   readonly type: "letter_sent";
@@ -2745,7 +2747,7 @@ export interface LetterSent {
 }
 
 /**
- * The warrant of a message that message `number` of `service` has sent as a letter.
+ * The proof that a message is a letter that `service` sent while handling its message `number`.
  */
 export interface LetterWarrant {
   readonly type: "letter_warrant";
@@ -2771,7 +2773,7 @@ export interface Log {
 }
 
 /**
- * The bytes of a stream before position `end`, as far back as they were asked for and the member still has them. They
+ * The bytes of a stream before position `end`, as far back as they were requested and the member still has them. They
  * are sealed for a private job.
  */
 export interface LogPart {
@@ -2783,7 +2785,7 @@ export interface LogPart {
 }
 
 /**
- * `root` is None if the log is shorter.
+ * The response to `AskLogRoot`. `root` is None if the log has fewer events.
  */
 export interface LogRootNews {
   readonly type: "log_root_news";
@@ -2792,7 +2794,7 @@ export interface LogRootNews {
 }
 
 /**
- * The provider keeps the machines, unless it gives a `refusal`. It has got `paid_micro` for them.
+ * The provider's confirmation of a reservation, unless `refusal` is set. It has received `paid_micro` so far.
  */
 export interface MachinesKept {
   readonly type: "machines_kept";
@@ -2802,9 +2804,9 @@ export interface MachinesKept {
 }
 
 /**
- * Evidence that the enclave of a member holds `key` for one agreement. It answers `nonce`, or it is final. Final
- * evidence has an empty nonce, and vouches for `claim`. That is the member's claim, but for its field `evidence`,
- * which is empty here and names this value there.
+ * Evidence that a member's enclave holds `key` for one agreement. It either responds to a challenge with `nonce`, or
+ * is final. Final evidence has an empty nonce and attests `claim`: a copy of the member's claim with an empty
+ * `evidence` field. In the real claim, that field is the digest of this value.
  */
 export interface MemberEvidence {
   readonly type: "member_evidence";
@@ -2817,7 +2819,7 @@ export interface MemberEvidence {
 }
 
 /**
- * Changes of members, in order, each with its proof.
+ * A list of membership changes, in order, each with its proof.
  */
 export interface MemberNews {
   readonly type: "member_news";
@@ -2826,7 +2828,7 @@ export interface MemberNews {
 }
 
 /**
- * A member tells the seats that it keeps the service, has `count` messages, and is so busy with reads.
+ * A member's report to the voting replicas that it hosts the service, with its message count and read load.
  */
 export interface MemberTally {
   readonly type: "member_tally";
@@ -2836,7 +2838,7 @@ export interface MemberTally {
 }
 
 /**
- * A statement that a member has signed with its identity.
+ * A statement that a member has signed with its identity key.
  */
 export interface MemberWord {
   readonly signed: Signed;
@@ -2850,8 +2852,8 @@ export interface MemberWrap {
 }
 
 /**
- * A leaf: the message with this id had this `number`, and got this reply from this release. `request` and `reply` are
- * digests of the values. `rest` is a keyed digest of state, log and fuel, which a visitor must not guess.
+ * A Merkle leaf: the message with this id had this `number`, and got this reply from this release. `request` and
+ * `reply` are digests. `rest` covers state, log and fuel, and is keyed so that a visitor cannot test guesses.
  */
 export interface MessageAnswered {
   readonly type: "message_answered";
@@ -2875,7 +2877,7 @@ export interface MessageDone {
 }
 
 /**
- * What one message has led to. `state` is the state after it.
+ * The effects of one message. `state` is the state after it.
  */
 export interface MessageOutcome {
   readonly answered: MessageAnswered;
@@ -2888,7 +2890,7 @@ export interface MessageOutcome {
 }
 
 /**
- * The sender does not take the message with this id now, and `reply` says why. Another member may have taken it.
+ * The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted it.
  */
 export interface MessageRefused {
   readonly type: "message_refused";
@@ -2898,7 +2900,7 @@ export interface MessageRefused {
 }
 
 /**
- * A gateway sends a message to the leader. Without an answer it sends it to all members, who pass it on.
+ * A message from a gateway to the leader. Without a response, it is resent to all members, who forward it.
  */
 export interface MessageSent {
   readonly type: "message_sent";
@@ -2907,7 +2909,7 @@ export interface MessageSent {
 }
 
 /**
- * The agreed reply to a message. A gateway believes it by its proof, or if more members say it than can lie.
+ * The agreed reply to a message. A gateway accepts it with a `proof`, or from more members than may be faulty.
  */
 export interface MessageServed {
   readonly type: "message_served";
@@ -2917,9 +2919,9 @@ export interface MessageServed {
 }
 
 /**
- * Messages in their order. The first has this `number`, and `before` is the digest of the head that they follow. A
- * slot does not name its term, so the next leader can bring it again. The messages of a slot with a `decision` have
- * run before it was opened, and do not run again (docs/adr/services.md).
+ * A batch of ordered messages. The first has this `number`, and `before` is the digest of the preceding head. A slot
+ * does not name its term, so that the next leader can propose it again. The messages of a slot with a `decision` have
+ * already run as a draft, and do not run again (docs/adr/services.md).
  */
 export interface MessageSlot {
   readonly type: "message_slot";
@@ -2932,7 +2934,7 @@ export interface MessageSlot {
 }
 
 /**
- * A place in the history: `count` messages have led to the head with this digest.
+ * A position in the history: `count` messages have led to the head with this digest.
  */
 export interface Milestone {
   readonly count: bigint;
@@ -2951,8 +2953,8 @@ export interface MoneyOrder {
 }
 
 /**
- * What governors decide. It has exactly one field. `upgrade` is a protocol. `hand_over` is the sequencer, which may
- * then hand the ledger over to validators.
+ * What the governors vote on. Exactly one field is set. `upgrade` is a protocol number. `hand_over` names the
+ * sequencer, which may then hand the ledger over to validators.
  */
 export interface Motion {
   readonly invite?: InvitationTerms | null;
@@ -2964,8 +2966,8 @@ export interface Motion {
 }
 
 /**
- * Money that came to an account or left it, from its balance or its stake. `why` is a word of `WHY`. `job` and
- * `other`, the account on the other side, may be empty. `count` is the size of a jury, or a number of hours or notes.
+ * Money that entered or left an account's balance or stake. `why` is a key of `WHY`. `job` and `other`, the
+ * counterparty, may be empty. `count` is the size of a jury, or a number of hours or notes.
  */
 export interface Movement {
   readonly amount_micro: bigint;
@@ -2977,7 +2979,7 @@ export interface Movement {
 }
 
 /**
- * Transaction: a governor replaces its own `authority_pem` and `address`. It expires like a transfer.
+ * Transaction: a governor publishes its certificate and admission address. It expires like a transfer.
  */
 export interface NameDesk {
   readonly type: "name_desk";
@@ -2989,7 +2991,7 @@ export interface NameDesk {
 }
 
 /**
- * Asks the ledger to end the term of these vows, and to name the next leader.
+ * Asks the ledger to end the current term and name the next leader. `vows` are the view-change votes for it.
  */
 export interface NameLeader {
   readonly type: "name_leader";
@@ -2999,7 +3001,7 @@ export interface NameLeader {
 }
 
 /**
- * The signer names its first recovery key. Each later one is named by the one before it.
+ * Transaction: the signer sets its first recovery key. Only the current recovery key can set the next one.
  */
 export interface NameRecovery {
   readonly type: "name_recovery";
@@ -3008,7 +3010,7 @@ export interface NameRecovery {
 }
 
 /**
- * What each member of a service signs for a letter that it saw agreed. The receiver knows it by `name`.
+ * What each member signs for a letter that it saw agreed. `name` identifies the letter to the receiving service.
  */
 export interface NamedLetter {
   readonly type: "named_letter";
@@ -3017,8 +3019,8 @@ export interface NamedLetter {
 }
 
 /**
- * The tree of `kind` now has this `root` over `size` notes, of so many `accounts`. Accounts that a ticket or a note
- * has opened do not count.
+ * Ledger event: the tree of `kind` now has this `root` and `size` notes, added by `accounts` different accounts.
+ * Accounts that were opened with a ticket or a note are not counted.
  */
 export interface NoteAdded {
   readonly type: "note_added";
@@ -3030,8 +3032,8 @@ export interface NoteAdded {
 }
 
 /**
- * What a note is worth: `amount_micro`, or else the fact of an agreed result of `program`. Each kind has a tree and a
- * crowd of its own.
+ * What a note is worth: either `amount_micro`, or the fact of an agreed result of `program`. Each kind has its own
+ * Merkle tree, and so its own anonymity set.
  */
 export interface NoteKind {
   readonly type: "note_kind";
@@ -3040,7 +3042,7 @@ export interface NoteKind {
 }
 
 /**
- * The bytes of the `event`, empty if there is none, and a page of `leaves`. The proof arrives as `Proven`.
+ * The response to `AskNotes`: the encoded `event`, if any, and a page of `leaves`. A `Proven` proves the event.
  */
 export interface NoteNews {
   readonly type: "note_news";
@@ -3052,8 +3054,8 @@ export interface NoteNews {
 }
 
 /**
- * The newest event of a tree, if it has one, and a page of its `leaves`. `node` is who answers, and `puzzle_bits` the
- * difficulty of its puzzle for a spend. It `lets_in` a fresh identity that a note pays, or not.
+ * The newest event of a tree, if any, and a page of its `leaves`. `node` is the responding node, and `puzzle_bits` is
+ * the proof of work that it requires for a spend. `lets_in` is whether it accepts a new identity paid by a note.
  */
 export interface NotePage {
   readonly type: "note_page";
@@ -3074,7 +3076,7 @@ export interface NoteQuestion {
 }
 
 /**
- * A `note_spent` in the log of the network with this `genesis`.
+ * The proof of a `note_spent` event in the log of the network with this `genesis`.
  */
 export interface NoteReceipt {
   readonly type: "note_receipt";
@@ -3083,8 +3085,8 @@ export interface NoteReceipt {
 }
 
 /**
- * A spend for the node to sign, with the solution of its puzzle. A fresh receiver brings its `registration`, and can
- * then sign in.
+ * A spend for the node to sign, with the `solution` of its proof of work. A new receiver includes its `registration`,
+ * and can then sign in.
  */
 export interface NoteSpending {
   readonly type: "note_spending";
@@ -3094,7 +3096,7 @@ export interface NoteSpending {
 }
 
 /**
- * `receiver` has got one of the `size` notes that so many `accounts` had added.
+ * Ledger event: `receiver` was paid one of `size` notes, which `accounts` different accounts had added.
  */
 export interface NoteSpent {
   readonly type: "note_spent";
@@ -3113,9 +3115,9 @@ export interface NumberedEvent {
 }
 
 /**
- * An open agreement in which the node has to act. `may_cancel`: it made the agreement and has not ended it.
- * `sealed_opening`: it is a member whose bond is at stake, and has not shown this opening yet. It may do so after
- * `commit_by_ms`.
+ * An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
+ * ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
+ * opening. It may do so after `commit_by_ms`.
  */
 export interface Obligation {
   readonly agreement: Uint8Array;
@@ -3125,9 +3127,9 @@ export interface Obligation {
 }
 
 /**
- * The ledger's answer. `agreements` counts the open ones that the node has made or was drawn for. `due` has some of
- * them. `offered_ms` is the time of the newest offer of the node that is not withdrawn, or 0. `channels` has some of
- * those whose vouchers the node signs or gets. `seats` has the names of the services in which it has a seat.
+ * The response to `AskObligations`. `agreements` counts the open agreements that the node made or was drawn for, and
+ * `due` lists some of them. `offered_ms` is the time of its newest offer that is not withdrawn, or 0. `channels` lists
+ * some of its payment channels. `seats` names the services of which it hosts a replica.
  */
 export interface Obligations {
   readonly type: "obligations";
@@ -3141,18 +3143,18 @@ export interface Obligations {
 }
 
 /**
- * `capabilities` has the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`.
- * `isolation` has the active jail layers. `simulated` names parts that every job would rely on, and is empty on real
- * machines. Only jobs that ask for it use the `enclave`. One guest may have `memory_bytes_max`. Cores, storage, the
- * speed of one guest (`fuel_per_s`) and the bandwidth were measured at the start, and the operator may have lowered
- * them. The bandwidth is that of the machine, not of its line to a peer. With a `device_profile`, the machine holds
- * itself to the memory and speed of a small board; it is not that board. Only `functions` can have a GPU, so
- * `gpu_units` is 0. The offer does not name the operator, because the ledger does. The provider promises to post an
- * offer in `uptime_per_mille` of all hours; 0 promises nothing. `answers` is the digest of an `Ask`, and empty in a
- * standing offer. An offer that answers one serves only that ask, and at most `slots` of its jobs. Each of the
- * `functions` is also a capability, such as `function:search`. `region` is the provider's own word. `credentials` are
- * the digests of blobs with presentations that prove claims. `build` is the provider's own word too: the SHA-256 of
- * the list of its installed files, or empty without a list. `protocol` is the newest one that the provider speaks.
+ * A provider's signed statement of what it can run, and at what price. The ledger records its operator. -
+ * `capabilities` lists the profiles and tiers that passed the self-test, such as `wasm:command` and `tier:full`, and
+ * the `functions`, such as `function:search`. Only functions can have a GPU, so `gpu_units` is 0. - `isolation` lists
+ * the active jail layers. `simulated` lists simulated components that every job would rely on, and is empty on real
+ * machines. The `enclave` is used only by jobs that request it. - `memory_bytes_max` and `fuel_per_s` apply to one
+ * guest. Cores, storage, speed and bandwidth (of the machine, not of a link) are measured at startup; the operator may
+ * lower them. A `device_profile` imitates a small board's limits. - The provider promises to have an offer posted in
+ * `uptime_per_mille` of all hours; 0 promises nothing. - `answers` is the digest of a request for offers (`Ask`), or
+ * empty for an offer that is open to all jobs. With a digest, the offer is valid only for that request, and for at
+ * most `slots` of its jobs. - `credentials` has the digests of blobs with credential presentations. `region` and
+ * `build` are unverified; `build` is the SHA-256 of the list of the provider's installed files, or empty if there is
+ * no list. - `protocol` is the newest protocol that the provider supports.
  */
 export interface Offer {
   readonly type: "offer";
@@ -3190,7 +3192,8 @@ export interface Offer {
 }
 
 /**
- * Puts free money of the signer aside for `payee`. Only `node` may sign its vouchers. It expires like a transfer.
+ * Transaction: sets aside part of the signer's free balance for `payee`. Only `node` may sign the channel's vouchers.
+ * The transaction expires like a transfer.
  */
 export interface OpenChannel {
   readonly type: "open_channel";
@@ -3203,9 +3206,9 @@ export interface OpenChannel {
 }
 
 /**
- * Opens the escrow of an agreement. The requester's node signs the transaction, and so the agreement in it. It also
- * has the job as the requester signed it, and the roster, unless the ledger knows it. `offers` are those of the roster
- * that answer `ask`. They do not stand, so the ledger has not seen them.
+ * Opens the escrow of an agreement. The requester's node signs the transaction, and thereby the agreement. `job` is
+ * signed by the requester. `roster` may be omitted if the ledger already has it. `offers` are the roster's responses
+ * to `ask`, a request for offers. They are included because they were never posted on the ledger.
  */
 export interface OpenEscrow {
   readonly type: "open_escrow";
@@ -3218,8 +3221,8 @@ export interface OpenEscrow {
 }
 
 /**
- * The signer opens a service, and pays `amount_micro` into it. Its name is unique in the network. The ledger draws
- * `members`, 4 or 1, from the offers. It expires like a transfer.
+ * Transaction: the signer opens a service with a name that is unique in the network, and pays `amount_micro` into it.
+ * The ledger draws `members` providers, 4 or 1, from the offers. The transaction expires like a transfer.
  */
 export interface OpenService {
   readonly type: "open_service";
@@ -3250,7 +3253,7 @@ export interface Opening {
 }
 
 /**
- * The published score of an operator, of 10,000.
+ * The published score of an operator, out of 10,000.
  */
 export interface OperatorScore {
   readonly operator: string;
@@ -3259,8 +3262,8 @@ export interface OperatorScore {
 
 /**
  * One signed job, with the client's idempotency key (R14). If the key is empty, the job id is the key. `kept` is the
- * content key of a private job, sealed for the vault of its owner. `wrap` has it for the node itself, and only if the
- * node is to run the job (proof `own`).
+ * content key of a private job, sealed for its owner's vault. `wrap` is the same key wrapped for the node, and is set
+ * only if the node runs the job itself (proof method `own`).
  */
 export interface Order {
   readonly job: Signed;
@@ -3289,9 +3292,9 @@ export interface Outcome {
 }
 
 /**
- * `revision` is that of the member's record. If release `version` is a site, `site` is its folder. `halted` says why
- * the service refuses visitors. After a new release, the member says all this again. `upload_bytes` and `run_ms` are
- * those of the release.
+ * A member's status, which it sends again after a new release. `revision` is that of its `ServiceRecord`. If release
+ * `version` is a static site, `site` is the digest of its directory. `halted` is the reason why the service refuses
+ * visitors, if it does. `upload_bytes` and `run_ms` are the release's limits.
  */
 export interface OutlookShown {
   readonly type: "outlook_shown";
@@ -3307,8 +3310,8 @@ export interface OutlookShown {
 }
 
 /**
- * How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are those that
- * are new or changed in its working folder, sorted by path.
+ * How the guest ended and what it wrote to standard output (or returned, in the pure profile). `files` are the new or
+ * changed files in its working directory, sorted by path.
  */
 export interface Output {
   readonly type: "output";
@@ -3319,8 +3322,8 @@ export interface Output {
 }
 
 /**
- * `offer` is what the node's self-test has shown, with the key for which the input of a job is wrapped. It is missing
- * if the node runs no jobs for this caller. `busy` jobs run or wait there, and one takes about `usual_ms`.
+ * A node's ability to run its owner's jobs. `offer` has its self-test results and the key for wrapping inputs, or is
+ * None if it runs no jobs for this caller. `busy` jobs run or wait there, and a job takes about `usual_ms`.
  */
 export interface OwnMachine {
   readonly type: "own_machine";
@@ -3331,8 +3334,8 @@ export interface OwnMachine {
 }
 
 /**
- * The wrap of an assignment in such a job: that of the proposer, and one for each consent. The wrap of an owner that
- * has dropped out is empty.
+ * The wrapped keys in an assignment of a job with several owners: the proposer's, and one for each consent. The entry
+ * of an owner that has dropped out is empty.
  */
 export interface OwnerKeys {
   readonly type: "owner_keys";
@@ -3350,9 +3353,9 @@ export interface OwnerPermit {
 }
 
 /**
- * Only `proposer` learns the answer. The operators compute only with the keys of `least` owners or more. The last
- * input of each owner is the number 1, and the last output counts these. `sheet` is the digest of what operators do
- * not see: the names of the columns. No owner gives its keys after `expires_ms`.
+ * A proposed computation, whose result only `proposer` learns. It runs only if at least `least` owners give their
+ * keys, which none does after `expires_ms`. Each owner's last input is the number 1, and the last output is their sum.
+ * `sheet` is the digest of the part that operators do not see, such as the names of the columns.
  */
 export interface OwnersProposal {
   readonly type: "proposal";
@@ -3367,8 +3370,8 @@ export interface OwnersProposal {
 }
 
 /**
- * One build, whose result must have this `sha256` and size. It sees the R packages that it `needs`, by their conda
- * names, all conda packages of the lock that are neither for R nor built, and its own `wheels`.
+ * One build, whose result must have this `sha256` and size. The build can use the R packages in `needs` (by conda
+ * name), all of the lock's conda packages that are neither for R nor built from source, and its own `wheels`.
  */
 export interface PackageBuild {
   readonly source: SourceArchive;
@@ -3379,9 +3382,9 @@ export interface PackageBuild {
 }
 
 /**
- * The present panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
+ * The current panel of a contract. `members` run the next call: they are the first providers of the draw at `drawn_ms`
  * that have a valid offer. `prices` has the prices of these offers, in the same order. The agreement of a call must
- * cover them. If `due`, the ledger accepts a `DrawPanel`.
+ * cover them. `due` means that the panel may be replaced with a `DrawPanel`.
  */
 export interface Panel {
   readonly members: ReadonlyArray<Uint8Array>;
@@ -3408,9 +3411,9 @@ export interface PanelDrawn {
 }
 
 /**
- * The members of a contract call, chosen by the ledger from the contract's panel. `roster` has the members. `beacon`
- * puts them before all others of the `operators` in the draw. `passed_over` has providers that came earlier in this
- * order, but had no valid offer.
+ * The members that the ledger chose for a contract call or a jury. `roster` lists them. `beacon` seeds the order of
+ * the draw among `operators` operators. `passed_over` lists the providers that came earlier in this order, but had no
+ * valid offer.
  */
 export interface PanelMembers {
   readonly roster: Roster;
@@ -3421,7 +3424,7 @@ export interface PanelMembers {
 }
 
 /**
- * `int` is a signed 64-bit number. `bytes` are passed as an address in the contract's memory.
+ * A function's parameter. `int` is a signed 64-bit number. `bytes` are passed as an address in memory.
  */
 export interface Parameter {
   readonly name: string;
@@ -3429,8 +3432,8 @@ export interface Parameter {
 }
 
 /**
- * `account` gets `amount_micro` from the escrow. For a slash, the money comes from the stake of `source`; for a
- * transfer, from the contract `source`. A contract's id is also its account, which gets deposits.
+ * A payment of `amount_micro` from the escrow to `account`. For a slash, the money comes from the stake of `source`;
+ * for a transfer, from the contract `source`. Deposits go to a contract's account, which is its id.
  */
 export interface Payment {
   readonly source: Uint8Array;
@@ -3440,7 +3443,7 @@ export interface Payment {
 }
 
 /**
- * Also a question: the owner sends the pieces of a release. `PiecesLacking` answers it, and names none.
+ * The response to `AskPieces`, or the owner's upload of a release, which gets an empty `PiecesLacking` back.
  */
 export interface PiecesGiven {
   readonly type: "pieces_given";
@@ -3448,7 +3451,7 @@ export interface PiecesGiven {
 }
 
 /**
- * Pieces that the member asks for.
+ * The pieces that the member still needs.
  */
 export interface PiecesLacking {
   readonly type: "pieces_lacking";
@@ -3456,7 +3459,7 @@ export interface PiecesLacking {
 }
 
 /**
- * One unsigned body of an envelope. Only its receiver has to believe it, and the connection shows who sent it.
+ * One unsigned body of an envelope. It is never shown to third parties; the connection authenticates its sender.
  */
 export interface Plain {
   readonly noun: string;
@@ -3501,7 +3504,7 @@ export interface PlanStep {
 }
 
 /**
- * Asks the ledger to pay a bill that enough seats have signed. Anybody may bring it.
+ * Asks the ledger to pay a bill that enough voting replicas have signed. Anyone may send it.
  */
 export interface PostBill {
   readonly type: "post_bill";
@@ -3520,8 +3523,8 @@ export interface PostOffer {
 }
 
 /**
- * A member shows the ledger a result that is too large for its ForceReveal. `data` lies at `offset` in its result and
- * log, joined. Without data, it asks to begin. The `nonce` tells its attempts apart.
+ * One part of a member's result that is too large for its ForceReveal. `data` belongs at `offset` in the result
+ * followed by the log. A part without data starts an upload. `nonce` distinguishes the member's attempts.
  */
 export interface PostResultPart {
   readonly type: "post_result_part";
@@ -3535,7 +3538,7 @@ export interface PostResultPart {
 }
 
 /**
- * One transaction of a block, and its answer.
+ * One transaction of a block, and the status of its response.
  */
 export interface Posted {
   readonly transaction: Signed;
@@ -3543,7 +3546,7 @@ export interface Posted {
 }
 
 /**
- * The answer to a PresenceRequest.
+ * The response to a `PresenceRequest`.
  */
 export interface PresenceAnswer {
   readonly type: "presence_answer";
@@ -3551,7 +3554,7 @@ export interface PresenceAnswer {
 }
 
 /**
- * A member asks whether a node with its keys is connected to this governor's.
+ * A member's request to check whether a node with its keys is already connected to this governor's node.
  */
 export interface PresenceRequest {
   readonly type: "presence_request";
@@ -3561,8 +3564,8 @@ export interface PresenceRequest {
 }
 
 /**
- * A member's answer to the roll call of `agreement` that ends at `answer_by_ms`. Since it names the end, it is no copy
- * of an answer to an earlier roll call.
+ * A member's response to the roll call of `agreement` that ends at `answer_by_ms`. That deadline is included so that a
+ * response to an earlier roll call cannot be replayed.
  */
 export interface Present {
   readonly type: "present";
@@ -3572,10 +3575,10 @@ export interface Present {
 }
 
 /**
- * Prices in micro-credits: for a run, for each 10^6 of fuel begun, and for a valid opening in a round without a quorum
- * (protocol R6). A call of a function also costs its minutes, and the mebibytes of its input and result. What does not
- * apply is 0. `prove_micro` is the price of a proof for each class of table: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It
- * is empty unless the provider has proved and verified in its self-test.
+ * Prices in micro-credits: for a run, for each 10^6 fuel (rounded up), and for a valid opening in a round without a
+ * quorum (R6). A function call is also charged per minute, and per mebibyte of input and result. Prices that do not
+ * apply are 0. `prove_micro` has the price of a proof for each table size: 2^10, 2^12, 2^14, 2^16 and 2^18 rows. It is
+ * empty unless the provider has made and verified a proof in its self-test.
  */
 export interface Prices {
   readonly base_micro: bigint;
@@ -3587,13 +3590,13 @@ export interface Prices {
 }
 
 /**
- * `kind` is a word of the registry in `execute/kinds/`, or of a newer one. `profile` is the set of imports that a WASM
- * module may have; contracts have the profile `contract`. `wasm_tier` is the class of limits that the program
- * declares. `dependencies` has the digests of all other modules that the program needs, directly or indirectly,
- * sorted. `given` is what the program may use beside its arguments and its three streams. The `entry` of a container
- * is its processor. Its profile is `repeatable` if the requester says that every run gives the same bytes. The bytes
- * and the `entry` of a function are its name. Its profile is `repeatable` if members vote on it. It
- * `needs_second_engine` if it is a component, or if a module has features that the first engine lacks.
+ * The description of a job's program. - `kind` is a name from the registry in `execute/kinds/`, or from that of a
+ * newer release. - `profile` is the set of imports that a WASM module may have, or `contract`. It is `repeatable` for
+ * a container whose requester declares that every run gives the same bytes, and for a function on which members vote.
+ * - For a container, `entry` is the processor architecture. For a function, `entry` and the bytes are its name. -
+ * `dependencies` has the sorted digests of all other modules that the program needs, directly or indirectly. -
+ * `wasm_tier` is its class of limits. `given` is what it may use besides its arguments and standard streams. -
+ * `needs_second_engine` is set for a component, and for a module with features that the first engine lacks.
  */
 export interface Program {
   readonly type: "program";
@@ -3620,8 +3623,8 @@ export interface Proof {
 }
 
 /**
- * What it takes to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
- * file that the claim names as its evidence. `proof` is empty for the claim that the run is too long.
+ * The files needed to check a claim of a job with proof `stark`: the body of the job, its program, its input, and the
+ * file that the claim names as its evidence. `proof` is empty for the claim that the run is too long to prove.
  */
 export interface ProofFiles {
   readonly job: Uint8Array;
@@ -3631,8 +3634,8 @@ export interface ProofFiles {
 }
 
 /**
- * A motion that is open before `until_ms`. `number` is that of its first event. If it is an invitation, `used`
- * machines have joined by it.
+ * A motion that is open until `until_ms`. `number` is the number of its first ledger event. For an invitation, `used`
+ * counts the machines that have joined with it.
  */
 export interface Proposal {
   readonly number: bigint;
@@ -3644,8 +3647,8 @@ export interface Proposal {
 }
 
 /**
- * Ledger event: `transaction` has left `proposal` so. If it `is_done`, it has taken effect, and is closed. One without
- * approvers is closed too. `number` counts the changes of members.
+ * Ledger event: `proposal` is in this state after `transaction`. `is_done` means that it has taken effect and is
+ * closed. A proposal without approvers is closed too. `number` counts the membership changes.
  */
 export interface ProposalChanged {
   readonly type: "proposal_changed";
@@ -3659,7 +3662,7 @@ export interface ProposalChanged {
 }
 
 /**
- * `signature` is the proposer's, over the digest of the proposal.
+ * The file that the proposer sends to the owners. `signature` is the proposer's, over the proposal's digest.
  */
 export interface ProposalFile {
   readonly type: "proposal_file";
@@ -3670,9 +3673,9 @@ export interface ProposalFile {
 }
 
 /**
- * What owners need and operators do not see. `columns` are the inputs of the plan, but the last of each owner. With a
- * `key`, rows are matched by that column. `clip` is 0, or the longest vector of an average, in its last places. With
- * `epsilon_milli` above 0, its owners add noise.
+ * The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
+ * owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length of a
+ * vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0.
  */
 export interface ProposalSheet {
   readonly type: "proposal_sheet";
@@ -3684,8 +3687,8 @@ export interface ProposalSheet {
 }
 
 /**
- * Transaction: a governor proposes `motion`, and approves it. If the same motion is open and is no payment, it
- * approves that one. The transaction expires like a transfer.
+ * Transaction: a governor proposes `motion`, and approves it. If an equal motion is already open and is not a payment,
+ * the governor approves that instead. The transaction expires like a transfer.
  */
 export interface Propose {
   readonly type: "propose";
@@ -3696,7 +3699,7 @@ export interface Propose {
 }
 
 /**
- * The plan has the numbers of this column times 10 to the power of `places`, or the indexes of its `categories`.
+ * An input column. The plan computes with its values times 10^`places`, or with indexes into `categories`.
  */
 export interface ProposedColumn {
   readonly name: string;
@@ -3717,9 +3720,9 @@ export interface Proven {
 }
 
 /**
- * A member's sign of life for one job, once a second: its stage, the processor time of its guest, and how much the
- * guest has written. `progress` has two bytes, a number from 0 to 1000, sealed for a private job. It is empty until
- * the guest reports one.
+ * A member's heartbeat for one job, once a second: its stage, its guest's processor time, and how much the guest has
+ * written. `progress` is a number from 0 to 1000 in two bytes, sealed for a private job. It is empty until the guest
+ * reports progress.
  */
 export interface Pulse {
   readonly type: "pulse";
@@ -3732,9 +3735,9 @@ export interface Pulse {
 }
 
 /**
- * The core of a job, in which keys and nonce may be zero, and the expected share of colluders in thousandths.
- * `program` is the plan of members that compute together, and empty for other jobs. `input_bytes` is the size of the
- * input as it will be sent. Only the price of a function depends on it; for other jobs it may be 0.
+ * A request for a price quote. In `core`, the keys and the nonce may be zero. `program` is the plan of a job on secret
+ * shares, and otherwise empty. `input_bytes` is the size of the input as it will be sent; it affects only a function's
+ * price, and may otherwise be 0. `colluders_per_mille` is the assumed share of colluding providers.
  */
 export interface QuoteRequest {
   readonly type: "quote_request";
@@ -3753,7 +3756,7 @@ export interface ReadMoment {
 }
 
 /**
- * Something that has happened `times` times, last at `time_ms`, and what the app has printed then.
+ * Something that has happened in `times` reads, last at `time_ms`. `log` is what the app printed then.
  */
 export interface ReadNote {
   readonly time_ms: bigint;
@@ -3764,7 +3767,7 @@ export interface ReadNote {
 }
 
 /**
- * What a member has noted since it started, the oldest first.
+ * A member's notes on the reads that it has run since it started, oldest first.
  */
 export interface ReadNotes {
   readonly type: "read_notes";
@@ -3774,7 +3777,7 @@ export interface ReadNotes {
 }
 
 /**
- * The member leaves this question to the others. `unknown`: it has no such moment. `site`: ask for pieces.
+ * A member's refusal of a read. `unknown`: it lacks the requested state. `site`: use `AskSitePieces` instead.
  */
 export interface ReadPassed {
   readonly type: "read_passed";
@@ -3783,7 +3786,7 @@ export interface ReadPassed {
 }
 
 /**
- * `signature` is over the `ReadStatement`. If the app `is_native`, honest members may give other replies.
+ * The reply to a read, with a signature over its `ReadStatement`. If `is_native`, honest replies may differ.
  */
 export interface ReadServed {
   readonly type: "read_served";
@@ -3807,7 +3810,7 @@ export interface ReadStatement {
 }
 
 /**
- * The gateway has used the response of another member to this read, so the receiver does not count it.
+ * A notice that the gateway used another member's response to this read, so the receiver must not count it.
  */
 export interface ReadWithdrawn {
   readonly type: "read_withdrawn";
@@ -3858,7 +3861,7 @@ export interface Receipt {
 }
 
 /**
- * An event in the ledger's log, such as a `ServiceChanged`, with all that a reader needs beside the genesis.
+ * A ledger event, such as a `ServiceChanged`, with everything needed to verify it against the genesis.
  */
 export interface RecordProof {
   readonly type: "record_proof";
@@ -3868,8 +3871,8 @@ export interface RecordProof {
 }
 
 /**
- * Any `needed` of the `shares` give one secret. From it follow the recovery key, whose bundle has the digest `key`,
- * and the key that opens the owner's `vaults`.
+ * Any `needed` of the `shares` reconstruct one secret. Two keys are derived from it: the recovery key, whose bundle
+ * has the digest `key`, and the key that decrypts the owner's `vaults`.
  */
 export interface RecoveryPlan {
   readonly type: "recovery_plan";
@@ -3880,8 +3883,8 @@ export interface RecoveryPlan {
 }
 
 /**
- * A new device asks the holders of `account` to wrap their shares for `seal_key`. Anybody can write one. So a holder
- * compares its code with the one that the owner says.
+ * A new device's request to the share holders of `account` to wrap their shares for `seal_key`. Anyone can write such
+ * a request, so a holder must confirm the request's code with the owner.
  */
 export interface RecoveryRequest {
   readonly type: "recovery_request";
@@ -3891,8 +3894,8 @@ export interface RecoveryRequest {
 }
 
 /**
- * Pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's own id, so the ticket
- * is worth nothing to anybody else. `nonce` tells a second redemption from a copy of the first.
+ * Transaction: pays the amount of `key` to the signer. `signature` covers `prefix`, the key and the signer's id, so
+ * nobody else can use the ticket. `nonce` distinguishes a second redemption from a copy of the first.
  */
 export interface RedeemTicket {
   readonly type: "redeem_ticket";
@@ -3905,7 +3908,7 @@ export interface RedeemTicket {
 }
 
 /**
- * A fresh identity brings its `register` and its `redeem_ticket` under one stamp, and the solution of its puzzle.
+ * A new identity's `register` and `redeem_ticket` transactions, under one batch signature, with a proof of work.
  */
 export interface Redemption {
   readonly type: "redemption";
@@ -3917,9 +3920,9 @@ export interface Redemption {
 }
 
 /**
- * Ledger event: the job `jury`, with `jurors` members, had another result than `job`. The `members` that had agreed on
- * that one lost `lost_micro` together. The settlement of the jury has the payments. If `job` was itself a jury,
- * `restored` has those whom it had refuted for the right result.
+ * Ledger event: the job `jury`, with `jurors` members, got a different result from `job`. The `members` that had
+ * agreed on the original result lost `lost_micro` in total. The jury's settlement lists the payments. If `job` was
+ * itself a jury, `restored` lists the accounts that it had wrongly refuted.
  */
 export interface Refuted {
   readonly type: "refuted";
@@ -3936,9 +3939,9 @@ export interface Refuted {
 
 /**
  * Registers a key bundle as an account. `role` is provider, requester, node or validator. If a governor signs, the
- * account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` names the operators who may
- * work together. The `user` of a node gets an account too. Anybody may register itself without these four, but does
- * not become a member. Where several governors must approve, `invitation` is the id of one that they have.
+ * account becomes a member with a unique `name`. `operator` runs it, and `neighbourhood` groups operators that might
+ * collude. The `user` of a node gets an account too. Anyone may self-register without these four fields, but does not
+ * become a member. If several governors must approve, `invitation` is the id of an invitation that they approved.
  */
 export interface Register {
   readonly type: "register";
@@ -3965,15 +3968,15 @@ export interface Registered {
 }
 
 /**
- * `files` is the folder of the program. `entry` is `module:name` of a WSGI app, or the path of a WASI module; a site
- * has none. `runtime` is the digest of a Python runtime, or missing. `memory_bytes` and `fuel` hold for one request.
- * With `every_ms`, the service gets a tick so often. `environment` has entries of the form NAME=value. `migrate` is
- * `module:function`, which runs once when a Python app of edition 2 takes over. `inherits_state` says that edition 1
- * may have written the state, with `instance/` at its top. A native release has a `native_entry`, which names the
- * edition of the native runtime as the entry of a native job does. It has no `runtime`, and its lock is at
- * `LOCK_PATH`. Its field `edition` is 2, because protocol 10 has fixed that field's bound; `app_edition` is the number
- * that users see. `run_ms` limits the time of one request, and `fuel` is what each call is billed. `upload_bytes`
- * limits the body of a request and of the reply to a read. With 0, these have the limits of protocol 10.
+ * One version of a service's program. - `files` is the digest of its directory. `runtime` is that of a Python runtime,
+ * or None. - `entry` is `module:name` of a WSGI app, or the path of a WASI module. A static site has none. -
+ * `memory_bytes` and `fuel` limit one request. `every_ms` sets a timer. `environment` has NAME=value entries. -
+ * `migrate` is a `module:function` that runs once when a Python app of edition 2 takes over. - `inherits_state` means
+ * that edition 1 may have written the state, with `instance/` at its root. - `upload_bytes` limits the body of a
+ * request and of the reply to a read. 0 means the limits of protocol 10. - A native release names the native runtime's
+ * edition in `native_entry`, has no `runtime`, and has its lock at `LOCK_PATH`. Its `edition` is 2, the highest that
+ * protocol 10 allows; users see `app_edition`. `run_ms` limits the time of one request, and `fuel` is billed for each
+ * call.
  */
 export interface Release {
   readonly type: "release";
@@ -3996,8 +3999,8 @@ export interface Release {
 }
 
 /**
- * The owner makes the piece `release` the program of the service. The first `version` is 1. An order counts only right
- * after the version before it, so nobody can bring an old one again.
+ * The owner's order to deploy the release with the digest `release`. Versions count from 1. An order is valid only
+ * directly after the previous version, so an old order cannot be replayed.
  */
 export interface ReleaseOrder {
   readonly type: "release_order";
@@ -4007,7 +4010,7 @@ export interface ReleaseOrder {
 }
 
 /**
- * At `time_ms`, its signer runs `release`, which speaks every protocol up to `protocol`.
+ * A member's report that at `time_ms` it runs `release`, which supports every protocol up to `protocol`.
  */
 export interface ReleaseReport {
   readonly type: "release_report";
@@ -4018,8 +4021,8 @@ export interface ReleaseReport {
 }
 
 /**
- * Ends the membership of `account` for ever. The account signs it, or a governor that may decide alone. Its offers
- * end, and all of its stake begins to come back.
+ * Ends the membership of `account` permanently. The signer is the account, or a governor that may decide alone. The
+ * account's offers end, and the withdrawal of all its stake begins.
  */
 export interface Remove {
   readonly type: "remove";
@@ -4028,8 +4031,8 @@ export interface Remove {
 }
 
 /**
- * Ledger event: `account` is no member any more, `by` its own wish or that of the governors. `stake_micro` of its own
- * come back until `due_ms`. `number` counts the changes of members.
+ * Ledger event: `account` is no longer a member, `by` its own decision or that of the governors. It gets its own
+ * stake, `stake_micro`, back by `due_ms`. `number` counts the membership changes.
  */
 export interface Removed {
   readonly type: "removed";
@@ -4044,7 +4047,7 @@ export interface Removed {
 }
 
 /**
- * A member asks for a new certificate for `tls_key`. It needs no old one.
+ * A member's request for a new certificate for `tls_key`. It does not need a valid old certificate.
  */
 export interface RenewRequest {
   readonly type: "renew_request";
@@ -4055,7 +4058,7 @@ export interface RenewRequest {
 }
 
 /**
- * The answer to a RenewRequest.
+ * The response to a `RenewRequest`.
  */
 export interface Renewed {
   readonly type: "renewed";
@@ -4063,8 +4066,8 @@ export interface Renewed {
 }
 
 /**
- * Ends the present keys of an account. The recovery key and the new keys have each signed the digest of `replacement`.
- * So any account may send it.
+ * Transaction: replaces the keys of an account. Both the recovery key and the new keys sign the digest of
+ * `replacement`, so any account may send it.
  */
 export interface ReplaceKeys {
   readonly type: "replace_keys";
@@ -4076,7 +4079,7 @@ export interface ReplaceKeys {
 }
 
 /**
- * A member tells the ledger what its run has used. `job` is the body of the job, whose limits bound the use.
+ * A member's report to the ledger of its run's usage. `job` is the encoded job, whose limits bound the usage.
  */
 export interface ReportUse {
   readonly type: "report_use";
@@ -4088,9 +4091,9 @@ export interface ReportUse {
 }
 
 /**
- * `kind` says what the account did. All but attempted, dissented and cleared change its operator's score. `absent`
- * stands for one hour. An account is `cleared` if the jury that had refuted it is refuted in turn, with the account's
- * own result. The event `Refuted` then has its new score.
+ * A record of an account's behaviour. Every `kind` except attempted, dissented and cleared changes its operator's
+ * score. Each `absent` counts one hour. An account is `cleared` if a second jury overturns the jury that refuted it
+ * and confirms the account's result. The event `Refuted` then carries the new score.
  */
 export interface ReputationEvent {
   readonly account: Uint8Array;
@@ -4098,8 +4101,8 @@ export interface ReputationEvent {
 }
 
 /**
- * Requests by `STATUS_CLASSES`, and those that were timed by `LATENCY_BOUNDS_MS`. The last bucket has no bound.
- * `total_ms` is the sum of the times.
+ * Request counts by `STATUS_CLASSES`, and a histogram of the timed requests by `LATENCY_BOUNDS_MS`, whose last bucket
+ * has no bound. `total_ms` is the sum of the times.
  */
 export interface RequestCounts {
   readonly statuses: ReadonlyArray<bigint>;
@@ -4119,7 +4122,7 @@ export interface Resources {
 }
 
 /**
- * An appeal has cleared `account`. Its operator now has this `score`.
+ * The new `score` of the operator of `account`, after an appeal has cleared that account.
  */
 export interface RestoredScore {
   readonly account: Uint8Array;
@@ -4147,8 +4150,8 @@ export interface Roster {
 }
 
 /**
- * One valid offer, operator and neighbourhood of its provider according to the ledger, and its weight in the draw,
- * which follows from load, reputation and price (`market.matching`).
+ * One valid offer, with the operator and neighbourhood that the ledger records for its provider. `weight` is its
+ * weight in the draw, which is computed from load, reputation and price (`market.matching`).
  */
 export interface RosterEntry {
   readonly offer: Uint8Array;
@@ -4170,9 +4173,9 @@ export interface RoundAbort {
 }
 
 /**
- * Closes a round. The requester's node signs it once there are at least T commitments. It lists the members and their
- * commitments in the order of the draw. `salt` reveals the members that were drawn for the round. `audit_seed` reveals
- * the choice of a re-run, and is empty while another commitment is awaited.
+ * The closing of a round. The requester's node signs it once the number of commitments reaches the threshold. It lists
+ * the members and their commitments in the order of the draw. `salt` reveals which members were drawn for the round.
+ * `audit_seed` reveals whether the job is rerun, and is empty while another commitment is awaited.
  */
 export interface RoundClose {
   readonly type: "round_close";
@@ -4199,7 +4202,7 @@ export interface RoundRecord {
 }
 
 /**
- * A file in the working folder of a program. `path` is relative, with `/` between its names.
+ * A file in the working directory of a program. `path` is relative, with `/` as the separator.
  */
 export interface RunFile {
   readonly path: string;
@@ -4217,14 +4220,14 @@ export interface RunInput {
 }
 
 /**
- * The `steps` run in order until one fails. Their random numbers follow from `seed`, the job's arguments and the
- * standard input. Their clock starts at `clock_ms`, or at the job's `started_ms` if that is 0. The job's files are
- * moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also be opened as
- * `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are imported once for
- * all calls of a function. `patterns` are the file patterns that the user's code contains. `zone_name` and the TZif
- * file `zone` give the time zone; both are empty for UTC. Without `file_times`, each file has the time of the clock,
- * so `make` remakes every target. The `observers` add to the record of the run, and the `findings` are copied into it.
- * Unless the job `skips_missing`, it fails if one of its processes lacked a package.
+ * The settings of one run. The `steps` run in order until one fails. Their random numbers derive from `seed`, the
+ * job's arguments and the standard input. Their clock starts at `clock_ms`, or if that is 0 at the job's `started_ms`.
+ * The job's files are moved to `folder`. `home` and `empty_folders` are created, and each of the `root_names` can also
+ * be opened as `/NAME`. Python looks in `import_folders` after the installed packages. `preloaded_modules` are
+ * imported once for all calls of a function. `patterns` are the file patterns that the user's code contains.
+ * `zone_name` and the TZif file `zone` give the time zone; both are empty for UTC. Without `file_times`, all files
+ * have the clock's time, so `make` rebuilds every target. `observers` names optional checks that add to the run's
+ * record, and `findings` are copied into it. A missing package fails the job, unless `skips_missing` is set.
  */
 export interface RunSettings {
   readonly type: "run_settings";
@@ -4247,7 +4250,7 @@ export interface RunSettings {
 }
 
 /**
- * `fuel` is rounded up as in a claim, and processor time counts as fuel. The guest has run for `run_ms`.
+ * A run's usage. `fuel` includes processor time, and is rounded up as in a claim. The guest ran for `run_ms`.
  */
 export interface RunUse {
   readonly fuel: bigint;
@@ -4255,10 +4258,10 @@ export interface RunUse {
 }
 
 /**
- * Everything of a runtime that results and fuel depend on. The bytes of this value are the job's program. `module` is
+ * All parts of a runtime that results and fuel depend on. The bytes of this value are the job's program. `module` is
  * the digest of the interpreter. `library` is the digest of its archive of libraries, if they are not inside the
- * module. `prelude` runs once and imports libraries; `image` is the digest of the memory that it leaves. Each run
- * starts from this image, if there is one, and then runs `starter`, which starts the script.
+ * module. `prelude` runs once and imports libraries; `image` is the digest of the memory snapshot taken after it. Each
+ * run starts from this snapshot, if there is one, and then runs `starter`, which starts the script.
  */
 export interface Runtime {
   readonly type: "runtime";
@@ -4274,9 +4277,9 @@ export interface Runtime {
 }
 
 /**
- * The ledger's answer. The events at `places` come before it, each as a `Proven`. `next` is where to go on. Unless it
- * `is_whole`, the ledger has removed some events after `start`. The last page has the `scores` that have changed since
- * the genesis.
+ * One page of the response to `AskScores`. The events at the log positions `places` are sent first, each as a
+ * `Proven`. The next page starts at `next`. `is_whole` is false if the ledger has removed some events after `start`.
+ * The last page has the `scores` that have changed since the genesis.
  */
 export interface ScoreNews {
   readonly type: "score_news";
@@ -4290,7 +4293,7 @@ export interface ScoreNews {
 }
 
 /**
- * A question for `member`. A sender that is no member needs a permit.
+ * A sealed request to `member`. A sender that is not a member needs a `permit`.
  */
 export interface SealedCall {
   readonly type: "sealed_call";
@@ -4302,7 +4305,7 @@ export interface SealedCall {
 }
 
 /**
- * `sealed` is empty if the member does not have the key.
+ * The sealed response to a `SealedCall`. `sealed` is empty if the member does not have the key.
  */
 export interface SealedReply {
   readonly type: "sealed_reply";
@@ -4312,7 +4315,7 @@ export interface SealedReply {
 }
 
 /**
- * The sender is there, and this is the last slot that it saw agreed. A member that knows more answers.
+ * A heartbeat with the last slot that the sender saw agreed. A member that is further ahead responds.
  */
 export interface SeatBeat {
   readonly type: "seat_beat";
@@ -4322,8 +4325,8 @@ export interface SeatBeat {
 }
 
 /**
- * The public keys of a validator: its engine votes with `vote`, and its shares of the coin go to `draw`. With `evm` it
- * signs receipts for EVM contracts.
+ * The public keys of a validator. Its consensus engine votes with `vote`. Its shares of the threshold coin, the source
+ * of random beacons, are encrypted to `draw`. It signs receipts for EVM contracts with `evm`.
  */
 export interface SeatKeys {
   readonly vote: Uint8Array;
@@ -4345,9 +4348,9 @@ export interface SentFile {
 }
 
 /**
- * The first bill has the `number` 1. `count`, `fuel` and `minutes` are those of a head: sums since the first message.
- * The members have kept `stored_bytes` until `until_ms`. Who was `missing` gets nothing. The load asks for so many
- * `copies` from now on.
+ * One bill, numbered from 1. `count` (of messages), `fuel` and `minutes` are totals since the first message. The
+ * members have stored `stored_bytes` until `until_ms`. The `missing` members are not paid. `copies` is the number of
+ * read-only replicas that the load requires from now on.
  */
 export interface ServiceBill {
   readonly type: "service_bill";
@@ -4363,7 +4366,7 @@ export interface ServiceBill {
 }
 
 /**
- * Ledger event: the record of a service from `time_ms` on. Its members are told, and those that have just left.
+ * Ledger event: the record of a service from `time_ms` on. It is sent to its members and to any that just left.
  */
 export interface ServiceChanged {
   readonly type: "service_changed";
@@ -4374,10 +4377,10 @@ export interface ServiceChanged {
 }
 
 /**
- * A service after `count` messages. `before` is the digest of the former head, and `slot` that of the slot between
- * them. `leaves` is the root over the answers, events and letters of that slot. `state`, `release` and `former` name
- * pieces. Fuel, minutes with a message, and bytes of history are sums since the first message. `tick_ms` is the time
- * of the last tick; no ticks come while the app has `paused` them.
+ * A service after `count` messages. `before` is the digest of the previous head, and `slot` that of the slot between
+ * them. `leaves` is the Merkle root over that slot's replies, events and letters. `state`, `release` and `former` (the
+ * previous release) are digests of chunks. `fuel`, `minutes` (with a message) and `history_bytes` are running totals.
+ * `tick_ms` is the time of the last timer tick; there are no ticks while the app has `paused` them.
  */
 export interface ServiceHead {
   readonly type: "service_head";
@@ -4400,7 +4403,7 @@ export interface ServiceHead {
 }
 
 /**
- * A leaf: message `number` has written the file `/out/send/NAME`, for the service of that name.
+ * A Merkle leaf: the app wrote `/out/send/NAME`, for the service of that name, while handling message `number`.
  */
 export interface ServiceLetter {
   readonly type: "service_letter";
@@ -4411,7 +4414,7 @@ export interface ServiceLetter {
 }
 
 /**
- * Records as the ledger has told them to the node, by name. They come without proofs.
+ * The service records that the node has received from the ledger, sorted by name and without proofs.
  */
 export interface ServiceListing {
   readonly type: "service_listing";
@@ -4419,8 +4422,8 @@ export interface ServiceListing {
 }
 
 /**
- * A request that may change the state. Its `name` is secret: whoever knows it gets the reply. `warrant` proves its
- * origin. A tick has none, and under protocol 9 a visitor has none.
+ * A request that may change the state. Its `name` is secret: anyone who knows it can get the reply. `warrant` proves
+ * its origin. It is empty for a timer tick, and under protocol 9 for a visitor's message.
  */
 export interface ServiceMessage {
   readonly type: "service_message";
@@ -4431,10 +4434,10 @@ export interface ServiceMessage {
 }
 
 /**
- * What is billed: the time until `until_ms`, and `count`, `fuel` and `minutes` of a head. The last bill had
- * `stored_bytes`. The ledger has paid `day_micro` on `day`, counted in days of UTC since 1970. It has held back
- * `owed_micro`, for lack of money or for the limit of a day. From `idle_ms` on, the service was stopped, had no money,
- * or was behind with its rent; otherwise that is 0.
+ * What has been billed so far: the time until `until_ms`, and the `count`, `fuel` and `minutes` of the history's head.
+ * The last bill had `stored_bytes`. The ledger has paid `day_micro` on `day` (UTC days since 1970), and has held back
+ * `owed_micro` for lack of money or because of the daily limit. `idle_ms` is the time since which the service has been
+ * stopped, out of money or behind with its rent, or 0.
  */
 export interface ServiceMeter {
   readonly bills: bigint;
@@ -4450,7 +4453,7 @@ export interface ServiceMeter {
 }
 
 /**
- * The ledger's answer. If the question named one service, the proof of its last event arrives as `Proven`.
+ * The response to `AskServices`. For a single service, the proof of its last event arrives as `Proven`.
  */
 export interface ServiceNews {
   readonly type: "service_news";
@@ -4460,7 +4463,7 @@ export interface ServiceNews {
 }
 
 /**
- * The members that `seats` names have signed one `MessageAnswered`, which has the digests of request and reply.
+ * A request and its reply. `words` are the members' signatures over their digests; `seats` proves who they are.
  */
 export interface ServiceReceipt {
   readonly type: "service_receipt";
@@ -4473,9 +4476,9 @@ export interface ServiceReceipt {
 }
 
 /**
- * What the ledger knows of a service. Each change raises `revision`. `key_check` tells the service's key from others,
- * and the owner derives that key from `nonce`. Members need the capabilities in `needs`. `seats` vote, and `copies`
- * only read. `term` began at `start`; if `first` is set, no other slot may follow there.
+ * The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from `nonce`,
+ * and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting replicas, and
+ * `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's first slot.
  */
 export interface ServiceRecord {
   readonly service: Uint8Array;
@@ -4499,7 +4502,7 @@ export interface ServiceRecord {
 }
 
 /**
- * A member, with keys and prices of the offer that it had when it was drawn.
+ * One replica of a service: its provider, with the keys and prices of the offer with which it was drawn.
  */
 export interface ServiceSeat {
   readonly member: Uint8Array;
@@ -4509,9 +4512,9 @@ export interface ServiceSeat {
 }
 
 /**
- * What the owner may change. The load decides between `copies_min` and `copies_max`. The ledger pays at most
- * `spend_day_micro` in a day. A gateway may serve the service under its `domains`. If the terms name `gateways`, only
- * these nodes may bring the messages of visitors.
+ * The settings that the owner may change. The number of read-only copies follows the load, between `copies_min` and
+ * `copies_max`. The ledger pays at most `spend_day_micro` a day. A gateway may serve the service under its `domains`.
+ * If `gateways` is not empty, only these nodes may forward visitors' messages.
  */
 export interface ServiceTerms {
   readonly copies_min: number;
@@ -4522,7 +4525,7 @@ export interface ServiceTerms {
 }
 
 /**
- * A request for the service with this `name`. The same `nonce` again has no second effect.
+ * A request for the service with this `name`. Repeating it with the same `nonce` has no further effect.
  */
 export interface ServiceVisit {
   readonly type: "service_visit";
@@ -4532,8 +4535,8 @@ export interface ServiceVisit {
 }
 
 /**
- * One party's account of its last attempt. It is the sealed log of its claim. `peer` is the place that `fault` names,
- * or 0. `nonces` and `lines` are in the order of the places, and empty if no attempt began.
+ * One party's report of its last attempt, which is the sealed log of its claim. `peer` is the party (1 to 3) that the
+ * error `fault` refers to, or 0. `nonces` and `lines` are in party order, and empty if no attempt began.
  */
 export interface SessionRecord {
   readonly type: "session_record";
@@ -4560,8 +4563,8 @@ export interface Settle {
 }
 
 /**
- * `verdict` is the digest of the verdict that the ledger computed. `cause` is settle, cancel, expire or force. `call`
- * says how the call ended, if the job is one.
+ * Ledger event: an agreement was settled. `verdict` is the digest of the verdict that the ledger computed. `call` is
+ * set for a contract call, and describes how it ended.
  */
 export interface Settlement {
   readonly type: "settlement";
@@ -4580,8 +4583,8 @@ export interface Settlement {
 }
 
 /**
- * From now on, the ledger pays the signer's earnings into notes of `amount_micro`, which all have this `leaf`. An
- * amount of 0 ends that. The transaction expires like a transfer; its effect does not.
+ * Transaction: from now on, the ledger pays the signer's earnings as notes of `amount_micro`, all with this `leaf`. An
+ * amount of 0 turns that off. The transaction expires like a transfer; its effect does not.
  */
 export interface ShieldPayouts {
   readonly type: "shield_payouts";
@@ -4593,8 +4596,8 @@ export interface ShieldPayouts {
 }
 
 /**
- * A challenge of one node. It can be answered once, until `expires_ms`. The node leaves `door` empty. The signer
- * writes the address that it has dialled there, so a server at another address cannot pass the answer on.
+ * A node's challenge, which can be answered once, until `expires_ms`. The node leaves `door` empty. The signer fills
+ * in the API address that it connected to, so that a server at another address cannot relay the response.
  */
 export interface SignIn {
   readonly type: "sign_in";
@@ -4606,7 +4609,7 @@ export interface SignIn {
 }
 
 /**
- * A challenge with the signature over its digest, in the domain `sign_in`, and the keys that made it.
+ * A challenge with the signature over its digest, in the domain `sign_in`, and the signer's public keys.
  */
 export interface SignInOrder {
   readonly type: "sign_in_order";
@@ -4616,7 +4619,7 @@ export interface SignInOrder {
 }
 
 /**
- * The issuer's answer to the `buy_ticket` of `buyer` with the digest `purchase`. The ledger checks it.
+ * The issuer's blind signature for `buyer`'s `buy_ticket` with the digest `purchase`. The ledger verifies it.
  */
 export interface SignTicket {
   readonly type: "sign_ticket";
@@ -4627,8 +4630,8 @@ export interface SignTicket {
 }
 
 /**
- * Leaf `index` of the stamp. The salt hides other leaves: without it, somebody could guess a value and confirm the
- * guess by the digest in a path.
+ * The proof that a value is leaf `index` of the stamp. Each leaf is salted, because otherwise a reader could guess
+ * another leaf's value and confirm the guess with a digest in `path`.
  */
 export interface Signature {
   readonly type: "signature";
@@ -4639,7 +4642,7 @@ export interface Signature {
 }
 
 /**
- * A signed body with its noun and signer, and its leaf under the stamp with digest `stamp`.
+ * A signed body with its type tag (`noun`) and signer, and its Merkle path to the stamp with digest `stamp`.
  */
 export interface Signed {
   readonly type: "signed";
@@ -4653,7 +4656,7 @@ export interface Signed {
 }
 
 /**
- * `signature` is the owner's, over the digest of the consent.
+ * A consent with the owner's signature over its digest.
  */
 export interface SignedConsent {
   readonly consent: Consent;
@@ -4687,7 +4690,7 @@ export interface SignedVow {
 }
 
 /**
- * The first piece that was asked for, and as many of the next as fit.
+ * The first requested piece, and as many of the following ones as fit.
  */
 export interface SitePiecesGiven {
   readonly type: "site_pieces_given";
@@ -4696,8 +4699,8 @@ export interface SitePiecesGiven {
 }
 
 /**
- * Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim whose
- * proof does not hold. It loses its bond.
+ * Ledger event: `offender` signed two contradictory statements about one agreement (protocol R8), or a claim with an
+ * invalid proof. It loses its bond.
  */
 export interface Slashed {
   readonly type: "slashed";
@@ -4711,8 +4714,8 @@ export interface Slashed {
 }
 
 /**
- * `ends` names the chunk with the `CallEnd` of each message. If the last message has none, it is undone. `logs` has
- * one member's log of each message.
+ * The results chosen for a native service's slot. `ends` has the digest of each message's `CallEnd` chunk. If the last
+ * message has none, it is rolled back. `logs` has one member's log of each message.
  */
 export interface SlotDecision {
   readonly ends: ReadonlyArray<Uint8Array>;
@@ -4720,8 +4723,8 @@ export interface SlotDecision {
 }
 
 /**
- * The leader of a native service asks the members to run a slot that has no decision yet. `agreed` proves the place
- * that it follows, unless the term starts there.
+ * The request of a native service's leader to run a draft: a slot whose results are not decided yet. `agreed` proves
+ * the preceding slot, unless the term starts here.
  */
 export interface SlotDrafted {
   readonly type: "slot_drafted";
@@ -4732,7 +4735,7 @@ export interface SlotDrafted {
 }
 
 /**
- * One slot in the history. The digest of `head` covers all of it but `agreed`, which may be missing.
+ * One slot in the history. The digest of `head` covers every field except `agreed`, which may be None.
  */
 export interface SlotEntry {
   readonly type: "slot_entry";
@@ -4743,7 +4746,7 @@ export interface SlotEntry {
 }
 
 /**
- * The leader of `term` puts the slot with this digest after `before`.
+ * The proposal by the leader of `term` that the slot with this digest follows `before`.
  */
 export interface SlotLead {
   readonly type: "slot_lead";
@@ -4754,8 +4757,8 @@ export interface SlotLead {
 }
 
 /**
- * A slot with its leader's signature. `agreed` proves the place that it follows, unless the term starts there.
- * `results` bear out its decision, unless the ledger requires the slot.
+ * A slot with its leader's signature. `agreed` proves the preceding slot, unless the term starts here. `results`
+ * justify the slot's decision, unless the ledger's record prescribes this slot.
  */
 export interface SlotOpened {
   readonly type: "slot_opened";
@@ -4766,7 +4769,7 @@ export interface SlotOpened {
 }
 
 /**
- * The sender's signature over a result. The lead comes along, so that members notice if they got different ones.
+ * The sender's signed result of a slot. It quotes the leader's proposal, so that conflicting ones are detected.
  */
 export interface SlotRan {
   readonly type: "slot_ran";
@@ -4776,7 +4779,7 @@ export interface SlotRan {
 }
 
 /**
- * A member has run the slot in `term`, and reached `after`. `leaves` is as in that head.
+ * A member's statement that it ran the slot in `term`, and reached the head `after`, with these `leaves`.
  */
 export interface SlotResult {
   readonly type: "slot_result";
@@ -4788,10 +4791,10 @@ export interface SlotResult {
 }
 
 /**
- * The source of one package. A job names no address: each machine asks its own mirror of the `origin`. `reference` is
- * empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a host of git repositories, and the file's
- * name for PyPI. `folder` is that of the package in a repository, and is empty for its top. One that `is_elsewhere` is
- * from a repository in CRAN's format that only its author knows, so no mirror is asked.
+ * The source of one package. A job names no URL: each machine downloads from its own mirror of the `origin`.
+ * `reference` is empty for CRAN, the release for Bioconductor, OWNER/REPOSITORY/COMMIT for a git host, and the file
+ * name for PyPI. `folder` is the package's directory in a repository, or empty for the root. `is_elsewhere` marks a
+ * package from a CRAN-format repository that only the job's author has configured; no mirror is tried for it.
  */
 export interface SourceArchive {
   readonly origin: "bioconductor" | "bitbucket" | "cran" | "github" | "gitlab" | "pypi";
@@ -4818,8 +4821,8 @@ export interface SourceLock {
 }
 
 /**
- * Gives one of the first `size` notes of `kind` to `receiver`. The `proof` is its only authority. A member signs the
- * transaction, and so answers for the time that a false proof costs.
+ * Transaction: pays one of the first `size` notes of `kind` to `receiver`. Only `proof` authorises the payment. A
+ * member signs the transaction, and so is accountable for the time that checking an invalid proof wastes.
  */
 export interface SpendNote {
   readonly type: "spend_note";
@@ -4833,9 +4836,9 @@ export interface SpendNote {
 }
 
 /**
- * What the requester says about a split. Of the model's `layers`, those up to `first` ran before the job, and those
- * after `second` run after it. An attack on `samples` inputs has recovered `recovered_percent`; 0 samples mean that it
- * was too weak to tell. `follows` is empty, or the job on shares that ran the first layers.
+ * The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job, and
+ * those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples means
+ * that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or empty.
  */
 export interface SplitTerms {
   readonly mode: "bottleneck" | "obfuscate";
@@ -4850,7 +4853,7 @@ export interface SplitTerms {
 }
 
 /**
- * `signer` has signed network, signer, suite, size and root. `suite` must be the one of the signer's key bundle.
+ * A signature over network, signer, suite, size and root. `suite` must be that of the signer's key bundle.
  */
 export interface Stamp {
   readonly type: "stamp";
@@ -4863,7 +4866,7 @@ export interface Stamp {
 }
 
 /**
- * The ledger's answer at `height`, sorted by provider.
+ * The ledger's response to `AskStanding` at `height`, sorted by provider.
  */
 export interface Standing {
   readonly type: "standing";
@@ -4873,8 +4876,8 @@ export interface Standing {
 }
 
 /**
- * A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. Its stake could back a
- * further surety of `free_stake_micro`.
+ * A provider's valid offer, its reputation (0 to 10,000), its operator and its neighbourhood. `free_stake_micro` is
+ * the part of its stake that is still available for sureties, which are bonds above the network's usual bond.
  */
 export interface StandingEntry {
   readonly provider: Uint8Array;
@@ -4886,7 +4889,7 @@ export interface StandingEntry {
 }
 
 /**
- * `value` is an int as 8 bytes, little-endian, or the bytes. A hidden argument has none, but shows its `size`.
+ * An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its `size`.
  */
 export interface StarkArgument {
   readonly name: string;
@@ -4905,9 +4908,9 @@ export interface StarkProof {
 }
 
 /**
- * `verifier` is the digest of the file that proves and verifies, `program` the address of the bytecode. `trap` is 0 if
- * the run ended well. With a hidden argument there is a `commitment`, and neither `pc` nor `cycles`: they would tell
- * which branches the run took. `purpose` says what the proof is for: a job, a clause or a challenge.
+ * What a STARK proves. `verifier` is the digest of the file that proves and verifies, and `program` is that of the
+ * bytecode. `trap` is 0 if the run succeeded. With a hidden argument there is a `commitment`, and `pc` and `cycles`
+ * are None because they would reveal the branches taken. `purpose` binds the proof to a job, clause or challenge.
  */
 export interface StarkStatement {
   readonly type: "stark_statement";
@@ -4929,8 +4932,9 @@ export interface StarkStatement {
 }
 
 /**
- * The member has fetched and checked everything, and the guest runs. This ends the transfer clock and starts the run
- * clock. With `is_repeating`, the member is past the time limit, because it repeats a crashed run to find its bill.
+ * A member's notice that it has fetched and checked everything and started the guest. The transfer timeout ends and
+ * the run timeout begins. `is_repeating` means that the member is past the time limit, because it is repeating a
+ * crashed run to compute its bill.
  */
 export interface Started {
   readonly type: "started";
@@ -4963,7 +4967,7 @@ export interface Step {
 }
 
 /**
- * A member gives notice: it stops the job at the program's next save, and at the latest after `notice_ms`.
+ * A member's notice that it will stop the job when the program next saves, and at the latest after `notice_ms`.
  */
 export interface Stopping {
   readonly type: "stopping";
@@ -4973,7 +4977,7 @@ export interface Stopping {
 }
 
 /**
- * A leaf: message `number` has written the file `/out/stream/NAME`.
+ * A Merkle leaf: the app wrote the file `/out/stream/NAME` while handling message `number`.
  */
 export interface StreamEvent {
   readonly type: "stream_event";
@@ -4985,7 +4989,7 @@ export interface StreamEvent {
 
 /**
  * Jobs to submit. The node saves all of them or none. `blobs` has small programs and inputs that the node lacks. The
- * answer may wait up to `wait_ms` for the draws of these jobs.
+ * response may wait up to `wait_ms` for the draws of these jobs.
  */
 export interface Submission {
   readonly type: "submission";
@@ -5006,7 +5010,7 @@ export interface Submitted {
 }
 
 /**
- * A provider tells a node that it is a friend, and what it owes there. The node answers with `Vouched`.
+ * A provider's notice to a node that it is a friend, with its debt. The node responds with `Vouched`.
  */
 export interface Tab {
   readonly type: "tab";
@@ -5023,7 +5027,7 @@ export interface TakeSeat {
 }
 
 /**
- * Puts stake of the signer on its way back to the free balance. It expires like a transfer.
+ * Starts a withdrawal from the signer's stake to its free balance. It expires like a transfer.
  */
 export interface TakeStake {
   readonly type: "take_stake";
@@ -5046,7 +5050,7 @@ export interface Tally {
 }
 
 /**
- * `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
+ * One named array. `data` has the numbers in little-endian order, row by row. `dtype` is named as in numpy.
  */
 export interface Tensor {
   readonly name: string;
@@ -5074,8 +5078,8 @@ export interface TextOrder {
 
 /**
  * The RSA key with which a requester's node signs its tickets of one epoch and amount. The node posts it, and the
- * ledger takes only one. `sealed_prime` is for that node alone, which so keeps the key through any loss of its store.
- * The digest of this value names the key.
+ * ledger accepts only one such key. `sealed_prime` is encrypted for that node, so that it can recover the private key
+ * if it loses its store. The digest of this value is the key's id.
  */
 export interface TicketKey {
   readonly type: "ticket_key";
@@ -5088,7 +5092,7 @@ export interface TicketKey {
 }
 
 /**
- * The newest event of each key. Their proofs arrive as `Proven`.
+ * The response to `AskTickets`: the newest event of each key. Their proofs arrive as `Proven`.
  */
 export interface TicketNews {
   readonly type: "ticket_news";
@@ -5098,8 +5102,8 @@ export interface TicketNews {
 }
 
 /**
- * The valid keys of a node, each as its newest `tickets_sold` with all that proves it. `puzzle_bits` is the difficulty
- * of the puzzle for a redemption.
+ * The valid ticket keys of a node, each as its newest `tickets_sold` event with the proof. `puzzle_bits` is the
+ * difficulty of the proof of work that a redemption requires.
  */
 export interface TicketSales {
   readonly type: "ticket_sales";
@@ -5111,8 +5115,8 @@ export interface TicketSales {
 }
 
 /**
- * An event for each new key and each signed ticket. So many tickets were `sold` under `key`, to so many `buyers`.
- * Accounts that have redeemed a ticket do not count as buyers.
+ * Ledger event for each new key and each signed ticket: `sold` tickets have been sold under `key`, to `buyers`
+ * different accounts. Accounts that have redeemed a ticket do not count as buyers.
  */
 export interface TicketsSold {
   readonly type: "tickets_sold";
@@ -5122,7 +5126,7 @@ export interface TicketsSold {
 }
 
 /**
- * A word of `privacy` that the provider serves. Such a job costs `per_mille` thousandths of its prices.
+ * A privacy tier that the provider offers, and the factor on its prices for that tier, in thousandths.
  */
 export interface TierPrice {
   readonly name: string;
@@ -5143,7 +5147,7 @@ export interface Timeouts {
 }
 
 /**
- * The owner's node adds the traffic of this service to its metrics. Without a `grant`, it stops doing so.
+ * Asks the owner's node to add this service's traffic to its metrics, or without a `grant` to stop doing so.
  */
 export interface TrafficExport {
   readonly type: "traffic_export";
@@ -5152,7 +5156,7 @@ export interface TrafficExport {
 }
 
 /**
- * A key and a permit with which a node can ask `AskTraffic`, and nothing else.
+ * A key and a permit with which a node can send `AskTraffic`, and nothing else.
  */
 export interface TrafficGrant {
   readonly secret: Uint8Array;
@@ -5160,8 +5164,8 @@ export interface TrafficGrant {
 }
 
 /**
- * A member counts the reads that it has run, and all messages of visitors. It times messages only as the leader.
- * `minute` counts from 1970.
+ * One member's counts for one minute since 1970: the reads that it ran, and all visitors' messages. It measures the
+ * latency of messages only while it is the leader.
  */
 export interface TrafficMinute {
   readonly minute: bigint;
@@ -5170,8 +5174,8 @@ export interface TrafficMinute {
 }
 
 /**
- * The recent minutes that had requests. The member has counted since `since_ms`, and `start` says why. `is_site` says
- * that the service is a static site now, whose requests reach no member.
+ * The recent minutes that had requests. The member has counted since `since_ms`, and `start` is what happened then.
+ * `is_site` means that the service is now a static site, whose requests reach no member.
  */
 export interface TrafficShown {
   readonly type: "traffic_shown";
@@ -5195,7 +5199,7 @@ export interface TransferCredits {
 }
 
 /**
- * The treasury gives money `to` an account.
+ * A motion to pay `amount_micro` from the treasury to the account `to`.
  */
 export interface TreasuryPayment {
   readonly to: Uint8Array;
@@ -5203,8 +5207,8 @@ export interface TreasuryPayment {
 }
 
 /**
- * A release has `failed` if it does not start. It is `harmful` if it loses data or breaks a page. The first of the
- * `lines` then says why. All others are warnings.
+ * The result of a trial. A release has `failed` if it does not start, and is `harmful` if it loses data or breaks a
+ * page. The first of the `lines` then gives the reason. All other lines are warnings.
  */
 export interface TrialShown {
   readonly type: "trial_shown";
@@ -5213,9 +5217,9 @@ export interface TrialShown {
 }
 
 /**
- * Transaction: the governors put `protocol` in force. `reports` are those of validators with more than two thirds of
- * the power; a sequencer needs none. The offers of the `absent` are withdrawn, because they may come back with a
- * release that cannot keep them.
+ * Transaction: the governors put `protocol` in force. `reports` must come from validators with more than two thirds of
+ * the voting power; a sequencer needs none. The offers of the `absent` members are withdrawn, because those members
+ * may return with a release that cannot honour them.
  */
 export interface Upgrade {
   readonly type: "upgrade";
@@ -5226,8 +5230,8 @@ export interface Upgrade {
 }
 
 /**
- * Ledger event: `protocol` is in force, from this event of block `height` on. `number` counts it among the changes of
- * members, so that every node hears of it.
+ * Ledger event: `protocol` is in force from this event of block `height` on. It has a `number` among the membership
+ * changes, so that every node receives it.
  */
 export interface Upgraded {
   readonly type: "upgraded";
@@ -5239,7 +5243,7 @@ export interface Upgraded {
 }
 
 /**
- * A seat tells the others that it has stored the body of this message, or else that it is still fetching it.
+ * A voting replica's report to the others: it has stored this message's body, or is still fetching it.
  */
 export interface UploadReport {
   readonly type: "upload_report";
@@ -5249,7 +5253,7 @@ export interface UploadReport {
 }
 
 /**
- * What a provider has promised. Of the `hours` with a block since then, it has missed `missed_hours`.
+ * A provider's promised uptime. It has missed `missed_hours` of the `hours` with a block since its promise.
  */
 export interface Uptime {
   readonly promised_per_mille: bigint;
@@ -5258,7 +5262,7 @@ export interface Uptime {
 }
 
 /**
- * A validator tells a node its era, and whether it waits for blocks in vain.
+ * A validator's heartbeat to a node: its era, and whether it has long been without blocks or a quorum of peers.
  */
 export interface ValidatorPulse {
   readonly type: "validator_pulse";
@@ -5267,7 +5271,7 @@ export interface ValidatorPulse {
 }
 
 /**
- * One validator. `power` follows from its stake. `evm` is that of its `SeatKeys`, so a handover proves it.
+ * One validator. Its voting `power` depends on its stake. `evm` repeats its key, so that a handover proves it.
  */
 export interface ValidatorSeat {
   readonly account: Uint8Array;
@@ -5277,7 +5281,7 @@ export interface ValidatorSeat {
 }
 
 /**
- * The validators of one era, sorted by account, with their stakes of `time_ms`. The genesis names those of era 0.
+ * The validators of one era, sorted by account, with their stakes as of `time_ms`. The genesis defines era 0.
  */
 export interface ValidatorSet {
   readonly type: "validator_set";
@@ -5287,8 +5291,8 @@ export interface ValidatorSet {
 }
 
 /**
- * Ledger event: `offender` has voted for two blocks at once, or dealt a wrong share. Its stake is burnt, and it loses
- * its seat.
+ * Ledger event: `offender` has voted for two blocks at once, or dealt an invalid share of the threshold coin. Its
+ * stake is burnt, and it is no longer a validator.
  */
 export interface ValidatorSlashed {
   readonly type: "validator_slashed";
@@ -5300,7 +5304,7 @@ export interface ValidatorSlashed {
 }
 
 /**
- * `rule` describes method, K and T in words. `reason` is empty if a vote was accepted.
+ * The result of a job's vote. `rule` describes the proof method in words. `reason` is empty if it is accepted.
  */
 export interface Verdict {
   readonly type: "verdict";
@@ -5315,8 +5319,8 @@ export interface Verdict {
 }
 
 /**
- * Two claims agree if their votes are equal. `tag` stands for the output; it is keyed for a private job (R1).
- * `fuel_bucket` is the fuel, rounded up (R15). It is 1 for a run that is billed by processor time.
+ * The part of a claim that is compared: two claims agree if their votes are equal. `tag` is a hash of the output,
+ * keyed for a private job (R1). `fuel_bucket` is the fuel, rounded up (R15), or 1 if processor time is billed.
  */
 export interface Vote {
   readonly status: string;
@@ -5326,7 +5330,7 @@ export interface Vote {
 }
 
 /**
- * All nodes for which the sender vouches now. It bears what they do not pay.
+ * All nodes for which the sender currently vouches. The sender is liable for their unpaid debts.
  */
 export interface Vouched {
   readonly type: "vouched";
@@ -5334,9 +5338,9 @@ export interface Vouched {
 }
 
 /**
- * Signed by the payer's node: `paid_micro` of the channel belong to the payee, in all. The sum only grows, so the
- * highest voucher is the newest. `part_micro` of it pay for `agreement`, which is empty if the voucher only repeats
- * the sum. With `last`, the node asks the payee to end the channel. The ledger reads only the sum.
+ * A statement, signed by the payer's node, that the payee has earned a total of `paid_micro`. The total only grows, so
+ * the highest voucher is the newest. `part_micro` of it pays for `agreement`, which is empty if the voucher only
+ * repeats the total. `last` asks the payee to end the channel. The ledger reads only the total.
  */
 export interface Voucher {
   readonly type: "voucher";
@@ -5349,9 +5353,9 @@ export interface Voucher {
 }
 
 /**
- * The member signs no more results in `term`. `agreed` is the last slot that it saw agreed in this term, and `open`
- * the one that it holds after that, or after the start of the term. `twice` has two leads for one place, if it saw
- * such. It wishes the next term to be `without` this member.
+ * A view-change vote: the member promises to sign no more results in `term`. `agreed` is the last slot that it saw
+ * agreed in this term, and `open` is the proposal that it holds for the next slot. `twice` has two conflicting
+ * proposals of the leader, if it saw any. `without` names a member to remove in the next term.
  */
 export interface Vow {
   readonly type: "vow";
@@ -5364,7 +5368,7 @@ export interface Vow {
 }
 
 /**
- * A vow, for the other members. Each of them brings enough vows to the ledger.
+ * A view-change vote, sent to the other members. Each member posts the votes to the ledger once it has enough.
  */
 export interface VowGiven {
   readonly type: "vow_given";
@@ -5372,7 +5376,7 @@ export interface VowGiven {
 }
 
 /**
- * `name` is in lower case.
+ * An HTTP header, with its `name` in lower case.
  */
 export interface WebHeader {
   readonly name: string;
@@ -5380,7 +5384,7 @@ export interface WebHeader {
 }
 
 /**
- * What an app has answered, or what Quorate answers in its place. Only the reply to a read can be `chunked`.
+ * The reply of an app, or of Quorate in its place. Only the reply to a read can be `chunked`.
  */
 export interface WebReply {
   readonly type: "web_reply";
@@ -5391,7 +5395,7 @@ export interface WebReply {
 }
 
 /**
- * `target` has path and query, as they were sent. With `chunked`, `body` is empty.
+ * An HTTP request. `target` has the path and the query as they were sent. With `chunked`, `body` is empty.
  */
 export interface WebRequest {
   readonly type: "web_request";
@@ -5403,8 +5407,8 @@ export interface WebRequest {
 }
 
 /**
- * The ledger has registered the newcomer, and this is what it needs to begin. `connect` has the addresses of the
- * governor's processes on the mesh. `desks` is the value of that name.
+ * The response to a successful `JoinRequest`, with everything that the new member needs to start. `connect` has the
+ * mesh addresses of the governor's processes. `desks` is an encoded `Desks`: the governors' admission endpoints.
  */
 export interface Welcome {
   readonly type: "welcome";
@@ -5420,7 +5424,7 @@ export interface Welcome {
 }
 
 /**
- * One file of a package. A job names no address: each provider asks its own sources.
+ * One wheel file. A job names no URL: each provider downloads it from its own sources.
  */
 export interface Wheel {
   readonly file_name: string;
@@ -5437,7 +5441,7 @@ export interface WheelLock {
 }
 
 /**
- * The windows of a forced round, in milliseconds of block time: members first commit, then open.
+ * The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel.
  */
 export interface Windows {
   readonly commit_ms: bigint;
@@ -5446,9 +5450,10 @@ export interface Windows {
 }
 
 /**
- * Ledger event: windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. `force`: members
- * commit until `commit_by_ms`, and open after it. `cancel` and `settle`: both times are equal, and until then a member
- * may show its commitment or force its round. `roll`: a member must answer until then, or its offers become invalid.
+ * Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the cause
+ * `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are equal,
+ * and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must respond
+ * by then, or its offers become invalid.
  */
 export interface WindowsOpened {
   readonly type: "windows_opened";
@@ -5473,8 +5478,8 @@ export interface WithdrawOffer {
 }
 
 /**
- * What all runs of a job share. `name` is the program's first argument; for a runtime it is the path of the script.
- * `environment` has entries of the form NAME=value. The files of `data` lie beside `files`, and cannot be changed.
+ * What all runs of a job share. `name` is the program's first argument; for a runtime it is the script's path.
+ * `environment` has entries of the form NAME=value. The files of `data` appear beside `files`, and are read-only.
  */
 export interface Workspace {
   readonly name: string;
@@ -5484,8 +5489,8 @@ export interface Workspace {
 }
 
 /**
- * The purpose of a wrap. `key` is the digest of the recipient's seal key. `agreement` is the digest of the agreement,
- * or of the job if there is no agreement yet.
+ * The context that a wrapped key is bound to. `key` is the digest of the recipient's public key. `agreement` is the
+ * digest of the agreement, or of the job if there is no agreement yet.
  */
 export interface WrapInfo {
   readonly type: "wrap_info";
@@ -5499,8 +5504,8 @@ export interface WrapInfo {
 }
 
 /**
- * The wrapped input keys of several jobs. They are saved when the node has answered. After that, the jobs no longer
- * need the client.
+ * The wrapped input keys of several jobs. The node saves them before it responds. After that, the jobs no longer need
+ * the client.
  */
 export interface Wraps {
   readonly type: "wraps";
@@ -5508,7 +5513,7 @@ export interface Wraps {
 }
 
 /**
- * The content of an identity file after a recovery: the account, its present `keys`, and a digest over both.
+ * An identity file after an account recovery: the account, its current `keys`, and a checksum over both.
  */
 export interface LaterKeys {
   readonly type: "later_keys";
@@ -5518,8 +5523,7 @@ export interface LaterKeys {
 }
 
 /**
- * The content of an identity file: the seeds of the components and a digest over everything. Without the digest, a
- * damaged seed would give a valid but different identity.
+ * An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new identity.
  */
 export interface SecretKeys {
   readonly type: "secret_keys";
@@ -5532,8 +5536,7 @@ export interface SecretKeys {
 }
 
 /**
- * The content of a seal key file: the seed and its digest. Without the digest, a damaged seed would give another valid
- * key.
+ * A seal key file: the seed, and a checksum without which a damaged seed would give another valid key.
  */
 export interface SecretSeed {
   readonly type: "secret_seal_key";
@@ -5542,7 +5545,7 @@ export interface SecretSeed {
 }
 
 /**
- * One call of a verb. `about` names what it asked for. `outcome` is ok, or the name of the error.
+ * One API call. `verb` is the endpoint, and `about` is its subject. `outcome` is ok, or the name of the error.
  */
 export interface AccessLine {
   readonly time_ms: bigint;
@@ -5555,7 +5558,7 @@ export interface AccessLine {
 }
 
 /**
- * Lines of the access log, newest first. Unless `before` is 0, ask with it for older ones, also after an empty page.
+ * Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is empty.
  */
 export interface AccessPage {
   readonly lines: ReadonlyArray<AccessLine>;
@@ -5563,10 +5566,10 @@ export interface AccessPage {
 }
 
 /**
- * The money of an account. `balance_micro` is free. `lent_micro` of the stake belong to the treasury. `leaving` comes
- * in addition to `stake_micro`. `channels_micro` is what its channels still hold. `reputation` is the score of its
- * operator, of 10,000. `movements` has the newest first. `machines` says what the providers of its operator have
- * earned. Its earnings go into notes of `payout_note_micro`, unless that is 0.
+ * The money of an account. `balance_micro` is free. `lent_micro` of the stake belongs to the treasury. `leaving` lists
+ * withdrawals, which are not part of `stake_micro`. `channels_micro` is the money in its channels. `reputation` is its
+ * operator's score, out of 10,000. `movements` has the newest first. `machines` has the earnings of its operator's
+ * providers. If `payout_note_micro` is not 0, earnings are paid as notes of that amount.
  */
 export interface AccountView {
   readonly account: string;
@@ -5588,7 +5591,7 @@ export interface AccountView {
 }
 
 /**
- * `owner` is the account that pays for the steps. `entries` is the size of the log.
+ * An agent's status. `owner` is the account that pays for the steps. `entries` is the size of the audit log.
  */
 export interface AgentView {
   readonly name: string;
@@ -5601,7 +5604,7 @@ export interface AgentView {
 }
 
 /**
- * `members` are names or ids, one for each organisation. Without a `threshold`, more than half of them decide.
+ * A request for new governors: one name or id per organisation. `threshold` defaults to more than half of them.
  */
 export interface AppointmentOrder {
   readonly members: ReadonlyArray<string>;
@@ -5609,7 +5612,7 @@ export interface AppointmentOrder {
 }
 
 /**
- * `proposal` is a number from the list of proposals.
+ * A request to approve the proposal with this number, or to `withdraw` the approval.
  */
 export interface ApprovalOrder {
   readonly proposal: number;
@@ -5628,7 +5631,7 @@ export interface BackupView {
 }
 
 /**
- * Whom the node takes the caller for. Only a person has a `role`, and only a tenant has `quotas`.
+ * The caller as the node has authenticated it. Only a person has a `role`, and only a tenant has `quotas`.
  */
 export interface CallerView {
   readonly tenant: string;
@@ -5641,9 +5644,9 @@ export interface CallerView {
 }
 
 /**
- * One line of a case's story: its trigger, a decision of policy, a step or a payment. `what` is the finding, and `how`
- * says who stands behind it. A line that is not `final` will still change. Only a step that is `verified` has a
- * finding.
+ * One line of a case's history: its trigger, a policy decision, a step or a payment. `what` is the result, and `how`
+ * describes who vouches for it. A line that is not `final` will still change. A step has a result only if it is
+ * `verified`.
  */
 export interface CaseLine {
   readonly kind: "late" | "objection" | "payment" | "policy" | "rewind" | "step" | "trigger";
@@ -5666,7 +5669,7 @@ export interface CaseLineage {
 }
 
 /**
- * Cases that owe money come first, then the newest. `more` says that the limit has left some out.
+ * A list of cases: first those that owe money, then the newest. `more` means that the limit cut the list short.
  */
 export interface CaseList {
   readonly cases: ReadonlyArray<CaseView>;
@@ -5674,9 +5677,9 @@ export interface CaseList {
 }
 
 /**
- * One event under one clause. `short` is the shortest beginning of its id that names only this case. `clause` is
- * name@version. `step` is the one in progress, or the last one. `changes` grows with each change. `entries` are the
- * indexes of its entries in the log. A list leaves `lines` and `entries` empty.
+ * One run of a clause for one event. `short` is the shortest unique prefix of the case's id. `clause` is name@version.
+ * `step` is the current or last step. `changes` increases with each change. `entries` are the indexes of the case's
+ * entries in the log. In a list of cases, `lines` and `entries` are empty.
  */
 export interface CaseView {
   readonly case: string;
@@ -5706,9 +5709,9 @@ export interface ChannelList {
 }
 
 /**
- * A channel as one of its sides knows it. `side` is payer or payee. Vouchers have given `paid_micro` to the payee, and
- * the ledger has paid out `drawn_micro` of that. `left_micro` can still pay for jobs, or went back at the end.
- * `owed_micro` is delivered work without a voucher. After `ends_ms` the payer gets the rest without the payee.
+ * A channel as seen from one `side`, payer or payee. Vouchers total `paid_micro`, of which the ledger has paid out
+ * `drawn_micro`. `left_micro` can still pay for jobs, or was refunded at the end. `owed_micro` is for delivered work
+ * without a voucher. After `ends_ms`, the payer can take the remainder without the payee's consent.
  */
 export interface ChannelView {
   readonly channel: string;
@@ -5750,8 +5753,8 @@ export interface CosignedNotes {
 }
 
 /**
- * The caller's jobs. `periods` are oldest first and have no gaps; `total` is all of them together. `open` jobs have
- * not ended, and `need_wraps` of those wait for their client. `escrow_micro` is held for jobs now.
+ * Counts of the caller's jobs. `periods` are oldest first and have no gaps; `total` covers them all. `open` jobs have
+ * not ended, and `need_wraps` of those wait for keys from their client. `escrow_micro` is now in escrow.
  */
 export interface Counts {
   readonly per: "hour" | "minute";
@@ -5763,7 +5766,7 @@ export interface Counts {
 }
 
 /**
- * `presentation` is the text itself. Only the `issuers` count. An `at_ms` of 0 means now.
+ * A request to verify the text `presentation`, trusting only `issuers`. An `at_ms` of 0 means now.
  */
 export interface CredentialCheck {
   readonly presentation: string;
@@ -5772,7 +5775,7 @@ export interface CredentialCheck {
 }
 
 /**
- * Says what a file was: a credential, a status list or a DID document.
+ * The response to adding a file. `added` describes it: a credential, a status list or a DID document.
  */
 export interface CredentialFile {
   readonly added: string;
@@ -5783,8 +5786,8 @@ export interface CredentialList {
 }
 
 /**
- * The `subject` of a node or a person is its did:quorate. That of any other kind is `urn:sha256:` and the digest of
- * its file.
+ * A request to issue a credential. The `subject` of a node or a person is its did:quorate. For any other kind it is
+ * `urn:sha256:` followed by the digest of the file.
  */
 export interface CredentialOrder {
   readonly kind: "consent" | "model" | "node" | "person" | "program";
@@ -5794,7 +5797,7 @@ export interface CredentialOrder {
 }
 
 /**
- * `text` is the SD-JWT with exactly these `claims`. `fault` says why it does not hold, and is empty if it does.
+ * A credential. `text` is the SD-JWT with exactly these `claims`. `fault` is why it is invalid, or empty.
  */
 export interface CredentialView {
   readonly id: string;
@@ -5809,7 +5812,7 @@ export interface CredentialView {
 }
 
 /**
- * Names one `file`, or a `case` with all its private files. `reason` goes into the public log.
+ * A request to delete one `file`, or all private files of a `case`. `reason` goes into the public log.
  */
 export interface DeletionOrder {
   readonly file: string;
@@ -5818,7 +5821,7 @@ export interface DeletionOrder {
 }
 
 /**
- * `shared` files stay, because a standing clause or another case needs them.
+ * The result of a deletion. `shared` files were kept, because an active clause or another case needs them.
  */
 export interface Deletions {
   readonly deleted: ReadonlyArray<string>;
@@ -5826,8 +5829,9 @@ export interface Deletions {
 }
 
 /**
- * A node that has left stays a `member` while it or its user has money. `free_micro` can be sent now. `stake_micro` is
- * their own stake, and what their channels still hold. Stake that is on its way back is free at `due_ms`.
+ * The money of a node that has left, and of its user. The node stays a `member` while either has money. `free_micro`
+ * can be sent now. `stake_micro` is their own stake plus the money in their channels. Stake that is being withdrawn is
+ * free at `due_ms`.
  */
 export interface DepartureView {
   readonly member: boolean;
@@ -5843,8 +5847,8 @@ export interface EventAnswer {
 }
 
 /**
- * What an event has done under one clause. `reading` is what its condition has compared. `case` is empty if the
- * condition was not met.
+ * The effect of an event under one clause. `reading` is the value that the clause's condition compared. `case` is
+ * empty if the condition was not met.
  */
 export interface EventEffect {
   readonly clause: string;
@@ -5855,8 +5859,8 @@ export interface EventEffect {
 }
 
 /**
- * `clock` is the running phase clock, or `none`. `clock_left_ms` is the time left on it. `runs_failed` is that of the
- * job's `JobView`.
+ * Why a job is in its state. `clock` is the phase whose timeout is running, or `none`, and `clock_left_ms` is the time
+ * left. `runs_failed` is as in `JobView`.
  */
 export interface Explanation {
   readonly job: string;
@@ -5876,7 +5880,7 @@ export interface Explanation {
 }
 
 /**
- * `region` is the label of a job. Without `providers`, all that can be reached are meant.
+ * A request for the facts that policies use. `region` is a job's label. `providers` defaults to all reachable.
  */
 export interface FactsWanted {
   readonly region: string;
@@ -5884,7 +5888,7 @@ export interface FactsWanted {
 }
 
 /**
- * The newest of `total` entries that fit, in the order of the log.
+ * The newest of the `total` matching entries, in the order of the log.
  */
 export interface FoundEntries {
   readonly entries: ReadonlyArray<FoundEntry>;
@@ -5892,8 +5896,8 @@ export interface FoundEntries {
 }
 
 /**
- * `text` is the entry itself, one line of JSON. `line` says it in words. The ledger has dated the entry at
- * `anchored_ms`, in the block `anchor_height`; both are 0 until then.
+ * The log entry at position `place`. `text` is its line of JSON, and `line` is a readable description. The ledger
+ * timestamped it at `anchored_ms`, in the block `anchor_height`; both are 0 until then.
  */
 export interface FoundEntry {
   readonly place: bigint;
@@ -5913,8 +5917,8 @@ export interface FriendList {
 }
 
 /**
- * `node` is the name or id of a member. Its jobs run `free` here, or on credit until it owes `credit_micro`. With
- * `vouch`, it may use a tenth of this node's credit at others, and this node bears what it does not pay.
+ * A request to make the member `node` (a name or id) a friend. Its jobs run here for `free`, or on credit up to
+ * `credit_micro`. With `vouch`, it may use a tenth of this node's credit at other providers, at this node's risk.
  */
 export interface FriendOrder {
   readonly node: string;
@@ -5924,8 +5928,8 @@ export interface FriendOrder {
 }
 
 /**
- * A friend, a friend's friend, or a node where this one owes. `vouched_by` names who answers for it here. It owes
- * `owes_micro`, and may use `left_micro` more. `you_owe_micro` is that node's own word.
+ * A friend, a friend's friend, or a node to which this node owes money. `vouched_by` is the friend that is liable for
+ * it. It owes `owes_micro`, and may use `left_micro` more. `you_owe_micro` is the debt that it claims from us.
  */
 export interface FriendView {
   readonly node: string;
@@ -5961,7 +5965,7 @@ export interface GatewayAddress {
 }
 
 /**
- * `address` is where it admits newcomers. It is empty if the ledger knows none.
+ * A governor. `address` is its admission endpoint, or empty if the ledger has none.
  */
 export interface GovernorView {
   readonly id: string;
@@ -5971,7 +5975,7 @@ export interface GovernorView {
 }
 
 /**
- * `threshold` of the `governors` decide. `treasury` is the id to which anybody can send credits.
+ * The governors, of which `threshold` must approve a decision. Anyone can send credits to the id `treasury`.
  */
 export interface GovernorsView {
   readonly governors: ReadonlyArray<GovernorView>;
@@ -5982,7 +5986,7 @@ export interface GovernorsView {
 }
 
 /**
- * A grant that holds now. `owner` and `to` begin with `did:quorate:`.
+ * A grant that is currently valid. `owner` and `to` begin with `did:quorate:`.
  */
 export interface GrantView {
   readonly id: string;
@@ -5995,14 +5999,14 @@ export interface GrantView {
 }
 
 /**
- * The answer to a probe that holds.
+ * The response to a successful liveness or readiness probe.
  */
 export interface Health {
   readonly status: "alive" | "ready";
 }
 
 /**
- * `is_new` is false if the statement has changed nothing: it was known, or the case has gone on.
+ * The response to a witness's statement. `is_new` is false if it was already known, or the case has moved on.
  */
 export interface Heard {
   readonly is_new: boolean;
@@ -6018,8 +6022,8 @@ export interface HeldData {
 }
 
 /**
- * A checkpoint says that the log of `size` events had this `root`. `eras` has the digests of the validator sets from
- * era 1 up to its own.
+ * A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
+ * from era 1 up to the checkpoint's era.
  */
 export interface HistoryClaim {
   readonly network: string;
@@ -6029,7 +6033,7 @@ export interface HistoryClaim {
 }
 
 /**
- * `unpinned` means that the claim could not be compared. `detail` says why.
+ * The result of the check: `pinned` (confirmed), `forged`, or `unpinned` (not checkable; `detail` says why).
  */
 export interface HistoryView {
   readonly history: "forged" | "pinned" | "unpinned";
@@ -6037,14 +6041,14 @@ export interface HistoryView {
 }
 
 /**
- * Digests in hexadecimal, for questions and answers about blobs.
+ * Digests in hexadecimal, for requests and responses about blobs.
  */
 export interface Ids {
   readonly digests: ReadonlyArray<string>;
 }
 
 /**
- * `digest` covers every row of the index. `digest_before` is empty if the old index could not be read.
+ * A rebuilt index of the log. `digest` covers every row. `digest_before` is empty if the old one was unreadable.
  */
 export interface IndexView {
   readonly entries: bigint;
@@ -6053,9 +6057,9 @@ export interface IndexView {
 }
 
 /**
- * Without an `operator`, the invitation gets a new one. Without a `neighbourhood`, an operator keeps what it has, or
- * is its own. `role` is provider, requester or validator; without it, a newcomer chooses one of the first two. With
- * the operator `*`, each machine becomes its own operator, so whoever has the code gets several votes.
+ * A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
+ * operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
+ * the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first two.
  */
 export interface InvitationOrder {
   readonly operator: string;
@@ -6066,8 +6070,8 @@ export interface InvitationOrder {
 }
 
 /**
- * An invitation without its secret. `used` of its `machines` have joined. It admits nobody while its `proposal` is
- * `lacking` approvals of governors. Both are 0 if it has none.
+ * An invitation without its secret. `used` of its `machines` have joined. It admits nobody while `lacking` governors
+ * still have to approve the proposal with the number `proposal`. Both are 0 if there is no proposal.
  */
 export interface InvitationView {
   readonly id: string;
@@ -6092,8 +6096,8 @@ export interface IssuerPapers {
 }
 
 /**
- * Jobs without their notes, newest first or in the order of the question. `results` are there only if they were asked
- * for. `next` is the cursor of the next page, or empty at the end.
+ * Jobs without their notes, newest first or in the order of the request. `results` are included only on request.
+ * `next` is the cursor of the next page, or empty at the end.
  */
 export interface JobList {
   readonly jobs: ReadonlyArray<JobView>;
@@ -6189,7 +6193,7 @@ export interface JobView {
 }
 
 /**
- * Stake that can be slashed until `due_ms`, and is free from then on.
+ * Stake that is being withdrawn. It can be slashed until `due_ms`, and is free from then on.
  */
 export interface LeavingView {
   readonly amount_micro: bigint;
@@ -6197,8 +6201,8 @@ export interface LeavingView {
 }
 
 /**
- * Who orders the ledger, as one node sees it. `halted` says why it does not go on, or is empty. Only a validator knows
- * `height`, the last block of its engine.
+ * Who orders the ledger, as one node sees it. `halted` is the reason why the ledger has stopped, or empty. Only a
+ * validator reports `height`, the last block of its consensus engine.
  */
 export interface LedgerView {
   readonly kind: string;
@@ -6211,8 +6215,8 @@ export interface LedgerView {
 }
 
 /**
- * One thing that a case has used or made. `id` is the digest of a file, the id of a job, or the place of an entry.
- * `parents` are the ids of what it comes from. `place` is that of the entry that records it.
+ * One thing that a case has used or produced. `id` is a file's digest, a job's id, or an entry's position. `parents`
+ * are the ids of its sources. `place` is the position of the log entry that records it.
  */
 export interface LineageLink {
   readonly role: "clause" | "code" | "decision" | "end" | "input" | "output" | "payment" | "proof" | "run" | "trigger";
@@ -6244,8 +6248,8 @@ export interface LivePart {
 }
 
 /**
- * What the members of a job tell while they work. Nobody has voted on it. The members that are fetching need
- * `fetching_bytes` of data sets together, and the node has sent them about `fetched_bytes` of these.
+ * What the members of a job report while they work, which is not voted on. The members that are fetching need
+ * `fetching_bytes` of data sets in total, of which the node has sent about `fetched_bytes`.
  */
 export interface LiveView {
   readonly agreement: string;
@@ -6257,8 +6261,8 @@ export interface LiveView {
 }
 
 /**
- * What the check of the whole log has found. It lists at most 100 of the `faults`. `deleted` files have an entry that
- * says so. No entry and no clause names the `unnamed` files: a crash leaves such files behind.
+ * The result of checking the whole log. `findings` lists at most 100 of the `faults` errors. `deleted` counts files
+ * whose deletion is logged. No entry or clause refers to the `unnamed` files, which a crash can leave behind.
  */
 export interface LogReport {
   readonly entries: bigint;
@@ -6272,8 +6276,8 @@ export interface LogReport {
 }
 
 /**
- * `key` verifies the checkpoints. The ledger has dated the first `anchored` entries, the last of them at
- * `anchored_ms`.
+ * The state of an audit log. `key` verifies its checkpoints. The ledger has timestamped the first `anchored` entries,
+ * most recently at `anchored_ms`.
  */
 export interface LogView {
   readonly origin: string;
@@ -6287,8 +6291,8 @@ export interface LogView {
 }
 
 /**
- * One provider. The prices are those of the function that was asked for, or else of a program. `answer_ms` is missing
- * if it has not answered a question of this node. It is `confirmed` if the ledger has listed the offer.
+ * One provider's offer, with the prices of the requested function, or else of programs. `answer_ms` is its response
+ * time, or None if it has never responded to this node. `confirmed` means that the ledger lists the offer.
  */
 export interface MarketOffer {
   readonly node: string;
@@ -6306,7 +6310,7 @@ export interface MarketOffer {
 }
 
 /**
- * What the node has found. It `is_sample` if the network may have more such offers than the node looks for.
+ * What the node has found. `is_sample` means that the network may have more matching offers than were fetched.
  */
 export interface MarketView {
   readonly offers: ReadonlyArray<MarketOffer>;
@@ -6316,7 +6320,7 @@ export interface MarketView {
 }
 
 /**
- * How many sell a kind of program, a function or a privacy tier, and the median of each of their prices.
+ * How many providers sell a kind of program, a function or a privacy tier, and the median of each price.
  */
 export interface MedianPrice {
   readonly what: string;
@@ -6329,8 +6333,8 @@ export interface MedianPrice {
 }
 
 /**
- * One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it
- * lost its place.
+ * One member of a round. `said` is its last message (nothing, ack, started, commit, opening), or the reason why it was
+ * dropped.
  */
 export interface Member {
   readonly node: string;
@@ -6340,8 +6344,8 @@ export interface Member {
 }
 
 /**
- * One member of the present round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
- * silent after three missing signs of life. `cpu_ms` and `progress` are those of its last pulse.
+ * One member of the current round. `stage` is asked, fetching, preparing, running, withholding, proving, done, or
+ * silent after three missed heartbeats. `cpu_ms` and `progress` come from its last heartbeat.
  */
 export interface MemberPulse {
   readonly node: string;
@@ -6351,9 +6355,9 @@ export interface MemberPulse {
 }
 
 /**
- * A member's own word: its `release`, and the newest `protocol` that it speaks. Both are null if it has not answered.
- * Release 0.2.0 never answers. `problems` has the codes of the problems that it reports. They are not signed, and
- * releases before 0.4.0 report none.
+ * What a member reports: its `release`, and the newest `protocol` that it supports. Both are null if it has not
+ * responded, and release 0.2.0 never does. `problems` has the codes of its problems. They are not signed, and releases
+ * before 0.4.0 report none.
  */
 export interface MemberRelease {
   readonly id: string;
@@ -6365,8 +6369,8 @@ export interface MemberRelease {
 }
 
 /**
- * A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. `drained`,
- * `recovering` and `left` are the member's own word.
+ * A member as one node sees it. Two members that are both behind NAT see each other as `unreachable`. The member
+ * itself reports the states `drained`, `recovering` and `left`.
  */
 export interface MemberView {
   readonly id: string;
@@ -6379,8 +6383,8 @@ export interface MemberView {
 }
 
 /**
- * Money that came or went. `why` is one word, and `line` says it for people. `job` and `other`, the account on the
- * other side, may be empty.
+ * Money that entered or left an account. `why` is a short code, and `line` is a readable description. `job` and
+ * `other`, the counterparty, may be empty.
  */
 export interface MovementView {
   readonly amount_micro: bigint;
@@ -6410,7 +6414,7 @@ export interface NetworkView {
 }
 
 /**
- * `line` is what a newcomer pastes. It has the secret, which the node does not keep.
+ * A new invitation. The invitee pastes `line`, which contains the secret. The node does not store the secret.
  */
 export interface NewInvitation {
   readonly id: string;
@@ -6449,11 +6453,10 @@ export interface NodeProblem {
 }
 
 /**
- * What a node says about itself. It is healthy if it has no `problems`, which are listed the most serious first.
- * `waits_for` is what it still needs before it can start its work. `capabilities` are those of its own standing offer.
- * A requester's node has `offers` of providers, and still lacks `offers_missing` that the ledger lists.
- * `removed_founders` are the names from the genesis that are no members any more. `copies` says how far the bucket has
- * followed, if there is one. `protocol` is in force. `ledger_copies` says which members keep a sequencer's ledger.
+ * A node's own status. It is healthy if it has no `problems`, which are listed most serious first. `waits_for` is what
+ * it still needs before it can work. `capabilities` come from its own posted offer. A requester's node has `offers`
+ * offers, and lacks `offers_missing` more that the ledger lists. `removed_founders` names the genesis members that
+ * were removed. `copies` is the backlog of its bucket, if any. `ledger_copies` says who stores ledger copies.
  */
 export interface NodeView {
   readonly network: string;
@@ -6485,9 +6488,9 @@ export interface NoteView {
 }
 
 /**
- * One offer of the roster: its prices for a run and for each 10^6 of fuel begun, the least and the most that a run
- * costs there, and its fee for an attempt. Minutes and mebibytes are billed for a function only. `is_exact` is false
- * if the provider says that the results of the function differ between machines.
+ * One offer of the roster: its prices for a run and per 10^6 fuel (rounded up), the least and the most that a run
+ * costs there, and its fee for an attempt. Minutes and mebibytes are billed only for a function. `is_exact` is false
+ * if the provider declares that the function's results differ between machines.
  */
 export interface OfferLine {
   readonly provider: string;
@@ -6522,8 +6525,8 @@ export interface OpenAuction {
 }
 
 /**
- * The jobs that were settled in one period, by their end. `voted` of them came to a vote, and in `unanimous` of those
- * no two votes differed. `median_ms` is the time to a result of the completed ones, to two digits.
+ * The jobs that were settled in one period, by final state. `voted` of them came to a vote, and `unanimous` of those
+ * had no differing votes. `median_ms` is the completed jobs' time to a result, to two significant digits.
  */
 export interface PeriodCount {
   readonly start_ms: bigint;
@@ -6540,7 +6543,7 @@ export interface PeriodCount {
 }
 
 /**
- * A key with its role. The node knows nothing else of a person.
+ * A user's account and role. The node stores nothing else about a person.
  */
 export interface PersonView {
   readonly account: string;
@@ -6548,8 +6551,8 @@ export interface PersonView {
 }
 
 /**
- * A provider in one round, or in reserve if `round` is 0. The times say when the node asked it and heard from it.
- * Equal votes have equal `vote_digest`. `gone` says why it lost its place. `has_key`: it was sent the input key.
+ * A provider in one round (0 for a reserve), with the times of its assignment and responses. Equal votes have equal
+ * `vote_digest`. `gone` is the reason why it was dropped. `has_key` means that it was sent the input key.
  */
 export interface PlaceView {
   readonly node: string;
@@ -6570,7 +6573,7 @@ export interface PlaceView {
 }
 
 /**
- * A decision of the log that another policy would make differently. `entry` is its index.
+ * A logged decision that another policy would make differently. `entry` is its index in the log.
  */
 export interface PolicyChange {
   readonly entry: bigint;
@@ -6581,8 +6584,8 @@ export interface PolicyChange {
 }
 
 /**
- * Of the `decisions`, `changed` would differ; `changes` has the newest of them. The questions of `gone` ones were
- * deleted. For `without_offers`, no policy stood, so only the start of the job can be compared.
+ * Logged `decisions`, made again with another policy. `changed` would differ, and `changes` lists the newest. `gone`
+ * had their inputs deleted. `without_offers` had no policy in force, so only the job's start is compared.
  */
 export interface PolicyComparison {
   readonly decisions: bigint;
@@ -6593,7 +6596,7 @@ export interface PolicyComparison {
 }
 
 /**
- * `open` counts the jobs of the region that are under way. A tenant is told 0.
+ * The response to `FactsWanted`. `open` counts the region's unfinished jobs; for a tenant it is always 0.
  */
 export interface PolicyFacts {
   readonly open: number;
@@ -6612,7 +6615,7 @@ export interface PolicyText {
 }
 
 /**
- * `facts` are words such as `job.purpose=flood`. Other facts are empty, false or 1.
+ * A request to try a policy on `facts` such as `job.purpose=flood`. Other facts default to empty, false or 1.
  */
 export interface PolicyTrial {
   readonly text: string;
@@ -6620,7 +6623,7 @@ export interface PolicyTrial {
 }
 
 /**
- * Each of the `conflicts` names a deny that overrules an allow.
+ * The result of checking a policy. Each of the `conflicts` names a deny rule that overrides an allow rule.
  */
 export interface PolicyVerdict {
   readonly policy: string;
@@ -6629,8 +6632,8 @@ export interface PolicyVerdict {
 }
 
 /**
- * A policy or an emergency order. `signers` of its `authorities` have signed. A policy without authorities is the
- * operator's own. `until_ms` is the end of an order.
+ * A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities is
+ * the operator's own. `until_ms` is when an order expires.
  */
 export interface PolicyView {
   readonly kind: "order" | "policy";
@@ -6647,7 +6650,7 @@ export interface PolicyView {
 }
 
 /**
- * `credential` is an id, or the beginning of it. The presentation shows these `claims` and no others.
+ * A request for a presentation that shows only these `claims`. `credential` is an id or a prefix of it.
  */
 export interface PresentationOrder {
   readonly credential: string;
@@ -6655,7 +6658,7 @@ export interface PresentationOrder {
 }
 
 /**
- * None leaves a setting as it is. `proof_micro` is the price of a proof of the smallest class.
+ * A request to change prices; None keeps a setting. `proof_micro` is the price of the smallest size of proof.
  */
 export interface PriceOrder {
   readonly floor_micro: bigint | null;
@@ -6666,9 +6669,9 @@ export interface PriceOrder {
 }
 
 /**
- * A run also costs `base_micro`. With `auto`, the price next moves at `moves_ms`. `busy_per_mille` is the share of the
- * slots in use since it last moved; without `auto`, at this moment. `prove_micro` is the price of a proof for each
- * class of table, and empty if the provider sells none.
+ * A provider's prices. `standing_micro` is the posted price, and `floor_micro` its minimum. A run also costs
+ * `base_micro`. With `auto`, the price follows the load and next changes at `moves_ms`. `busy_per_mille` is the share
+ * of slots in use since the last change, or now without `auto`. `prove_micro` has a price per proof size, if sold.
  */
 export interface PriceView {
   readonly standing_micro: bigint;
@@ -6696,8 +6699,8 @@ export interface Problem {
 }
 
 /**
- * `motion` says in words what is proposed. An invitation or an upgrade is `approved` until it has been used. `lacking`
- * further governors must approve.
+ * A proposal. `motion` describes it in words, and `lacking` more governors must approve it. An invitation or an
+ * upgrade stays in the state `approved` until it has been used.
  */
 export interface ProposalView {
   readonly number: number;
@@ -6709,7 +6712,7 @@ export interface ProposalView {
 }
 
 /**
- * The providers that are members, by name.
+ * The providers that are members, sorted by name.
  */
 export interface ProviderList {
   readonly now_ms: bigint;
@@ -6717,10 +6720,10 @@ export interface ProviderList {
 }
 
 /**
- * A provider as this node sees it. `why` says why it is not ready, and continues "it ...". `busy` counts only the
- * caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on are of its newest offer, if there is one.
- * `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer of it.
- * `protocol` is the newest one that its offer names, or 0 if that is unknown.
+ * A provider as this node sees it. `why` is the reason it is not ready, phrased to follow "it". `busy` counts only the
+ * caller's jobs. `reputation` is 0 to 10,000. The fields from `region` on come from its newest offer, if any.
+ * `memory_bytes` is the maximum for one program. `is_listed` is true while the ledger lists a valid offer from it.
+ * `protocol` is the newest protocol that it supports, or 0 if that is unknown.
  */
 export interface ProviderView {
   readonly node: string;
@@ -6751,7 +6754,7 @@ export interface ProviderView {
 }
 
 /**
- * What a tenant uses. Until a job is settled, it counts with its highest price.
+ * What a tenant currently uses. Until a job is settled, it counts with its highest possible price.
  */
 export interface QuotaUse {
   readonly jobs_open: number;
@@ -6761,8 +6764,8 @@ export interface QuotaUse {
 }
 
 /**
- * What a tenant may use. Days are those of UTC. Without `spend_day_micro`, only the credits of its people limit it.
- * `rate` is in points a second, for each person and token; reading a status takes one.
+ * What a tenant may use. Days are in UTC. Without `spend_day_micro`, only its users' credits limit spending. `rate` is
+ * in points per second, for each person and token; reading a status costs one point.
  */
 export interface Quotas {
   readonly jobs_open: number;
@@ -6827,9 +6830,9 @@ export interface Quote {
 }
 
 /**
- * A provider in the roster. Its chance in the draw goes by `weight`, which follows its score and its price. `drawn` is
- * its place in the draw from 1, or 0. A run costs `most_micro` there at most. `answer_ms` is what the node has
- * measured last.
+ * A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
+ * `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
+ * measured response time.
  */
 export interface RankedNode {
   readonly node: string;
@@ -6842,8 +6845,8 @@ export interface RankedNode {
 }
 
 /**
- * A result that is sent along with the state of its job: the canonical bytes of its `outcome` value, and its first
- * copy. If the copy is empty, the client has to fetch it.
+ * A result that is sent along with the state of its job. `result` is the encoded `Outcome`, and `copy` is the first
+ * member's copy of the output. If `copy` is empty, the client has to fetch it.
  */
 export interface Ready {
   readonly result: Uint8Array;
@@ -6851,7 +6854,7 @@ export interface Ready {
 }
 
 /**
- * `protocol` is in force, from block `height` on.
+ * The members' releases, and the `protocol` that is in force from block `height` on.
  */
 export interface ReleasesView {
   readonly protocol: number;
@@ -6860,8 +6863,8 @@ export interface ReleasesView {
 }
 
 /**
- * `node` is the name of a member, or at least eight digits of its id. The member knows the secret of its invitation
- * and could come back with new keys. So that invitation is revoked, except with `keep_invitation`.
+ * A request to remove the member `node`: its name, or at least eight digits of its id. Its invitation is revoked too,
+ * unless `keep_invitation` is set, because the member could use the secret to rejoin with new keys.
  */
 export interface RemovalOrder {
   readonly node: string;
@@ -6869,7 +6872,7 @@ export interface RemovalOrder {
 }
 
 /**
- * `revoked` is the id of the invitation that was revoked with the member, if one was.
+ * A removed member. `revoked` is the id of the invitation that was revoked with it, if any.
  */
 export interface RemovalView {
   readonly id: string;
@@ -6888,7 +6891,7 @@ export interface RemovedNode {
 }
 
 /**
- * The operator notes that `node` has paid back so much, in whatever way.
+ * The operator's record that `node` has paid back `amount_micro`, by any means.
  */
 export interface Repayment {
   readonly node: string;
@@ -6896,7 +6899,7 @@ export interface Repayment {
 }
 
 /**
- * An empty `step` is the last verified one, and `attempt` 0 the newest. The same `key` finds the same job.
+ * A request to rerun a step, by default the last verified step of the newest attempt. `key` makes it idempotent.
  */
 export interface RerunOrder {
   readonly case: string;
@@ -6906,8 +6909,8 @@ export interface RerunOrder {
 }
 
 /**
- * `digest` is the SHA-256 of the output of both runs. It is empty while `job` still runs: ask again with the same key.
- * `job` is empty for a run on this machine.
+ * The result of a rerun. `digest` is the SHA-256 of the output of both runs. While `job` still runs it is empty:
+ * repeat the request with the same key. `job` is empty for a run on this machine.
  */
 export interface RerunView {
   readonly case: string;
@@ -6920,14 +6923,14 @@ export interface RerunView {
 }
 
 /**
- * Those that have not ended, and those of the last 30 days. The earliest comes first.
+ * The reservations that have not ended, and those of the last 30 days, earliest first.
  */
 export interface ReservationList {
   readonly reservations: ReadonlyArray<ReservationView>;
 }
 
 /**
- * Takes the offer with the id `reservation`. The new `channel` to its provider holds its whole price.
+ * A request to accept the offer with the id `reservation`. The new `channel` to its provider holds the price.
  */
 export interface ReservationOrder {
   readonly reservation: string;
@@ -6935,7 +6938,7 @@ export interface ReservationOrder {
 }
 
 /**
- * `stage` is offered, booking, kept or ended. One machine costs `minute_micro` a minute, used or not.
+ * A reservation. `stage` is offered, booking, kept or ended. A machine costs `minute_micro` a minute, even idle.
  */
 export interface ReservationView {
   readonly reservation: string;
@@ -6952,7 +6955,7 @@ export interface ReservationView {
 }
 
 /**
- * So many `machines` of one provider that has these `capabilities`. A `from_ms` of 0 is now.
+ * A request to reserve `machines` machines of one provider with these `capabilities`. `from_ms` 0 means now.
  */
 export interface ReservationWish {
   readonly until_ms: bigint;
@@ -6963,7 +6966,7 @@ export interface ReservationWish {
 }
 
 /**
- * `attempt` is the one that the caller has seen, so that a repeated order does not rewind twice.
+ * A request to rewind a case to `step`. It names the current `attempt`, so that a retry does not rewind twice.
  */
 export interface RewindOrder {
   readonly case: string;
@@ -6973,7 +6976,7 @@ export interface RewindOrder {
 }
 
 /**
- * The odds in parts per 10^9, if this many operators of the roster collude and have the highest weights.
+ * The odds of a wrong result or a stall, in parts per 10^9, if the highest-weighted `colluders` collude.
  */
 export interface Risk {
   readonly operators: number;
@@ -6987,8 +6990,8 @@ export interface Risk {
 }
 
 /**
- * What `account`, a machine of `operator`, did according to the event at `place`. `job` may be empty. Only the kind
- * `restored` has a `score`: the one that an appeal has given back.
+ * What `account`, a machine of `operator`, did according to the event at log position `place`. `job` may be empty.
+ * Only the kind `restored` has a `score`: the score after a successful appeal.
  */
 export interface ScoreChange {
   readonly place: bigint;
@@ -7000,8 +7003,8 @@ export interface ScoreChange {
 }
 
 /**
- * One page of the feed. The node has checked each event against a signed checkpoint. Go on at `next`. Unless it
- * `is_whole`, the ledger has removed events before this page. Only the last page has the published `scores`.
+ * One page of the feed, with each event verified against a signed checkpoint. The next page starts at `next`.
+ * `is_whole` is false if the ledger has removed earlier events. Only the last page has the published `scores`.
  */
 export interface ScoreFeed {
   readonly changes: ReadonlyArray<ScoreChange>;
@@ -7011,7 +7014,7 @@ export interface ScoreFeed {
 }
 
 /**
- * `service` is serving, drained, recovering or left. `jobs_open` also counts jobs that hold the node in reserve.
+ * A node's state: serving, drained, recovering or left. `jobs_open` includes jobs that have it as a reserve.
  */
 export interface ServiceView {
   readonly service: string;
@@ -7019,8 +7022,9 @@ export interface ServiceView {
 }
 
 /**
- * What members that compute together exchange: each sends `sent_bytes` in `rounds`. The client sends `upload_bytes`.
- * `odds_ppb` are the odds, in 10^9, that enough colluders are drawn to read the data; `sentence` says so.
+ * The traffic of a job on secret shares: each member sends `sent_bytes` in `rounds` rounds, and the client sends
+ * `upload_bytes`. `odds_ppb` are the odds, in parts per 10^9, that enough colluders are drawn to read the data.
+ * `sentence` states these odds in words.
  */
 export interface SessionQuote {
   readonly rounds: number;
@@ -7031,7 +7035,7 @@ export interface SessionQuote {
 }
 
 /**
- * A session. Send `token` as a bearer until `expires_ms`, or until the node restarts.
+ * A session. Send `token` as a bearer token until `expires_ms`, or until the node restarts.
  */
 export interface SessionView {
   readonly token: string;
@@ -7059,7 +7063,7 @@ export interface ShownOffer {
 }
 
 /**
- * `valid` lifts a suspension. Nothing lifts a revocation.
+ * A request to set a credential's status. `valid` lifts a suspension. A revocation is permanent.
  */
 export interface StatusOrder {
   readonly credential: string;
@@ -7067,7 +7071,7 @@ export interface StatusOrder {
 }
 
 /**
- * One of the seven steps of a job. `detail` says what came of it, in a few words.
+ * One of the seven steps of a job. `detail` is a short description of its result.
  */
 export interface StepView {
   readonly name: "distribute" | "execute" | "match" | "return" | "settle" | "submit" | "verify";
@@ -7078,14 +7082,14 @@ export interface StepView {
 }
 
 /**
- * `case` is the one that has failed.
+ * A request to start the event of the failed `case` again, under the current version of its clause.
  */
 export interface TakeoverOrder {
   readonly case: string;
 }
 
 /**
- * `invitation` is the secret line for `quorate tenant join`. It leads to the door at `url`.
+ * An invitation to a tenant. `invitation` is the secret text for `quorate tenant join`; the API is at `url`.
  */
 export interface TenantInvitation {
   readonly invitation: string;
@@ -7106,7 +7110,7 @@ export interface TenantInvitationOrder {
 }
 
 /**
- * A tenant with its terms. Each newcomer who may submit gets `credits_micro` from the tenant's pool.
+ * A request to set up a tenant. Each new user who may submit jobs gets `credits_micro` from the tenant's pool.
  */
 export interface TenantOrder {
   readonly name: string;
@@ -7116,7 +7120,7 @@ export interface TenantOrder {
 
 /**
  * A tenant. `pool` is its account on the ledger, from which the open invitations will take `promised_micro`. After a
- * restore it is `paused`: its people cannot sign in.
+ * restore from backup it is `paused`: its users cannot sign in.
  */
 export interface TenantView {
   readonly name: string;
@@ -7135,8 +7139,8 @@ export interface TextList {
 }
 
 /**
- * A published text. `digest` is the SHA-256 of `text`. `signers` of its `authorities` have signed, and `needed` had
- * to. `waits_for` says what starts the cases of a clause. A list leaves `text` empty.
+ * A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are the
+ * `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger.
  */
 export interface TextView {
   readonly kind: "clause" | "order" | "policy";
@@ -7161,8 +7165,8 @@ export interface TicketAmount {
 }
 
 /**
- * Whether a node `sells` tickets, and the difficulty of its puzzle: one of 2^bits tries solves it. Tickets that it has
- * sold stay good. If it `takes_notes`, it lets in everybody who pays with a note.
+ * Whether a node `sells` tickets; tickets already sold stay valid. Its proof of work takes about 2^`puzzle_bits`
+ * tries. With `takes_notes`, it accepts anyone who pays with a note.
  */
 export interface TicketTerms {
   readonly sells: boolean;
@@ -7171,8 +7175,8 @@ export interface TicketTerms {
 }
 
 /**
- * One privacy tier, with what the job would cost in it at the providers of its roster. `state` is `chosen`,
- * `available` or `not for this job`. If there is no price, `why_not` says why. The rest is the same for every job.
+ * One privacy tier, with the job's price in it at the providers of the roster. `state` is `chosen`, `available` or
+ * `not for this job`. If there is no price, `why_not` gives the reason. The other fields do not depend on the job.
  */
 export interface TierLine {
   readonly name: string;
@@ -7189,8 +7193,8 @@ export interface TierLine {
 }
 
 /**
- * All about one job. Its history is in `job.notes`. `needed` votes must be equal. `deadline_ms` is when the running
- * clock ends. `trace` is the id of its trace on every node.
+ * The full timeline of one job. Its history is in `job.notes`. `needed` is the number of votes that must agree.
+ * `deadline_ms` is when the current phase times out. `trace` is the id of the job's trace on every node.
  */
 export interface Timeline {
   readonly job: JobView;
@@ -7205,7 +7209,7 @@ export interface Timeline {
 }
 
 /**
- * Without a `tenant`, a token belongs to that of the caller. The owner has none: that token sees all tenants.
+ * A request for a token. `tenant` defaults to the caller's; for the node's owner, the default is all tenants.
  */
 export interface TokenOrder {
   readonly name: string;
@@ -7226,7 +7230,7 @@ export interface TokenView {
 }
 
 /**
- * `to` is the name or the id of an account.
+ * A request for a payment from the treasury. `to` is the name or the id of an account.
  */
 export interface TreasuryOrder {
   readonly to: string;
@@ -7245,8 +7249,8 @@ export interface TriedPolicy {
 }
 
 /**
- * `protocol` 0 means the newest one of the asked node. With `skip_absent`, the upgrade does not wait for members that
- * cannot be reached, unless they order the ledger.
+ * A request to upgrade to `protocol`; 0 means the newest that the receiving node supports. With `skip_absent`, the
+ * upgrade does not wait for unreachable members, unless they order the ledger.
  */
 export interface UpgradeOrder {
   readonly protocol: number;
@@ -7254,8 +7258,8 @@ export interface UpgradeOrder {
 }
 
 /**
- * `protocol` is in force, from block `height` on. `before` is the same number if nothing had to be done. `skipped` has
- * the names of the members that could not be reached.
+ * The result of an upgrade: `protocol` is in force from block `height` on. `before` is the previous protocol, and is
+ * equal if nothing had to be done. `skipped` names the members that could not be reached.
  */
 export interface UpgradeView {
   readonly protocol: number;
@@ -7265,7 +7269,7 @@ export interface UpgradeView {
 }
 
 /**
- * A validator. Without a seat its `power` is 0. `reached` says whether this node has a connection to it.
+ * A validator. Its `power` is 0 if it does not vote. `reached` is whether this node is connected to it.
  */
 export interface ValidatorView {
   readonly id: string;
@@ -7276,7 +7280,7 @@ export interface ValidatorView {
 }
 
 /**
- * One way to buy a job, by its word for `--buy`. The job starts after `starts_in_ms` at the latest.
+ * One way to buy a job, named as for `--buy`. The job starts after `starts_in_ms` at the latest.
  */
 export interface WayLine {
   readonly way: string;
@@ -7731,7 +7735,7 @@ export interface Verbs {
    */
   has_blob: { takes: { digest: string }; gives: boolean };
   /**
-   * Uploads a blob under its digest. It is on disk when the response arrives. A body over 1 MiB needs `Content-Length`.
+   * Uploads a blob under its digest, and responds once it is on disk. A body over 1 MiB needs `Content-Length`.
    */
   put_blob: { takes: { digest: string; body: Uint8Array }; gives: void };
   /**
@@ -8237,8 +8241,7 @@ export interface Verbs {
    */
   sign_in: { takes: { body: SignInOrder }; gives: SessionView };
   /**
-   * Returns a challenge for a key to sign in order to sign in. Check its network and node, and write the address that
-   * you connect to into `door`.
+   * Returns a sign-in challenge. Check its network and node, set `door` to the API's address, and sign it.
    */
   challenge: { takes: {  }; gives: SignIn };
   /**
