@@ -290,7 +290,7 @@ def less_cpu_time() -> Iterator[None]:
         (sealed, "verify_ownership", cache(sealed.verify_ownership)),  # all parties check the same bytes
         (sealed, "check_input", cache(sealed.check_input)),
         (runs, "QUEUED_LOOK_S", 1),
-        (rounds, "PROBES_WITHOUT_WORDS", 59),
+        (rounds, "SKIPPED_RESENDS", 59),
         (job_heartbeats, "MUTE_AFTER_MS", 0),
         (job_heartbeats, "MUTE_BEATS", 20),
         (node_module, "PEER_POLL_MS", 1_000),

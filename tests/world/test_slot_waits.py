@@ -60,7 +60,7 @@ def test_a_waiting_job_keeps_the_members_that_were_drawn_first():
 def test_a_short_timeout_brings_substitutes_and_the_quote_says_what_that_risks():
     async def story(world: World):
         client, hurried = world.customers[0], vote().timeouts(transfer_ms=20_000).build()
-        assert "colluders that answer at once can get every place" in (await client.quote(hurried)).risk.under_load
+        assert "idle colluders can get every place" in (await client.quote(hurried)).risk.under_load
         assert (await client.quote(vote().build())).risk.under_load == ""
         fill_slots(world, world.town.providers, 30)
         job = await world.submit(hurried)

@@ -19,7 +19,7 @@ ONLY_IDLE_SELL = "Only providers with free slots sell in this mode, so on a busy
 BATCHES_PREFER_IDLE = "These odds are for one job. In a batch, a provider that answers sooner gets more of the jobs."
 SHORT_TIMEOUT = (
     "These odds do not hold on a busy network: a provider that has not started after {seconds:g} s is replaced, so "
-    "colluders that answer at once can get every place. To prevent that, pass --transfer-seconds {least:g} or more."
+    "idle colluders can get every place. --transfer-seconds {least:g} prevents that."
 )
 EARLY_CLOSE = (
     "If rounds close without a busy or slow provider, a wrong result is accepted in up to {percent:.2g} % of jobs."

@@ -73,7 +73,7 @@ def test_reconnect_stops_the_node_only_for_a_good_answer(run: Cli, home: Path, m
     assert call.call_args.args[:2] == (line.partition("/")[0], b"\xab" * 32)
     control.down.assert_not_called()
     told = DesksAnswer(Desks(7, ()), (peer,), identity_under(home).bundle, b"")
-    monkeypatch.setattr(desks, "ask_for_desks", AsyncMock(return_value=told))
+    monkeypatch.setattr(desks, "request_endpoints", AsyncMock(return_value=told))
     assert [run("node", "reconnect", line).code for _ in range(2)] == [0, 0]
     assert control.start.call_count == 2
     for name in PROCESSES:

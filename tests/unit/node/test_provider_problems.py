@@ -85,7 +85,7 @@ async def test_a_recompilation_is_a_problem_only_after_it_has_failed(
         seen.append(describe(checks, 4096))
         return "the disk is full"
 
-    monkeypatch.setattr(runtime_recompiler, "fetch_fault", fail_to_compile)
+    monkeypatch.setattr(runtime_recompiler, "run_trusted_child", fail_to_compile)
     await runtime_recompiler.recompile_runtimes(store, 4096 * MIB)
     assert seen == ["", ""]
     assert describe(checks, 4096).endswith("could not recompile it; run quorate runtime add python")

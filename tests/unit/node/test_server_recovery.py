@@ -86,7 +86,7 @@ def test_a_member_of_another_network_is_refused(server, tmp_path):
 def test_a_file_with_a_replaced_key_is_refused(server, tmp_path, monkeypatch):
     write_recovery_file(server, tmp_path / "file")
     governor = SimpleNamespace(account=identity_under(server).node_id, authority_pem=b"a later certificate")
-    monkeypatch.setattr(server_recovery, "load_desks", lambda _: SimpleNamespace(governors=[governor]))
+    monkeypatch.setattr(server_recovery, "load_endpoints", lambda _: SimpleNamespace(governors=[governor]))
     with pytest.raises(PolicyRefused, match="key was replaced"):
         recover(server)
 

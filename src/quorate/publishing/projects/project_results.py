@@ -92,10 +92,9 @@ def save_results(record: ProjectRecord, run: ProjectRun, runner: LocalRunner, ch
 
     equivalent = {name for name, difference in compared.items() if not difference} - read
     for name, file in record.state.files.items():
-        if file.equivalent and name in paths:
-            equivalent.update(
-                [name] if file.equivalent == (record.recognize(name), hash_content(contents[paths[name]])) else ()
-            )
+        was_equivalent = file.equivalent and name in paths
+        if was_equivalent and file.equivalent == (record.recognize(name), hash_content(contents[paths[name]])):
+            equivalent.add(name)
     commands = {step.name: _digest_arguments(step) for step in run.steps}
     failed = {*map(name_of, run.steps[-1].outputs)} if run.steps[-1].result.done.exit_code else set()
     sought = {place.lstrip("/") for step in run.steps for place in list_recorded(step.result.done, "missing")}

@@ -62,7 +62,7 @@ class Spoke(SpokeRoutes):
         (self.peer,) = members - {settings.node}
         self.token(None, self.peer, "run_1_0", is_up=True)
 
-    def _carry(self, node: bytes, channel: Channel, payload: bytes) -> None:
+    def _send(self, node: bytes, channel: Channel, payload: bytes) -> None:
         self.sent.append(payload)
 
     def exchange(self, other: Spoke) -> None:

@@ -77,7 +77,7 @@ def test_dead_chunks_are_split_down_to_single_calls_in_the_first_lane(monkeypatc
 
     was_open, elements = [], []
     monkeypatch.delenv("QUORATE_NATIVE")
-    monkeypatch.setattr(call_drafts, "in_lane_here", choose)
+    monkeypatch.setattr(call_drafts, "pack_for_this_machine", choose)
     monkeypatch.setattr(map_parts, "run_here", die)
     monkeypatch.setattr(map_parts, "slots_default", lambda: 2)
     assert list(same.options(parts=1).submit_map(range(20)).failed()) == list(range(20))
