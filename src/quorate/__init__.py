@@ -118,12 +118,14 @@ class _ReleasedPathFinder:
 
     @staticmethod
     def find_spec(name: str, path: object = None, target: object = None) -> Any:
-        # A jail gets only a part of the package, which may lack the table too.
         if not name.startswith("quorate.") or name == "quorate.released_paths":
             return None
         import importlib
 
-        return importlib.import_module("quorate.released_paths").find_spec(name)
+        try:
+            return importlib.import_module("quorate.released_paths").find_spec(name)
+        except ModuleNotFoundError:  # a jail gets only a part of the package, without that table
+            return None
 
 
 sys.meta_path.append(_ReleasedPathFinder())

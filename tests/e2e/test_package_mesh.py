@@ -37,10 +37,10 @@ from quorate.execute.native.program import NO_WHEELS, native_program
 from quorate.execute.native.rootfs import root_packages
 from quorate.execute.native.store import NativeStore
 from quorate.execute.packages.file_store import PackageFiles
+from quorate.home.agents import stop_agents
 from quorate.home.config import TcpListener
 from quorate.model.locks.environment_lock import EnvironmentLock
 from quorate.model.locks.wheel_lock import Wheel, WheelLock
-from quorate.node.deployment.agents import stop_agents
 from quorate.node.deployment.configs import Switches
 from quorate.node.transfers.range_requests import PAUSE_S
 from quorate.products.clauses.agent.rerun import rerun_export

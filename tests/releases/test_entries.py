@@ -6,8 +6,7 @@ from unittest.mock import patch
 
 import pytest
 
-from quorate.home import processes
-from quorate.node.deployment import agents
+from quorate.home import agents, processes
 
 pytestmark = pytest.mark.slow
 

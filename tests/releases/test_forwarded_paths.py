@@ -43,3 +43,9 @@ def test_mypy_finds_the_old_paths_beside_the_package(tmp_path):
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, timeout=HUNG_S)
     assert done.returncode == 0, done.stdout
     assert '"quorate.language.state.ContractState"' in done.stdout
+
+
+def test_a_copy_of_the_package_without_the_table_names_the_module_that_is_missing(monkeypatch):
+    monkeypatch.setitem(sys.modules, "quorate.released_paths", None)
+    with pytest.raises(ModuleNotFoundError, match=r"quorate\.absent"):
+        importlib.import_module("quorate.absent")

@@ -19,6 +19,7 @@ from tests.world.world import Story, World, play
 
 from quorate import errors
 from quorate.adapters.transport.limits import check_room
+from quorate.crypto import proof_of_work
 from quorate.crypto.signing import Identity
 from quorate.model.network_membership import DIRECT_MEMBERS_MAX
 from quorate.model.networks.admission import DeskRefusal, DeskRequest, JoinRequest, RenewRequest, Welcome
@@ -26,7 +27,6 @@ from quorate.model.protocols import NEWEST, OLDEST
 from quorate.model.serialization.codec import decode, encode
 from quorate.model.signing.identity import Suite
 from quorate.model.transaction import TransferCredits
-from quorate.node.admission import proof_of_work
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.newcomer import join_through
 from quorate.node.admission.requests import Newcomer, read_answer, signed_request

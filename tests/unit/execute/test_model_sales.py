@@ -119,7 +119,7 @@ async def test_a_provider_works_while_a_model_loads_and_tries_again_when_it_is_a
                 raise faults.pop()
         return FunctionLoaded(bytes(32), True)
 
-    monkeypatch.setattr(functions, "probed", probed)
+    monkeypatch.setattr(functions, "probe_function", probed)
     monkeypatch.setattr(functions, "POLL_S", 0.01)
     store, offers = FunctionStore(tmp_path), asyncio.Queue()
     model, search = (store.add(name, prices_of(1)) for name in ("resnet18", "search"))

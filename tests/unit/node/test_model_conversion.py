@@ -112,7 +112,7 @@ async def provider_of(home, monkeypatch):
         return FunctionLoaded(bytes(32), True)
 
     monkeypatch.setattr(functions, "convert_in_child", convert)
-    monkeypatch.setattr(functions, "probed", probed)
+    monkeypatch.setattr(functions, "probe_function", probed)
     monkeypatch.setattr(functions, "require_room", lambda model: None)
     monkeypatch.setattr(functions, "POLL_S", 0.01)
     monkeypatch.setattr(functions, "POLLS_PER_SURVEY", 10**9)

@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 
+from quorate.crypto import proof_of_work
 from quorate.crypto.digests import value_digest
 from quorate.crypto.tls_certificates import check_own_certificate, fingerprint_of
 from quorate.errors import WrongNetwork
@@ -18,7 +19,6 @@ from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.protocols import require_supported_protocol
 from quorate.model.serialization.codec import decode, entry_in
 from quorate.model.units import Millis, NodeId
-from quorate.node.admission import proof_of_work
 from quorate.node.admission.client import CONNECT_S, AskAuthority, call_authority
 from quorate.node.admission.invitation import Invitation
 from quorate.node.admission.requests import (

@@ -33,6 +33,7 @@ from quorate.errors import (
     WorldError,
     WrongNetwork,
 )
+from quorate.home.agents import running_agents, stop_agents
 from quorate.home.config import NodeConfig, check_socket_path, load_config, load_genesis
 from quorate.home.home_format import CARRIED, FIRST, SECOND, TODAY, format_of
 from quorate.home.paths import API_SOCKET, FORMAT_FILE, WARM, is_local, start_command, stop_command
@@ -56,7 +57,6 @@ from quorate.jobs.ledger_refusals import build_unavailable_error, is_about_clock
 from quorate.model.nodes.node_problems import describe_problem_code
 from quorate.model.responses.views import NO_STAKE, NetworkView, NodeView
 from quorate.model.serialization.json_form import from_plain
-from quorate.node.deployment.agents import running_agents, stop_agents
 from quorate.node.deployment.configs import AS_BEFORE, Switches, checked_switches, configure, process_names
 from quorate.node.deployment.migration import CarryOver, Migrated, migrate, remove_copies
 from quorate.node.deployment.saved_environment import build_environment

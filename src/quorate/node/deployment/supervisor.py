@@ -26,6 +26,7 @@ from typing import TextIO
 
 import msgspec
 
+from quorate.home.agents import revive_agents, running_agents
 from quorate.home.paths import AGENTS
 from quorate.home.processes import (
     RECORD,
@@ -43,7 +44,6 @@ from quorate.home.processes import (
     stop,
     warm_processes,
 )
-from quorate.node.deployment.agents import revive_agents, running_agents
 
 POLL_S = 0.2
 AGENTS_POLL_S = 5.0

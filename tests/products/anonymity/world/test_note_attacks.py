@@ -20,13 +20,13 @@ from quorate import errors
 from quorate.api.endpoints.keys import post_keys
 from quorate.api.endpoints.money import open_account
 from quorate.crypto.digests import value_digest
+from quorate.crypto.proof_of_work import search, ticket_puzzle
 from quorate.crypto.signing import Identity
 from quorate.messaging.signed_transactions import own_registration, signed_order
 from quorate.model.payments.note import AddNote, NotePage, NoteSpending, SpendNote
 from quorate.model.payments.ticket import TicketTerms
 from quorate.model.units import HOUR_MS, KIB
 from quorate.model.users.key_recovery import NameRecovery
-from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import notes as verbs
 from quorate.products.anonymity.client.notes import trees
 from quorate.products.anonymity.client.notes.client import Notes, spend_of

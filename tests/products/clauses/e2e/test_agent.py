@@ -16,8 +16,8 @@ from tests.world.offices import FILES, step
 
 from quorate.client.keys.keyring import keyring_of
 from quorate.errors import NoNetwork
+from quorate.home.agents import revive_agents, running_agents, stop_agents
 from quorate.model.users.grant import did_of
-from quorate.node.deployment.agents import revive_agents, running_agents, stop_agents
 from quorate.products.clauses.rules.events import signed_event
 from quorate.products.clauses.rules.log_entries import file_name
 from quorate.texts.signed import CLAUSE_TYPE, sign

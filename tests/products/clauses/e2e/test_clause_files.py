@@ -22,8 +22,8 @@ from tests.support.repository import ROOT
 from tests.world.offices import FILES, step
 
 from quorate.client.keys.keyring import pseudonym_keyring
+from quorate.home.agents import stop_agents
 from quorate.home.paths import API_SOCKET
-from quorate.node.deployment.agents import stop_agents
 from quorate.policy.read import read_policy
 from quorate.products.clauses.cli.templates import TEMPLATES, template_files
 from quorate.products.clauses.rules.events import signed_event

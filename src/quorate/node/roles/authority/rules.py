@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from quorate.crypto import proof_of_work
 from quorate.crypto.digests import digest
 from quorate.crypto.signing import node_id
 from quorate.crypto.tls_certificates import CERTIFICATE_MS, Authority, Lifetime
@@ -36,7 +37,6 @@ from quorate.model.responses.admission_views import (
 from quorate.model.signing.identity import KeyBundle
 from quorate.model.transaction import Answer, Register
 from quorate.model.units import Millis, NodeId
-from quorate.node.admission import proof_of_work
 from quorate.node.admission.requests import NEW_INVITATION_FIX, check_signed, check_uninvited
 
 if TYPE_CHECKING:  # `localnet up` imports these rules, and must not load the ledger

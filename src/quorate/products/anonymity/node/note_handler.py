@@ -13,6 +13,7 @@ from quorate import errors
 from quorate.access.caller import OWNER, Caller
 from quorate.crypto.checkpoints import last_era
 from quorate.crypto.digests import body_digest, value_digest
+from quorate.crypto.proof_of_work import solves, ticket_puzzle
 from quorate.jobs.ledger_refusals import SET_CLOCK, build_refusal_error
 from quorate.ledger.status_codes import Status
 from quorate.ledger.transactions import read_transaction
@@ -38,7 +39,6 @@ from quorate.model.serialization.codec import type_tag, type_tag_in
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import DIGEST_BYTES, NodeId
-from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node

@@ -8,6 +8,7 @@ import asyncio
 from quorate import errors
 from quorate.crypto import blind_rsa
 from quorate.crypto.digests import digest, value_digest
+from quorate.crypto.proof_of_work import solves, ticket_puzzle
 from quorate.crypto.sealing import open_chunks, seal_chunks
 from quorate.jobs.ledger_refusals import SET_CLOCK, build_refusal_error
 from quorate.ledger.anonymity.tickets import ticket_message
@@ -36,7 +37,6 @@ from quorate.model.serialization.codec import decode, type_tag, type_tag_in
 from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DIGEST_BYTES, Digest, MicroCredits
-from quorate.node.admission.proof_of_work import solves, ticket_puzzle
 from quorate.node.ledger_queries.ledger_client import LedgerClient, ledger_timeout_error
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node

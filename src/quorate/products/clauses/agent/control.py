@@ -13,10 +13,10 @@ from quorate.client.keys.keyring import USER, keyring_of
 from quorate.errors import ContradictoryOptions, NoNetwork, WorldError
 from quorate.files.replacement import open_replacement
 from quorate.home import processes
+from quorate.home.agents import agent_folder, lock_agent, running_agents, spawn_agent
 from quorate.home.config import check_socket_path, read_settings
 from quorate.home.paths import AGENT_SOCKET, MAIN_AGENT, has_listener, start_command
 from quorate.home.processes import Process
-from quorate.node.deployment.agents import agent_folder, lock_agent, running_agents, spawn_agent
 
 START_S = 60.0
 

@@ -11,9 +11,9 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import WORLD, epilogue
 from quorate.cli.terminal import render
 from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_folder
+from quorate.home.agents import stop_agents
 from quorate.home.config import home_folder
 from quorate.home.paths import MAIN_AGENT
-from quorate.node.deployment.agents import stop_agents
 from quorate.products.clauses.agent.control import start_agent
 from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 

@@ -11,6 +11,7 @@ from quorate.api.endpoints import OWNER, Endpoint
 from quorate.client.blocking_methods import Blocking, blocking
 from quorate.client.transport.api_client import ApiClient
 from quorate.errors import InvalidField
+from quorate.home.agents import agent_folder
 from quorate.home.paths import AGENT_SOCKET
 from quorate.model.responses.case_views import (
     AgentView,
@@ -27,7 +28,6 @@ from quorate.model.responses.case_views import (
 from quorate.model.responses.policy_views import PolicyComparison, PolicyText
 from quorate.model.runs.workspace import RunFile
 from quorate.model.serialization.json_form import EXACT_MAX
-from quorate.node.deployment.agents import agent_folder
 from quorate.products.clauses.api import clauses as endpoints
 from quorate.products.clauses.api import exports, policies
 from quorate.products.clauses.api.agent_relay import AgentRelay

@@ -15,6 +15,7 @@ from quorate.client.payments.money import VALID_MS, account_named
 from quorate.client.transport.api_client import ApiClient
 from quorate.client.wall_clock import now_ms
 from quorate.crypto.digests import KEY_BYTES, digest, value_digest
+from quorate.crypto.proof_of_work import search, ticket_puzzle
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import own_registration, signed_order
@@ -39,7 +40,6 @@ from quorate.model.serialization.codec import decode
 from quorate.model.services.service_receipt import RecordProof
 from quorate.model.signing.identity import Suite
 from quorate.model.units import AMOUNT_MAX, DIGEST_BYTES, Digest, MicroCredits, Millis, NodeId
-from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import notes as note_endpoints
 from quorate.products.anonymity.client.notes.files import (
     FOLDER,

@@ -18,6 +18,7 @@ from quorate.client.wall_clock import now_ms
 from quorate.crypto import blind_rsa
 from quorate.crypto.batch import draw_salts, sign_bodies
 from quorate.crypto.digests import KEY_BYTES, value_digest
+from quorate.crypto.proof_of_work import search, ticket_puzzle
 from quorate.crypto.signing import Identity, RandomBytes
 from quorate.market.amount_formatting import in_credits
 from quorate.messaging.signed_transactions import nameless_account, signed_order
@@ -35,7 +36,6 @@ from quorate.model.payments.ticket import (
 )
 from quorate.model.serialization.codec import encode, type_tag
 from quorate.model.units import AMOUNT_MAX, Millis
-from quorate.node.admission.proof_of_work import search, ticket_puzzle
 from quorate.products.anonymity.api import tickets as endpoints
 from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder
 from quorate.products.anonymity.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
