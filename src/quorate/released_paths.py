@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from importlib.abc import InspectLoader
 from importlib.machinery import ModuleSpec
+from pathlib import Path
 
 FORWARDED = {
     "audit.personal": (
@@ -45,8 +46,13 @@ FORWARDED = {
     # A running supervisor of release 0.2.0 starts these two with `python -m`.
     "agent.process": ("products.clauses.agent.process", "main"),
     "doors.process": ("api.node_process", "main"),
+    # So does a running provider of release 0.6.1 with this one.
+    "execute.warm_workers.lane_supervisor": ("execute.warm_workers.template_supervisor", "main"),
 }
 """Maps each old path below `quorate` to the current module and its exported names. `OLD=NEW` marks a renamed name."""
+DIVIDED = ("model", "client", "publishing")
+"""The packages whose modules moved one level down after release 0.6.1. The old paths are not promised for imports, but
+a result that a user has pickled names its classes by them."""
 
 
 def list_exports(path: str) -> dict[str, str]:
@@ -65,13 +71,25 @@ def find_spec(name: str) -> ModuleSpec | None:
     """Return how to load a forwarded module, or an empty package above one."""
     path = name.removeprefix("quorate.")
     is_package = any(old.startswith(f"{path}.") for old in FORWARDED)
-    return ModuleSpec(name, _ForwardingLoader(), is_package=is_package) if is_package or path in FORWARDED else None
+    if is_package or path in FORWARDED or _find_moved_module(path):
+        return ModuleSpec(name, _ForwardingLoader(), is_package=is_package)
+    return None
+
+
+def _find_moved_module(path: str) -> str | None:
+    """Return today's path of a module that was directly in one of the `DIVIDED` packages."""
+    package, _, module = path.partition(".")
+    if package not in DIVIDED or not module.isidentifier():
+        return None
+    files = list(Path(__file__).with_name(package).glob(f"*/{module}.py"))
+    return f"{package}.{files[0].parent.name}.{module}" if len(files) == 1 else None
 
 
 class _ForwardingLoader(InspectLoader):
     def get_source(self, fullname: str) -> str:
         path = fullname.removeprefix("quorate.")
         if path not in FORWARDED:
-            return ""
+            moved = _find_moved_module(path)
+            return f"from quorate.{moved} import *\n" if moved else ""
         start = 'if __name__ == "__main__":\n    main()\n' if "main" in list_exports(path) else ""
         return render_module(path) + start

@@ -2,6 +2,7 @@
 
 import importlib
 import os
+import pickle
 import subprocess
 import sys
 
@@ -9,6 +10,9 @@ import pytest
 from tests.support.patience import HUNG_S
 from tests.support.repository import SOURCE
 
+import quorate
+from quorate.execute.frames import BlockRequest
+from quorate.execute.sandbox.messages import JailProgress
 from quorate.released_paths import FORWARDED, list_exports
 
 pytestmark = pytest.mark.slow
@@ -49,3 +53,16 @@ def test_a_copy_of_the_package_without_the_table_names_the_module_that_is_missin
     monkeypatch.setitem(sys.modules, "quorate.released_paths", None)
     with pytest.raises(ModuleNotFoundError, match=r"quorate\.absent"):
         importlib.import_module("quorate.absent")
+
+
+@pytest.mark.parametrize(
+    ("module", "name"),
+    [("model.views", "JobView"), ("model.views", "Quote"), ("client.enclave_reports", "verify_evidence")],
+)
+def test_a_pickle_of_release_0_6_1_finds_a_class_whose_module_has_moved(module, name):
+    assert pickle.loads(f"cquorate.{module}\n{name}\n.".encode()) is getattr(quorate, name)
+
+
+def test_the_frames_whose_classes_were_renamed_keep_their_tags():
+    """A provider that runs through an upgrade starts its next children from the new code."""
+    assert [kind.__struct_config__.tag for kind in (BlockRequest, JailProgress)] == ["AskBlock", "JailNews"]

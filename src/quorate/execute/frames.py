@@ -109,7 +109,7 @@ class DataBlock(Frame, frozen=True):
     plaintext: bytes
 
 
-class BlockRequest(Frame, frozen=True):
+class BlockRequest(Frame, frozen=True, tag="AskBlock"):
     """A running guest's request for a block of the data set at index `place` in its workspace."""
 
     number: int

@@ -43,7 +43,7 @@ class ImageUnpacked(Frame, frozen=True):
     takes_preload: bool
 
 
-class JailProgress(Frame, frozen=True):
+class JailProgress(Frame, frozen=True, tag="JailNews"):
     """A progress report. `was_held` is true if CPU throttling has noticeably slowed the run."""
 
     glimpse: Glimpse
