@@ -93,7 +93,7 @@ class Transport(Protocol):
     def follow(self, peer: NodeId) -> bool:
         """Track this member's presence in `peers` for the next minutes. Return whether it is still being searched for.
 
-        When nodes connect through hubs, `peers` may lack a member that was neither followed nor contacted.
+        When nodes connect through hubs (routers), `peers` may lack a member that was neither followed nor contacted.
         """
 
     def has_second_copy(self) -> bool:
@@ -132,7 +132,7 @@ class Application(Protocol):
     `prepare` to `commit` one at a time. Untrusted input never makes a method raise; if one does, the node must exit."""
 
     async def info(self) -> Agreed:
-        """Return the last committed block. At height 0, `changes` has the initial voters."""
+        """Return the last committed block. At height 0, the result's `changes` has the initial voters."""
 
     async def check(self, entry: bytes) -> str:
         """Return the reason why an entry may not enter the mempool, or "" if it may."""

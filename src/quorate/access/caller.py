@@ -44,8 +44,8 @@ _SENTENCES = {
     Scope.SIGNED_IN: "Any session or token may call this.",
     Scope.OWNER: "Only the node's owner may call this, through the node's Unix socket.",
 }
-GIVEN = tuple(scope for scope in Scope if scope not in _SENTENCES)
-KNOWN = frozenset({Scope.PUBLIC, Scope.SIGNED_IN})
+GIVEN = tuple(scope for scope in Scope if scope not in _SENTENCES)  # the scopes that can be granted
+KNOWN = frozenset({Scope.PUBLIC, Scope.SIGNED_IN})  # the scopes of every authenticated caller
 OF_AGENT = frozenset({Scope.CLAUSES_READ, Scope.CLAUSES_WRITE})
 """The agent's scopes. The agent uses the node owner's keys, so only operators get them, and they see all its cases."""
 _VIEWER = KNOWN | {Scope.JOBS_READ, Scope.RESULTS_READ}
@@ -82,7 +82,8 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
 
     @property
     def party(self) -> bytes:
-        """The group whose memory and disk use is counted together. Tickets are cheap, so all holders form one group."""
+        """The group whose memory and disk use is counted together: the tenant. Tickets are cheap, so all callers who
+        signed in with a ticket form one group."""
         return ALL_HOLDERS if self.space == self.account else self.space
 
     def sees(self, account: bytes) -> bool:

@@ -27,8 +27,8 @@ def opens(kind: GrantKind, thing_kind: str, scope: Scope) -> bool:
 
 
 def check_grantee(grantee: Grantee, network: Digest, account: NodeId) -> None:
-    """Raise PeerError unless the bundle signed its seal key for `account`. The caller must check who owns the
-    bundle."""
+    """Raise PeerError unless `grantee.bundle`, the public keys of a grant's recipient, signed its encryption key
+    `seal_key` for `account`. The caller must check who owns these keys."""
     verify(account, grantee.bundle, GRANTEE_DOMAIN, network, seal_key_digest(grantee.seal_key), grantee.signature)
     check_seal_public(grantee.seal_key)
 

@@ -21,6 +21,8 @@ _STARTS_MAX, _PIECES_MAX = 8, 600
 
 
 class InvitationLine(msgspec.Struct, frozen=True, array_like=True):
+    """An invitation. `authority` (trusted PEM certificates) and `server_name` are for the TLS check of `url`."""
+
     network: Hash
     node: Node
     secret: Bytes32

@@ -11,7 +11,7 @@ from quorate.model.units import DAY_MS
 
 BURST_S = 5
 """A caller that has been idle may spend this many seconds' worth of rate points at once."""
-SOON_S = 5
+SOON_S = 5  # the wait that is advised if a quota may be free again before the day ends
 _WORDS = {
     "jobs_open": ("open jobs", "wait for a job to end", "--jobs-open"),
     "spend_day_micro": ("credits a day (UTC)", "pass a smaller --budget, or wait", "--spend-day"),
@@ -30,7 +30,8 @@ class RateBucket:
         self.refused_ms: int | None = None
 
     def take(self, weight: int, rate: int, now_ms: int) -> None:
-        """Spend `weight` points, or raise TooFast and spend none. The cost is capped at one full bucket."""
+        """Spend `weight` of the caller's `rate` points a second, or raise TooFast. A request costs at most a full
+        bucket."""
         now_us, burst_us = now_ms * 1000, BURST_S * 1_000_000
         until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
         if (early_us := until_us - now_us - burst_us) > 0:

@@ -15,14 +15,14 @@ from quorate.model.units import CLOCK_SKEW_MS_MAX, Digest, NodeId
 
 PEOPLE_MAX = 1_000
 INVITATIONS_MAX = 256
-PAYMENT_MS = 2 * CLOCK_SKEW_MS_MAX
+PAYMENT_MS = 2 * CLOCK_SKEW_MS_MAX  # how long a transfer of credits to a person stays valid
 
 
 class SavedToken(msgspec.Struct, frozen=True):
     """A stored token. `maker` is its creator's `Caller.holder`. `space` is the tenant's id, or empty for the owner."""
 
     id: str
-    check: bytes
+    check: bytes  # the hash of the token
     name: str
     space: bytes
     scopes: tuple[Scope, ...]
@@ -31,8 +31,9 @@ class SavedToken(msgspec.Struct, frozen=True):
 
 
 class SavedInvitation(msgspec.Struct, frozen=True):
-    """An invitation for one key. After it is used, `expires_ms` is also the expiry of the transfer of `owed_micro`. A
-    repeated join therefore creates an identical transfer, which the ledger applies only once."""
+    """An invitation for one key. `check` is the hash of its secret, and `owed_micro` the credits that the new person
+    gets. After it is used, `expires_ms` is also the expiry of the transfer of these credits. A repeated join therefore
+    creates an identical transfer, which the ledger applies only once."""
 
     check: bytes
     role: RoleName
@@ -105,8 +106,7 @@ def joined(tenant: Tenant, check: bytes, account: NodeId, now_ms: int) -> tuple[
 
 
 def with_role(tenant: Tenant, account: NodeId, role: RoleName | None) -> Tenant:
-    """Set an account's role. A change revokes the invitations that it made or used, so it cannot regain the old
-    role."""
+    """Set an account's role. A change revokes the invitations that it made or used, so it cannot regain its old one."""
     if tenant.people.get(account) == role:
         return tenant
     kept = tuple(one for one in without_maker(tenant, account.hex()).invitations if one.used_by != account)

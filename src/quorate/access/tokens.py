@@ -1,4 +1,5 @@
-"""The format of tokens and sessions, and the challenges with which a key signs in."""
+"""The format of tokens and sessions, and the challenges with which a key signs in. The signer puts the API address that
+it connected to in the challenge's `door`, so that a server at another address cannot relay the response."""
 
 from __future__ import annotations
 
@@ -68,7 +69,7 @@ class Challenges:
         self._draw = draw
         self._key = draw(32)
         self._used: dict[bytes, int] = {}
-        self._forgotten_ms = 0
+        self._forgotten_ms = 0  # the latest expiry of any nonce that was dropped from `_used`
 
     def new(self, now_ms: int) -> SignIn:
         return self._challenge(self._draw(_SALT_BYTES), max(now_ms, self._forgotten_ms) + CHALLENGE_MS)

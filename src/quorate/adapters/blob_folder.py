@@ -108,7 +108,7 @@ class BlobFolder:
         return [errors[put.digest] or unsynced[self.path(put.digest).parent] for put in puts]
 
     def remove(self, digests: Sequence[Digest]) -> None:
-        """Delete blobs and their downloads durably, since a file that reappeared after a crash would stay forever."""
+        """Delete blobs and their downloads durably. If a crash brought a file back, nothing would delete it again."""
         changed = set[Path]()
         for path in (*map(self.path, digests), *(self._partial / digest.hex() for digest in digests)):
             with contextlib.suppress(FileNotFoundError):

@@ -110,7 +110,7 @@ class FileBlobs:
         small = [put for put in puts if len(put.data) <= self.row_bytes_max]
         large = [put for put in puts if len(put.data) > self.row_bytes_max]
         if not large:
-            await self._put_rows(small)  # no task: the rows must be queued now (see `Blobs`)
+            await self._put_rows(small)  # awaited directly, so that the rows are queued before any later save
         else:
             waits = [self._writer.submit(put, len(put.data)) for put in large]
             await asyncio.gather(self._put_rows(small), *waits)

@@ -8,7 +8,7 @@ from quorate.model.units import Millis
 from quorate.ports import KernelTime
 
 _NANOS_PER_MILLI = 1_000_000
-_TIME_ERROR = 5
+_TIME_ERROR = 5  # what ntp_gettime returns if the clock is not synchronized
 
 
 class SystemClock:

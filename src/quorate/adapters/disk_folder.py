@@ -58,7 +58,7 @@ class DiskFolder:
         except OSError as error:
             raise world_error(error, path, "removing") from None
         if path.parent.suffix == ".p":
-            with contextlib.suppress(OSError):  # otherwise a log leaves an empty `.p` directory for each tile
+            with contextlib.suppress(OSError):  # a Merkle log has a `.p` directory for each partial tile of its hashes
                 path.parent.rmdir()
 
     def sync(self, folder: str) -> None:

@@ -14,10 +14,10 @@ from quorate.ports import Transport
 
 
 class LedgerRoute:
-    """Implements `Chain`. With a sequencer, `address` is that node, and only its responses count as the ledger's.
+    """Implements `Chain`. `speaks` returns whether a peer's responses count as the ledger's: only a sequencer's do.
 
     With validators, every message goes to all of them, so that a dead or censoring one causes no delay. `address` is
-    then a virtual id that no node has, and `node/peers/quorum_reads.py` counts the validators' responses.
+    then not the sequencer but a virtual id, and `node/peers/quorum_reads.py` counts the validators' responses.
     """
 
     def __init__(self, genesis: Genesis, transport: Transport) -> None:

@@ -14,7 +14,7 @@ from quorate.errors import TooFast, TooLarge
 from quorate.model.units import KIB
 
 FREE_BYTES = 32 * KIB
-"""Bodies up to this size are not counted, so large ones cannot starve small ones. The connection limit bounds them."""
+"""Bodies up to this size use no `SharedBytes`, so large ones cannot starve them. The connection limit bounds them."""
 SENT_BYTES = 256 * KIB
 STORED_BYTES = 192 * KIB
 

@@ -1,4 +1,5 @@
-"""Describes the API as plain data (docs/spec/values.md), from which OpenAPI, /docs, GraphQL and SDK types are built."""
+"""Describes the API as plain data (docs/spec/values.md), from which OpenAPI, /docs, GraphQL and SDK types are built.
+`verbs` are the endpoints. `takes` is the type of a request, and `gives` that of its response."""
 
 from __future__ import annotations
 

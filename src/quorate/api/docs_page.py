@@ -1,4 +1,4 @@
-"""The /docs page, generated from the API's description. It has no scripts, and loads no other resources."""
+"""The /docs page, from the API's description, whose `verbs` are the endpoints. It has no scripts, and loads nothing."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ HEADER = "Idempotency-Key"
 KEY = re.compile(r"^[!-~]{1,128}$")
 KEPT_S = 3_600
 TENANT_BYTES_MAX = 16 * MIB
-ENTRY_BYTES = 2 * KIB
+ENTRY_BYTES = 2 * KIB  # the overhead that is counted for each stored response
 
 
 def require_valid_key(key: str) -> None:

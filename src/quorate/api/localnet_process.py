@@ -34,7 +34,7 @@ def _preload() -> Callable[[], object]:
 
 
 def _fork_all(home: Path) -> Path | None:
-    """Fork the nodes. Return its directory in each child, and None in the parent. If the process ids cannot be
+    """Fork the nodes. Return the node's directory in each child, and None in the parent. If the process ids cannot be
     recorded, the children are killed, because `quorate down` could not find them."""
     started: list[Process] = []
     try:

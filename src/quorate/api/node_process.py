@@ -1,5 +1,5 @@
-"""Runs one node process: `python -m quorate.api.node_process FOLDER/config.json`. SIGTERM or SIGINT stops it
-cleanly."""
+"""Runs one node process: `python -m quorate.api.node_process FOLDER/config.json`. SIGTERM or SIGINT stops it cleanly.
+`config.door` has the TCP settings of the node's HTTP API, and `door.sock` is its Unix socket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The OpenAPI 3.1 document of the HTTP API, generated from `description`."""
+"""The OpenAPI 3.1 document of the HTTP API, generated from `description`. There, `verbs` are the endpoints, `views` are
+types that exist only as JSON, and `noun` is the type tag of a value."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from quorate.model.users.access import DoorAddress
 if TYPE_CHECKING:
     from quorate.node.deployment.tcp_listener import OpenListener
 
-OTHERS = 0o177
+OTHERS = 0o177  # the umask that gives the socket mode 0600
 
 
 async def serve(handlers: Handlers, socket_path: Path, tcp: TcpListener | None = None) -> None:
@@ -34,7 +34,7 @@ async def serve(handlers: Handlers, socket_path: Path, tcp: TcpListener | None =
         handlers[ACCESS].address = DoorAddress(f"unix:{socket_path}")
         opened = _open_tcp(handlers, socket_path.parent, tcp, held)
         if REQUESTER not in handlers and not opened:
-            # Other roles seldom get requests, so load the costly HTTP stack on first use, without blocking the node.
+            # Only a requester gets many requests, so other nodes load the costly HTTP stack on first use, in a thread.
             await _first_caller(listener)
             for name in ("routes", "uvicorn_server"):
                 await asyncio.to_thread(importlib.import_module, f"quorate.api.{name}")

@@ -1,7 +1,8 @@
 """The routes of the HTTP API: one for each endpoint, and /openapi.json, /docs and /graphql.
 
 A route first authenticates and authorizes the caller. Only then does it read the request, call the endpoint and write
-the response, in the encodings of `http_forms.py`. Errors are sent as problem details.
+the response, in the encodings of `http_forms.py`. Errors are sent as problem details. Limits apply to a caller's
+`party`, which is usually its tenant. `space` is the tenant's id, and a *stranger* is an anonymous caller.
 """
 
 from __future__ import annotations
@@ -264,8 +265,7 @@ def _parameters(endpoint: Endpoint[Any, Any], request: Request) -> dict[str, Any
 
 
 def _body_max(endpoint: Endpoint[Any, Any], as_json: bool) -> int:
-    """Return the size limit of a request body. A type with its own limit gets twice that in JSON, where bytes are
-    hex."""
+    """Return the size limit of a request body. A type's own limit is doubled for JSON, in which bytes are hex."""
     if endpoint.scope is access.Scope.PUBLIC and not endpoint.pool:
         return bodies.FREE_BYTES
     if is_value(endpoint.takes) and (endpoint.pool or endpoint.takes.size_max > Value.size_max):

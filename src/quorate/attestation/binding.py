@@ -14,7 +14,7 @@ from quorate.crypto.digests import digest
 from quorate.errors import InvalidField, OtherKey, OtherNonce, OtherProgram
 
 NONCE_BYTES = 32
-_HINT_END = 36
+_HINT_END = 36  # the end of the key's 4 bytes
 
 
 class ReportBinding(NamedTuple):

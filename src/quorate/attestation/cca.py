@@ -34,8 +34,8 @@ PLATFORM, REALM = 44234, 44241
 CHALLENGE, INSTANCE, LIFECYCLE = 10, 256, 2395
 REALM_KEY, INITIAL, EXTENDED, KEY_HASH = 44237, 44238, 44239, 44240
 SECURED, IN_DEBUG = 0x30, (0x40, 0x50)
-"""The high byte of the platform's lifecycle claim, in the secured state and in the debug states."""
-_BITS = {-7: 256, -35: 384}
+"""The high byte of the platform's lifecycle claim when secured, and in debug. The numbers above are CBOR map keys."""
+_BITS = {-7: 256, -35: 384}  # the curve size of each COSE algorithm: ES256 and ES384
 _HASHES = {"sha-256": hashlib.sha256, "sha-384": hashlib.sha384, "sha-512": hashlib.sha512}
 T = TypeVar("T")
 

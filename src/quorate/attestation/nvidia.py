@@ -1,7 +1,8 @@
 """Verifies NVIDIA H100 evidence: a measurement request, its signed response (SPDM 1.1), and five certificates.
 
 This shows that a genuine GPU responded to the nonce. The expected measurements are in NVIDIA's signed manifests, which
-are not checked. The report has room only for a nonce, so a GPU alone cannot attest to a key or a program.
+are not checked. The report has room only for a nonce, so a GPU alone cannot attest to a key or a program. `DRIVER` and
+`FIRMWARE_ID` are the numbers of fields in the response's opaque data.
 """
 
 from __future__ import annotations

@@ -21,7 +21,7 @@ WEAK_STATUSES = (
     "OutOfDate",
     "OutOfDateConfigurationNeeded",
 )
-"""The TCB statuses that Intel gives to firmware that has known weaknesses but is not revoked."""
+"""The TCB (trusted computing base) statuses that Intel gives to firmware with known weaknesses, if not revoked."""
 
 
 class Measured(msgspec.Struct, frozen=True, kw_only=True):

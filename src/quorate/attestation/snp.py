@@ -35,7 +35,7 @@ PART_OIDS = {
     part: f"1.3.6.1.4.1.3704.1.3.{arc}"
     for part, arc in {"bootloader": 1, "tee": 2, "snp": 3, "microcode": 8, "fmc": 9}.items()
 }
-PLACES = {"bootloader": 0, "tee": 1, "snp": 6, "microcode": 7}
+PLACES = {"bootloader": 0, "tee": 1, "snp": 6, "microcode": 7}  # each part's byte in the FIRMWARE field
 TURIN_PLACES = {"fmc": 0, "bootloader": 1, "tee": 2, "snp": 3, "microcode": 7}
 
 

@@ -21,12 +21,11 @@ from quorate.model.units import MIB
 
 INNER_BYTES_FREE = 16 * MIB
 INNER_RATIO_MAX = 4
-"""Nested zips may total `INNER_BYTES_FREE` plus this multiple of the outer zip's size. This guards against zip
-bombs."""
+"""Against zip bombs, nested zips may total `INNER_BYTES_FREE` plus this multiple of the outer zip's size."""
 _MARKS = (RECIPE, OUTCOME, *REQUEST_MARKS)
 _SIGNATURE = re.compile(r"(|.*/)signatures/[0-9a-f]{16}\.json", re.DOTALL)
-"""A signature also marks a bundle, so that one without its documents is not passed over for an intact copy
-elsewhere."""
+"""Like the files in `_MARKS`, a signature marks a bundle. Otherwise one that lost its documents would be passed over
+for an intact copy elsewhere."""
 _INVISIBLE = re.compile(r"[\x00-\x1f\x7f\u200c-\u200f\u202a-\u202e\u206a-\u206f\ufeff]")
 _PROJECT_METADATA = re.compile(r"(\.zenodo|codemeta|datapackage|package(-lock)?|ro-crate-metadata)\.json")
 _DEPTH_MAX = 200
@@ -123,8 +122,8 @@ def _fold(name: str) -> str:
 
 
 def _list_candidates(names: Collection[str]) -> tuple[list[str], list[str]]:
-    """Return the directories that are bundles or requests, and the zips. Anything inside such a directory is
-    skipped."""
+    """Return the directories that are bundles or requests to run code on private data, and the zips. Anything inside
+    such a directory is skipped."""
     own = {name for name in names if not is_added_by_tool(name) and not re.search(r"(^|/)\.[^/]*/", name)}
     tops = {name.removesuffix(mark) for name in own for mark in REQUEST_MARKS if name.endswith(f"/{mark}")}
     parents = (name.removesuffix(RECIPE) for name in own if name.endswith(f"/{RECIPE}"))

@@ -16,7 +16,8 @@ CODE_PATH = (
 )
 """A case-insensitive pattern for the paths of code files. It is also valid in JavaScript."""
 FORMER_DATA_PATH = r"^(?!\.packages/)(.*\.(m|jl|smk)|(.*/)?(snakefile|_(quarto|output|site)\.ya?ml))$"
-"""Code paths that data files also use, such as .jl for JSON Lines. They may be withheld unless a launcher runs them."""
+"""Code paths that data files also use, such as .jl for JSON Lines. An author may *withhold* such a file (leave it out
+of the bundle), unless it has a launcher, the shell script `PATH.launcher.sh` that runs it."""
 SERIALIZED_PATH = r"\.(pkl|pickle|joblib|dill|pt|rds|rda|rdata)$"
 """Loading these formats can run code, although they usually hold data."""
 CODE_HEADS = (b"#!", b"\x7fELF")

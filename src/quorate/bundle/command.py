@@ -172,7 +172,7 @@ def _check_receipt(path: Path, network: Digest | None) -> Answer:
 def _add_history(answer: Answer, receipts: Sequence[Receipt]) -> Answer:
     """Return the result, with a warning added if a receipt comes from a ledger with validators.
 
-    Only a node of that network can check whether former validators forged the receipt.
+    Only a node of that network can check whether former validators forged the receipt. `unpinned` means unchecked.
     """
     if not any(names_validators(list_receipt_history_claims(receipt)) for receipt in receipts):
         return answer
@@ -223,7 +223,6 @@ def _count_columns() -> int:
 
 
 def _print_answer(answer: Answer, *, as_json: bool) -> None:
-    """Print the result as text or as JSON."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         # On Windows, redirected output has a legacy encoding, which cannot represent many file names.
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace")

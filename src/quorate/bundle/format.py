@@ -21,8 +21,8 @@ FORMAT: Final = "quorate bundle 1"
 REPORT_FORMAT: Final = "quorate bundle 2"
 """Format 2 adds the author's report and log, withheld outputs, packages from source, RO-Crate and SSH signatures."""
 SOURCES_FORMAT: Final = "quorate bundle 3"
-"""Format 3 adds bundled source archives, bioconda and the origin `address`. A bundle that needs none of these keeps an
-older format, which release 0.5.0 can read."""
+"""Format 3 adds bundled source archives, bioconda and the package origin `address` (another repository). A bundle that
+needs none of these keeps an older format, which release 0.5.0 can read."""
 RECIPE = "recipe.json"
 OUTCOME = "outcome.json"
 STDIN = "stdin"
@@ -404,7 +404,8 @@ class DisclosedDataSet(Document, frozen=True):
 
 
 class ReceiptFile(Document, frozen=True, omit_defaults=True):
-    """A receipt in CBOR. `salt` lets a reader check its commitment to the input, and `out_key` its output tag."""
+    """A receipt in CBOR. `salt` lets a reader check its commitment to the input, and the key `out_key` its output
+    tag."""
 
     receipt: bytes
     salt: bytes

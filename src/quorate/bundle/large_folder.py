@@ -51,7 +51,6 @@ class StampedFile(NamedTuple):
         self.require_unchanged()
 
     def compute_sha256(self) -> str:
-        """Return the file's SHA-256, in hexadecimal."""
         digest = hashlib.sha256()
         for block in self.read_blocks():
             digest.update(block)

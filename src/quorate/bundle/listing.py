@@ -41,7 +41,7 @@ def is_added_by_tool(name: str) -> bool:
 def is_bundle(path: Path) -> bool:
     """Return whether the path is meant as a bundle, even a damaged one. A pipe is never read."""
     if path.is_dir():
-        # One name is not enough, because a directory of receipts may contain it too.
+        # One of these names is not enough, because a directory of receipts may contain a file of that name too.
         return sum(os.path.lexists(path / name) for name in (RECIPE, OUTCOME, STDOUT)) > 1
     if not path.is_file():
         return False
@@ -61,7 +61,8 @@ def is_bundle(path: Path) -> bool:
 
 
 def is_request_file(path: Path) -> bool:
-    """Return whether the zip or directory is a request to run code on private data, its response or its record."""
+    """Return whether the path has `REQUEST_MARKS`, as a request to run code on private data, its response and its
+    record do."""
     if path.is_dir():
         return not os.path.lexists(path / RECIPE) and any(os.path.lexists(path / name) for name in REQUEST_MARKS)
     with contextlib.suppress(BadBundle, UnreadableFile), list_files(path) as stored:
@@ -73,7 +74,7 @@ def is_request_file(path: Path) -> bool:
 def list_files(path: Path, *, allows_links: bool = False) -> Iterator[dict[str, StoredFile]]:
     """Open the bundle at `path`, a zip or a directory, and yield its files by name, readable within the `with` block.
 
-    `allows_links` is for a zip around a bundle. Raises BadBundle or UnreadableFile.
+    `allows_links` accepts symbolic links in a zip that only wraps a bundle. Raises BadBundle or UnreadableFile.
     """
     with contextlib.ExitStack() as stack:
         try:

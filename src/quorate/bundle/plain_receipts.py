@@ -1,4 +1,4 @@
-"""Checks a standalone job receipt, using the proof and the package list that are stored beside it."""
+"""Checks a standalone job receipt, using the proof and the *lock* (the list of packages) that are stored beside it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,8 @@ def check_plain_receipt(file: Path, data: bytes, network: Digest | None, verifie
 
     `data` is the content of `file`, and `network` the id of the network that you trust, if any. `verifier` is the file
     of a proof system that Quorate does not ship; it is used only if the genesis names its digest. The proof is read
-    only if the receipt names one, because the proof file may be left over from another receipt.
+    only if the receipt names one, because the proof file may be left over from another receipt. The report's `seal` is
+    set if a proof of the run was verified.
     """
     now_ms = Millis(time.time_ns() // 1_000_000)
     report = check_json(data, network=network, now_ms=now_ms, lock=_read_lock(lock_beside(file)))

@@ -40,8 +40,8 @@ _LINE_END_FIX = "use the original zip, or commit the bundle again with its file 
 class Bundle:
     """A bundle whose files match their digests. Its signatures and receipts are checked by `verify.py`.
 
-    `signatures` and `receipts` list the names of those files. `heads` has the first bytes of each listed file. The
-    large files are in `large_folder`, and are checked only when `large_copies` is first used.
+    `signatures` and `receipts` list the names of those files. `heads` has the first bytes of each listed file, which
+    help to tell code from data. The large files are in `large_folder`, and are checked on first use of `large_copies`.
     """
 
     def __init__(self, stored: dict[str, StoredFile], large_folder: Path) -> None:
@@ -180,7 +180,8 @@ class Bundle:
         return data
 
     def _list_expected_files(self) -> dict[str, Content]:
-        """Return the digest and the size of each file that the bundle must contain, by name."""
+        """Return the digest and size of each file that the bundle must contain, by name. `crate` is RO-Crate
+        metadata."""
         recipe = self.recipe
         outcome = self.outcome
         listed = {layout.STDOUT: outcome.stdout}

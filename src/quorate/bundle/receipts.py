@@ -103,7 +103,7 @@ def _has_all_inputs(bundle: Bundle, paths: Iterable[str]) -> bool:
 def _compare_terms(bundle: Bundle, core: JobCore) -> str:
     """Return a phrase for how a job's program, limits, inputs or clock differ from the recipe, or else ""."""
     recipe = bundle.recipe
-    program = core.program
+    program = core.program  # `given` is what it may use, such as the clock and files. `GIVEN` is the full list.
     limits = bundle.recipe.limits
     is_plain = core.elements == 1 and not core.arguments and core.input_media == RUN_INPUT
     if not is_plain or program.given != GIVEN or recipe.withheld:
@@ -169,7 +169,8 @@ def _build_data_sets(recipe: Recipe, file: ReceiptFile) -> tuple[DataSet, ...] |
 
 
 def _is_input_of(bundle: Bundle, job: Job, file: ReceiptFile, sets: tuple[DataSet, ...]) -> bool:
-    """Return whether the bundle's files, with the salt in `file`, rebuild exactly the job's committed input."""
+    """Return whether the bundle's files, with the salt in `file`, rebuild exactly the job's committed input. The
+    commitment has a salt only if the job's privacy tier encrypts the input (`wraps_keys`)."""
     recipe = bundle.recipe
     if recipe.stdin.size_bytes + sum(one.size_bytes or 0 for one in recipe.zipped_inputs) > INPUT_BYTES_MAX:
         return False

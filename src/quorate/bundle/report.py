@@ -144,7 +144,6 @@ def _describe_builds(builds: Sequence[BuiltPackage]) -> str:
 
 
 def _describe_failure(process: FailedProcess) -> str:
-    """Return the beginning of a failed process's command, with its step and its exit code."""
     command = process.command[:COMMAND_CHARACTERS_SHOWN] + ("..." if process.command[COMMAND_CHARACTERS_SHOWN:] else "")
     return f"`{command}` (step {process.step}, exit code {process.exit_code})"
 
@@ -181,7 +180,7 @@ def _shorten(names: Sequence[str], count: int = NAMES_SHOWN) -> str:
 
 
 def _describe_code(files: Sequence[InputFile]) -> str:
-    """Return one line that lists a bundle's code files. Those of a package are counted by top directory."""
+    """Return one line that lists a bundle's code files. Those below `PACKAGES` are only counted, by top directory."""
     own = [name_of(file.path) for file in files if not file.path.startswith(PACKAGES)]
     carried = Counter(file.path.split("/")[1] for file in files if file.path.startswith(PACKAGES))
     packages = (f"{PACKAGES}{top}" + (f" ({count:,} files)" if count > 1 else "") for top, count in carried.items())

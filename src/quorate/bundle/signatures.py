@@ -80,7 +80,6 @@ class Signing(NamedTuple):
 
 
 def did_of_key(key: Ed25519PrivateKey) -> str:
-    """Return the did:key that identifies the owner of a signing key."""
     public = key.public_key().public_bytes_raw()
     return did_key(KeyBundle(suite=Suite.ED25519, created_ms=UNDATED_MS, ed25519=public, ml_dsa=b""))
 
@@ -126,7 +125,7 @@ def _sign_statement(statement: bytes, key: Ed25519PrivateKey) -> bytes:
 def check_signature(bundle: Bundle, name: str) -> Signer:
     """Verify the signature in the bundle's file `name`, and return its signer.
 
-    Raises BadBundle unless it is a valid signature about the bundle's recipe.
+    Raises BadBundle unless it is a valid signature about the bundle's recipe. The first `FORMAT` allows no SSH keys.
     """
     text = decode_document(bundle.read(name), SignedText, name)
     if text.payload_type != STATEMENT_TYPE or len(text.signatures) != 1 or text.signatures[0].key:

@@ -39,7 +39,8 @@ class Rule(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class Rules(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of `startup_rules.json`.
 
-    `announced` maps a `NAME=VALUE` variable, which readers see, to the pattern of the startup files that it allows.
+    `announced` maps a `NAME=VALUE` variable to a pattern of startup files. These are allowed if the recipe sets the
+    variable, because readers then see it. `places` are the rules for the absolute paths at which a run has its files.
     `harmless_profiles` has the digests of the `.Rprofile` that renv writes, whose one line the starter skips.
     `known_files` has the published modules of simplegeneric 0.8.1 and backcall 0.1.0, which old versions of IPython
     need and which have no wheels. `step_paths` has a case-insensitive pattern for the path of each kind of step.
@@ -61,15 +62,14 @@ class StartSettings(NamedTuple):
     """The native or WebAssembly settings that decide what runs. `import_folders` includes those of the steps."""
 
     steps: Sequence[RecipeStep]
-    folder: str
+    folder: str  # the working directory
     home: str
     import_folders: Sequence[str]
-    root_names: Sequence[str]
+    root_names: Sequence[str]  # the names that the run can also open as `/NAME`
 
 
 @cache
 def load_rules() -> Rules:
-    """Return the rules in `startup_rules.json`."""
     return msgspec.json.decode(Path(__file__).with_name("startup_rules.json").read_bytes(), type=Rules)
 
 
@@ -204,8 +204,8 @@ def _require_ordinary_folders(start: StartSettings, *, is_native: bool) -> None:
 def _require_ordinary_places(start: StartSettings, paths: Iterable[str]) -> None:
     """Raise BadBundle if a bundle's input would replace another file, or land in a system or configuration directory.
 
-    `paths` are the inputs, and `start` has the run's working and home directories. The rules for files have already
-    made sure that `.outside/N/` is well formed.
+    `paths` are the inputs, and `start` has the run's working and home directories. `.outside/N/NAME` stands for a file
+    N levels above the working directory. The rules for files have already made sure that such a path is well formed.
     """
     taken = set()
     for path in paths:

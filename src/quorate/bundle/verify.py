@@ -61,7 +61,7 @@ SUBSTITUTES = {
 }
 """The notice that the report shows for each variable that changes what runs. `{}` stands for the value."""
 SEPARATE_STEPS_INPUT = InputFile(SEPARATE_STEPS_FILE, sha256_of(), 0)
-"""An empty file that acts as a setting, so the report omits it. A non-empty file of that name counts as code."""
+"""An empty file that gives each step its own sandbox. The report omits it; with any content, it would count as code."""
 
 
 class ReaderTrust(NamedTuple):
@@ -306,7 +306,7 @@ def _check_placeholders(bundle: Bundle, paths: set[str]) -> tuple[InputFile, ...
     placeholders = tuple(file for file in bundle.recipe.inputs if file.path in paths)
     for file in placeholders:
         name = INPUTS + file.path
-        if file.beside:  # An absent large file is reported as not checked.
+        if file.beside:  # It is a large file, stored beside the bundle. If absent, it is reported as not checked.
             blocks = bundle.large_copies[name].read_blocks() if name in bundle.large_copies else iter(())
         else:
             blocks = bundle.blocks(name)
@@ -355,7 +355,6 @@ def _list_members(bundle: Bundle, wheel: str) -> list[str]:
 
 
 def list_step_paths(recipe: Recipe) -> set[str]:
-    """Return the paths of the files that the recipe's steps run."""
     return {step.path for step in read_start(recipe).steps}
 
 

@@ -165,17 +165,14 @@ def _is_text(value: object) -> bool:
 
 
 def _is_integer(value: object) -> bool:
-    """Return whether the value is exactly an `int`, which excludes booleans."""
     return type(value) is int
 
 
 def _sequence_of(kind: type[list[Any] | tuple[Any, ...]], check: _Check) -> _Check:
-    """Return the check for a list or a tuple whose items all pass `check`."""
     return lambda value: isinstance(value, kind) and all(map(check, value))
 
 
 def _tuple_of(*checks: _Check) -> _Check:
-    """Return the check for a tuple that has one item for each of the `checks`."""
 
     def is_valid(value: object) -> bool:
         if type(value) is not tuple or len(value) != len(checks):
@@ -186,7 +183,6 @@ def _tuple_of(*checks: _Check) -> _Check:
 
 
 def _mapping_of(check: _Check) -> _Check:
-    """Return the check for a dictionary with string keys whose values all pass `check`."""
     return lambda value: type(value) is dict and all(map(_is_text, value)) and all(map(check, value.values()))
 
 
@@ -227,7 +223,8 @@ _PARTS: dict[str, _Check] = {
 
 
 def _list_checks(known: KnownStarter) -> dict[str, _Check]:
-    """Return a validation function for each setting of a bundle's startup script `known`, in the required order."""
+    """Return a validation function for each setting of a bundle's startup script `known`, in the required order.
+    `empty` has directories to create, `needs` modules to preload, and `adapted` the libraries that are patched."""
     return {
         "folder": _is_text,
         "home": _is_text,

@@ -155,7 +155,8 @@ class RootApp(App):
         *,
         console: Annotated[Any, Parameter(parse=False)] = None,
     ) -> None:
-        """Print the short or the full help page of the command that `tokens` name."""
+        """Print the short or full help of the command that `tokens` name, or the page of one mode: `run --help
+        MODE`."""
         from quorate.cli import help_layout
 
         parts = self.describe_command(tokens)

@@ -63,7 +63,7 @@ def check_port(port: int) -> None:
 
 
 async def _serve(port: int, output: OutputOptions) -> int:
-    """Serve the dashboard as the user. A provider's machine has no user, so it shows the node's own admin page."""
+    """Serve the dashboard with the keys in the directory `USER`. A provider has none, so it gets its admin page."""
     from quorate.client.client import aconnect
     from quorate.dashboard.app import dashboard_of
 

@@ -134,7 +134,7 @@ def _print_added(added: AddedData) -> None:
             f"sent the missing {render.file_size(added.sent_bytes)}" if added.sent_bytes else "unchanged, nothing sent"
         )
     render.say(f"{added.name}: {_files(added)} ({render.file_size(added.size_bytes)}), {what}")
-    way = "a job gets one with --file"
+    way = "a job gets one with --file"  # the advice in the note about files that were left out, such as keys
     Sieve(left_out=list(added.left_out)).tell(lambda line: render.note_field("note", line), way)
     render.note_field("use", f"quorate run PROGRAM --data {added.name}")
     render.note_field("private", "the providers that run such a job can read it; others see which jobs share it")

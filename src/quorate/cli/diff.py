@@ -58,6 +58,7 @@ def _list_lines(found: BundleDiff) -> list[tuple[str, str]]:
     old, new = (
         f"{one.bundle[:12]}..." + (one.inner and f" ({one.inner} in the archive)") for one in (found.old, found.new)
     )
+    # The `makers` are the signers who made or exported a bundle, and did not only rerun it.
     keys = (
         ""
         if found.old.makers == found.new.makers or {*found.old.makers} & {*found.new.makers}

@@ -1,4 +1,4 @@
-"""Lays out the two help pages of every command, and the page of each mode of `run`.
+"""Lays out the two help pages of every command, and the page of each mode (way of working) of `run`.
 
 `--help` fits on one screen: usage, purpose, examples and the common options. `--help-all` has every option and the exit
 codes. cyclopts describes the command and draws the panels; this module chooses and orders what is shown.

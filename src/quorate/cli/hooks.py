@@ -54,7 +54,7 @@ class JobSender(Protocol):
     def with_identity(
         self, work: Work, draft: Draft, options: JobOptions, output: OutputOptions, key: str | None
     ) -> int:
-        """Run `work` with a client for that identity. For a quote, `key` is None."""
+        """Run `work` with a client for that identity. `key` is the job's idempotency key, or None for a quote."""
 
     def client_of_job(self, job: str | None) -> Client | None:
         """Return the client that submitted `job` (None means the newest job), or None if this sender did not."""

@@ -1,7 +1,8 @@
 """Executes a detached run on a remote host: `python -m quorate.cli.host_driver DIRECTORY LOCK`.
 
-`hosts/agent.py` lists the run's files. The driver signs with a throwaway key. The user's own machine later asks for
-consent and replaces that signature.
+`hosts/agent.py` lists the run's files. The `Order` is the command to execute, `tree` has the project, and `spool` the
+files of Slurm jobs. The driver signs a bundle with a throwaway key. The user's own machine later asks for consent to
+publish its files, and replaces that signature.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ def _rerun(order: Order, tree: Path, output: OutputOptions) -> int:
 
     options = _read_options(order.options[0], RerunOptions)
     inputs = _read_options(order.options[1], InputOptions)
+    # `needs_walls` means that the code is untrusted, so a cluster node must isolate it or refuse it.
     place = _choose_place(order, tree.parent, needs_walls="weak-sandbox" not in options.allow)
     keep_signature = (tree / messages.SIGNATURE).write_bytes
     code = rerun_and_print(Path(order.words[0]), options, inputs, output, keep_signature, place)

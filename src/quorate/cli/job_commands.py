@@ -1,4 +1,4 @@
-"""Names and help texts of the job commands, so that help and the warm process's front need not import their code."""
+"""Names and help texts of the job commands. They are kept apart, so that using them imports no command's code."""
 
 JOB_COMMANDS = {
     "run": (

@@ -40,7 +40,7 @@ _NO_OPTIONS = ("job", "program", "script", "here", "QUORATE_HOME")
 
 
 def main(arguments: Sequence[str] | None = None, place: Place | None = None) -> int:
-    """Run one command, and return its exit code. The preloaded ("warm") process passes its workers in `place`."""
+    """Run one command, and return its exit code. A preloaded ("warm") process passes its ready workers in `place`."""
     given = list(sys.argv[1:] if arguments is None else arguments)
     code = 0
     broken_pipe.outlive_readers()
@@ -213,7 +213,7 @@ def _advise_here(fix: str, before: list[str], name: str, after: list[str]) -> st
 
 def _report_error(code: int, title: str, message: str, given: list[str], **more: object) -> int:
     """Print an error line on standard error, and with --json also as JSON on standard output. Return `code`."""
-    broken_pipe.outlive_readers()  # the client side of a command run by the warm process bypasses `main`
+    broken_pipe.outlive_readers()  # The process that only forwards a command to a warm process skips `main`.
     line = render.printable(join_lines(f"quorate: {message}"))  # the message may quote an untrusted file
     if "--json" in _own_arguments(given):
         fields = more or {"detail": line.removeprefix("quorate: ").removeprefix("error: ")}

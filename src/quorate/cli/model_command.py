@@ -1,4 +1,5 @@
-"""`quorate model`: tests what a provider that runs the middle layers of a split model could learn about the input."""
+"""`quorate model`: tests what a provider that runs only the middle layers of a split model could learn about the input.
+A *bottleneck* is a place to split at which so few values are sent that noise can hide them."""
 
 from __future__ import annotations
 
@@ -62,7 +63,7 @@ def invert(
     split = Split(model, places_of(cut), epsilon, samples)
     found = split.found
     recovery = split.recovery
-    kept = split.kept_percent()
+    kept = split.kept_percent()  # the share of the output's variance that survives the noise
     middle_percent = round(100 * found.work[1] / max(1, sum(found.work)))
     if output.json:
         about = {"tensors": found.names, "depths": found.depths, "layers": found.layers, "shape": found.shape}

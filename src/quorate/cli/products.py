@@ -98,10 +98,11 @@ PRELOADED_WITH_NUMPY = [
     "quorate.products.shares.client.sessions.job_hook",
     "quorate.tables.csv_source",
 ]
-"""The modules that the warm process imports in advance, in its variant with numpy."""
+"""The modules that the warm process (a preloaded process that forks for each command) imports if it has numpy."""
 
 
 def job_runner(tier: Tier) -> JobRunner | None:
+    """Return the runner for a tier whose members compute together on secret shares (`is_joint`), or else None."""
     if tier.is_joint:
         from quorate.products.shares.cli import run
 

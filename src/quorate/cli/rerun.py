@@ -102,6 +102,7 @@ def rerun(
         if options.report:
             message = "--report describes only a bundle, and this is a request or an answer"
             raise errors.ContradictoryOptions(message, field="report", fix="omit --report")
+        # A request has a bundle of its script's run on mock data.
         rerun_mock = partial(rerun_and_print, options=options, inputs=inputs, output=output)
         return products.rerun_request_file(path, _list_given(options, inputs), inputs, output, rerun_mock)
 

@@ -152,7 +152,7 @@ def _plain_native() -> dict[str, Any]:
     from quorate.execute.native.store import NativeStore
     from quorate.execute.packages.cache import counted_bytes, limit_bytes
 
-    store = NativeStore()
+    store = NativeStore()  # It is "turned on" if this machine's providers may offer it to others.
     if store.is_installed():
         state = "ready" if store.is_turned_on() else "only for you"
     else:
@@ -186,7 +186,7 @@ def _diagnose_native() -> str:
 
 
 def _fitting(quote: Quote) -> int:
-    """Count the offers that fit the job, including those dropped only by a limit on machines per operator."""
+    """Count the offers that fit the job, also those dropped only by `roster`, a limit on machines per operator."""
     return len(quote.offers) + sum(line.startswith("rule roster ") for line in quote.removed)
 
 

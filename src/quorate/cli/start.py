@@ -39,7 +39,7 @@ def start() -> int:
 
 
 def _unless_interrupted(code: int) -> int:
-    """Return `code`, or die by SIGINT if interrupted. A shell shows 130 either way, but only the signal ends a loop."""
+    """Return `code`, or die by SIGINT if interrupted. Both give 130, but only the signal ends a shell's loop."""
     if code == INTERRUPTED:
         import signal
 

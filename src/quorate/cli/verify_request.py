@@ -18,14 +18,14 @@ from quorate.files.proof_files import PROOF_FILE_BYTES_MAX, PROOF_SUFFIX, is_pro
 class VerifyRequest:
     file: Path
     network_id: str
-    log_key: str
-    archive_key: str
-    demands: ProofDemands
-    evidence: EvidenceOptions
+    log_key: str  # for a case: the public key of the agent's log
+    archive_key: str  # for a case: the public key that must have signed the archive
+    demands: ProofDemands  # the options for a proof
+    evidence: EvidenceOptions  # the options for an enclave report
     output: OutputOptions
     signers: tuple[str, ...] = ()
     id: str | None = None
-    has: tuple[Path, ...] = ()
+    has: tuple[Path, ...] = ()  # files that must be among the bundle's results
 
     @property
     def bundle_options(self) -> list[str]:

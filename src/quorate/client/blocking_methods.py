@@ -22,8 +22,6 @@ T = TypeVar("T")
 
 
 class LoopThread:
-    """An event loop on a background thread."""
-
     def __init__(self) -> None:
         self._loop = asyncio.new_event_loop()
         self._thread = Thread(target=self._loop.run_forever, name="quorate client", daemon=True)

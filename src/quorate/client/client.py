@@ -198,10 +198,10 @@ class Client(ProductNamespaces):
         self._draw_verifier = draw_verifier
         self._now_ms = wall_clock.now_ms
         self._submitter = Submitter(parties, draw_verifier, keyring, api, self._job_hook, home)
-        self._draw = self._submitter.draw
+        self._draw = self._submitter.draw  # returns random bytes
         self._job_keys = self._submitter.keys
-        self.placer = self._submitter.placer
-        self.lanes = NetworkRuntimes(self._submitter, keyring, self.genesis.caps.limits)
+        self.placer = self._submitter.placer  # decides between the user's own node and other providers
+        self.lanes = NetworkRuntimes(self._submitter, keyring, self.genesis.caps.limits)  # chooses native or Wasm
         self._spot = SpotChecks(self, draw_verifier.identity, api, self.placer, self._job_keys)
         self.proposer = ClientParts(draw_verifier, keyring, api, self._submitter, self._draw)
         self._run_counter = RunCounter(keyring, lambda view: self._opened(view, ()))
@@ -650,7 +650,8 @@ class Client(ProductNamespaces):
         until = None if timeout_s is None else time.monotonic() + timeout_s
         named = _parse_job_name(job).job
         job_id = _id(named if len(named) == 2 * DIGEST_BYTES else (await self.status(named)).job)
-        # If another process submitted the job, the node may still need wrapped keys, so first poll without waiting.
+        # If another process submitted the job, its members may still lack the job's key, which this client must encrypt
+        # ("wrap") for them. So first poll without waiting.
         left_ms = _left_ms(until) if self._submitter.has_finished(job_id) else 0
         while True:
             listing = await self._poll_jobs(
@@ -715,7 +716,7 @@ class Client(ProductNamespaces):
             self._run_counter.note_result(found)
         earlier = [await self.status(job) for job in self._keyring.earlier_legs(_id(view.job))]
         whole = found.after(tuple([await self._opened(leg, ()) for leg in earlier]))
-        for leg in (*earlier, view):  # the output of a job that was resumed includes that of the earlier jobs
+        for leg in (*earlier, view):  # a leg is one job of a stopped and resumed run; their outputs are joined
             warn_if_refuted(leg)
             whole.refuted_by = leg.refuted_by or whole.refuted_by
         return whole
@@ -738,7 +739,7 @@ class Client(ProductNamespaces):
                 return await hook.finish(found, keys, fetch)
             if self._job_keys.is_proved(_id(view.job)):
                 return await self._proved(Result(found, await read_output(found, keys, fetch)))
-            is_own_model = self._keyring.has_model(_id(view.job))  # the node's view is not trusted
+            is_own_model = self._keyring.has_model(_id(view.job))  # from local records: the node could lie
             if view.elements > 1 and not is_own_model:
                 # An array is often decrypted twice in a row: to count its failed runs, and then for its output.
                 agreed = (found.job, found.accepted.tag)

@@ -114,8 +114,8 @@ class ModelTerms(msgspec.Struct, frozen=True):
 
 
 class ModelVote(NamedTuple):
-    """Requests that providers vote on a model's result, which needs a native job (`drafting/voted_models.py`).
-    `has_named_clock` is true if the user has set the transfer timeout or the expiry."""
+    """Requests that providers vote on a model's result, which needs a native job (`drafting/voted_models.py`) with
+    `more_memory_bytes` of extra memory. `has_named_clock` is true if the user set the transfer timeout or expiry."""
 
     has_named_clock: bool
     more_memory_bytes: int
@@ -381,7 +381,7 @@ class Draft:
             del rest["local_files"]
         if rest.pop("is_placed") and self.usual_proof and "proof" in rest:
             rest["proof"] = self.usual_proof
-        # A preloaded edition changes between releases, but an idempotency key must still match after an upgrade.
+        # Ignore editions with preloaded modules: they change between releases, and idempotency keys must still match.
         rest["choices"] = tuple(choice for choice in self.choices if not is_preloaded(choice[0]))
         rest["program"] = replace(self, choices=rest["choices"]).variants[0].program
         limits = msgspec.structs.asdict(self.limits)
@@ -391,7 +391,8 @@ class Draft:
         return digest("draft", msgspec.json.encode(rest, order="deterministic"), given)
 
     def _build_unrevised(self, choices: tuple[tuple[Program, bytes], ...]) -> Draft:
-        """Return a container's draft as release 0.5.0 built it, so that its idempotency key still matches."""
+        """Return a container's draft as release 0.5.0 built it (without the flag `v2`), so its idempotency key
+        matches."""
         given = decode(self.input, RunInput)
         variables = tuple(one for one in given.workspace.environment if not one.startswith(f"{START_VARIABLE}="))
         workspace = msgspec.structs.replace(given.workspace, environment=variables)

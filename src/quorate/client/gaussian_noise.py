@@ -17,7 +17,7 @@ GRID = 1 << 16
 """Values are integer multiples of 1 / GRID. Their vector is clipped to length 1."""
 SENSITIVITY = 2
 """The largest distance between two clipped vectors, whatever the two inputs are."""
-DELTA_PPB = 10_000
+DELTA_PPB = 10_000  # the delta of (epsilon, delta)-differential privacy, in parts per billion
 Below = Callable[[int], int]
 """A function that returns a uniformly random integer in `range(argument)`."""
 

@@ -1,4 +1,4 @@
-"""Builds a job from a web form that was sent to the dashboard or to `quorate api`."""
+"""Builds a job from a web form sent to the dashboard or to `quorate api`. A tier with `step_ms` hides its timing."""
 
 from __future__ import annotations
 

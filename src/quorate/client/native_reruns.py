@@ -25,7 +25,8 @@ async def find_native_request(client: Client, draft: Draft, view: JobView) -> Ru
         return None
     if lanes is None or lanes.native_loss or draft.request is None:
         return None
-    # A native run would cost these jobs their anonymity, jury or sealed data, which only the user may give up.
+    # Only the user may give up what a native run would cost these jobs: anonymity (the list of packages is public), a
+    # jury (which judges a public job only in WebAssembly), or sealed data.
     if lanes.is_anonymous or not draft.private or draft.data or draft.local_files:
         return None
     forced = lanes._replace(forced_by="a limit of WebAssembly", note=lambda line: None)

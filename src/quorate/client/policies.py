@@ -83,7 +83,7 @@ class OwnPolicies:
         return self.book().checked(text, now_ms(), self.trust().resolver(now_ms()))
 
     async def adopt(self, text: SignedText) -> PolicyView:
-        """Store a signed policy or order here and at the user's own node. A tenant's is stored only in its client."""
+        """Store a signed policy or emergency order here and at the user's own node. A tenant stores it only here."""
         self.check(text)
         if not self._api.signs_in:
             await self._api.ask(policies.adopt_policy, text.to_bytes())

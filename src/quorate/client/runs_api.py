@@ -185,8 +185,7 @@ async def _read_draft(request: Request, warnings: list[str]) -> Draft:
 
 
 def _validate_form(form: Form) -> Form:
-    """Validate the form strictly, so that no field is silently ignored. Unlike a web page, a caller can send
-    anything."""
+    """Validate the form strictly, so that nothing is silently ignored. An API caller can send any fields."""
     _require_known(form.fields, FIELDS)
     for name in form.fields:
         count = len(form.fields.getlist(name))
@@ -229,7 +228,7 @@ async def _fit_draft(client: Client, draft: Draft, warnings: list[str]) -> Draft
             raise
         alone = replace(draft, proof=choose_proof(DEFAULT_FOR_ONE, None), left_open=draft.left_open - {"proof"})
         fitted, found = await client.fit(alone)
-        if found.error == type(error).__name__:  # only the user may decide to trust a single provider
+        if found.error == type(error).__name__:  # still too few; only the user may choose --proof trust
             raise
         fitted = replace(fitted, left_open=fitted.left_open | {"proof"})  # keeps its idempotency key valid
         warnings.append(f"the job gets no vote, because {error.message}; proof=quorum demands one")

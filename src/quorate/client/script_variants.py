@@ -38,8 +38,7 @@ class Packing(NamedTuple):
     warnings: tuple[str, ...] = ()
     """The warnings that the user saw about the locked versions. A bundle records each `VersionNote` among them."""
     lookups: Mapping[str, tuple[str, ...]] = {}
-    """For each package of the activated environment that is sent only on demand, the lookups that show a need for
-    it."""
+    """For each package that is sent only on demand, the searches for modules or programs that show a run needs it."""
     spare: tuple[str, ...] = ()
     """The R packages that are added to the job only if its run checks whether they are installed."""
     unchecked_imports: tuple[str, ...] = ()
@@ -66,7 +65,8 @@ class ScriptVariant(NamedTuple):
 
 class ScriptVariants(NamedTuple):
     """Both runtimes of a script. `forced_by` names the option that requires a native run. `packing` is the draft's
-    current packing. `native_loss` describes what a script written for WebAssembly would lose in a native run."""
+    current packing. `native_loss` describes what a script written for WebAssembly would lose in a native run.
+    `has_named_clock` is true if the user set the transfer timeout or the expiry."""
 
     native: ScriptVariant
     webassembly: ScriptVariant

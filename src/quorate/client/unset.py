@@ -15,5 +15,4 @@ UNSET: Any = _Unset()
 
 
 def drop_unset(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Return only the options that the caller has passed."""
     return {name: value for name, value in options.items() if value is not UNSET}

@@ -36,7 +36,8 @@ def draw_order(roster: Roster, seed: Digest) -> tuple[RosterEntry, ...]:
 
 
 def agreed_order(roster: Roster, terms: Agreement, seed: Digest) -> tuple[RosterEntry, ...]:
-    """Return the draw order. If `terms` demand distinct neighbourhoods, keep only the first member of each."""
+    """Return the draw order. If `terms` demand distinct neighbourhoods (groups of related operators), keep only the
+    first member of each."""
     order = draw_order(roster, seed)
     if not terms.by_neighbourhood:
         return order

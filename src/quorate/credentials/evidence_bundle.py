@@ -1,4 +1,5 @@
-"""A file with everything needed to verify a credential: the presentation, its status list and the issuer's document.
+"""A file ("dossier") with everything needed to verify a credential: its presentation (the credential with the claims
+that its holder discloses), its status list and the issuer's document.
 
 A logged decision refers to its evidence bundles, so an export can be verified on a machine that has no issuer data. DID
 documents are unsigned, so for a did:web the verifier must trust the bundle's author for the document.

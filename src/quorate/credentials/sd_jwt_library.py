@@ -63,7 +63,8 @@ def _map_errors(field: str) -> Iterator[None]:
 
 def _suite() -> Any:
     suite = _library("proof.sd_jwt").SdJwtVcProofSuite()
-    # No option disables the wall-clock check of `iat`. If the library renames this method, it only becomes stricter.
+    # No option disables the wall-clock check of `iat`, so its private method is replaced. If the library renames that
+    # method, the check runs again, which can only reject more.
     suite._check_temporal = lambda *_, **__: False
     return suite
 

@@ -1,4 +1,5 @@
-"""Parses the text of a credential or a status list. Signatures are not checked here, but in `verify.py`."""
+"""Parses the text of a credential or a status list. Signatures are not checked here, but in `verify.py`. The formats
+and field names are those of SD-JWT VC and Token Status Lists; `vct` is the credential's type."""
 
 from __future__ import annotations
 

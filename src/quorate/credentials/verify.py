@@ -97,7 +97,8 @@ def _claims(presentation: str, jwk: PublicJwk) -> tuple[tuple[str, str], ...]:
 
 
 def signed_content(presentation: str, documents: Documents, at_ms: int) -> ProvedClaims:
-    """Verify the issuer's signature and return the content. The credential's expiry and status are not checked."""
+    """Verify the issuer's signature on a presentation (a credential with the claims that its holder discloses), and
+    return the content. The credential's expiry and status are not checked."""
     name, key_id, fields = read_credential(presentation)
     key = signing_key(fields.iss, key_id, documents)
     claims = dict(_claims(presentation, key.public_key_jwk))

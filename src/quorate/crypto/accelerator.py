@@ -79,5 +79,5 @@ def commit(value: bytes, blinding: bytes) -> bytes | None:
 
 
 def commit_minus(value: bytes, blinding: bytes, factor: bytes, point: bytes) -> bytes | None:
-    """Return vG + rH - cP. Use it only with public arguments, because it is not constant-time."""
+    """Return value*G + blinding*H - factor*point. It is not constant-time, so the arguments must be public."""
     return _of_elements("commit_minus", _ELEMENT_BYTES, value, blinding, factor, point)

@@ -39,8 +39,7 @@ def draw_salts(draw: Callable[[int], bytes], count: int) -> list[bytes]:
 def sign_batch(
     identity: Identity, network: Digest, leaves: Sequence[tuple[str, Digest]], salts: Sequence[bytes]
 ) -> list[Signature]:
-    """Sign all `leaves` (type tag, body digest) at once, and return their signatures. `salts` must be fresh and
-    random."""
+    """Sign all `leaves` (type tag, body digest) at once, and return their signatures. Use fresh, random `salts`."""
     if not 1 <= len(leaves) <= BATCH_MAX:
         raise InvalidField(
             f"a batch signature cannot cover {len(leaves)} leaves (the messages that are signed together)",
@@ -108,8 +107,7 @@ class Verifier:
         self._nodes: FIFOCache[Stamp, merkle.KnownNodes] = FIFOCache(REMEMBERED_TREES_MAX)
 
     def check(self, signature: Signature, type_tag: str, body: Digest) -> None:
-        """Raise BadSignature, naming the failing field, unless `signature` covers `body` as a `type_tag` on this
-        network."""
+        """Raise BadSignature, naming the field, unless `signature` covers `body` as a `type_tag` on this network."""
         stamp = signature.stamp
         bundle = self._bundle(stamp)
         leaf = leaf_digest(signature.salt, type_tag, body)

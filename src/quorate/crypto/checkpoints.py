@@ -31,6 +31,7 @@ def trust_of(genesis: Genesis) -> LedgerTrust:
 
 
 def seat_of(account: NodeId, operator: str, stake_micro: int, evm: bytes) -> ValidatorSeat:
+    """Return a validator's entry in a set. `evm` identifies its key for signatures that Ethereum can verify."""
     return ValidatorSeat(account=account, operator=operator, power=max(1, stake_micro // POWER_MICRO), evm=evm)
 
 
@@ -44,7 +45,8 @@ def first_validators(genesis: Genesis) -> ValidatorSet:
 
 
 def faults_tolerated(validators: ValidatorSet) -> int:
-    """Return how many validators can fail or cheat without harm, even if they have the most voting power."""
+    """Return how many validators can fail or cheat without harm, even if they have the most voting power. The rest must
+    still have more than two thirds of it (`carried_by`)."""
     strongest = [seat.account for seat in sorted(validators.seats, key=lambda seat: -seat.power)]
     return sum(validators.carried_by(strongest[gone:]) for gone in range(1, len(strongest)))
 

@@ -37,8 +37,7 @@ from quorate.errors import BadCommitment, InvalidField
 from quorate.model.units import AMOUNT_MAX, Digest
 
 H: Point = bytes.fromhex("0e954d03d7a7d2e1137201dbee1da858f8f8a81c6c3746d73594ac1c22060775")
-"""The second generator, `hash_to_point("pedersen H")`. It is a literal, so that importing this file loads no
-library."""
+"""The second generator, `hash_to_point("pedersen H")`. As a literal, it needs no library when this file is imported."""
 
 
 @dataclass(frozen=True)
@@ -64,7 +63,7 @@ def commit(opening: InputOpening) -> Point:
 
 
 def commit_minus(value: Scalar, blinding: Scalar, factor: Scalar, point: Point) -> Point:
-    """Return vG + rH - cP for a validated point P. It is not constant-time, so the arguments must be public."""
+    """Return vG + rH - factor*point. `point` must be validated, and all arguments public: it is not constant-time."""
     if fast := accelerator.commit_minus(value, blinding, factor, point):
         return fast
     committed = commit(InputOpening(value, blinding)) if any(blinding) else base_times(value)

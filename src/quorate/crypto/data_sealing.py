@@ -27,7 +27,7 @@ def chunk_list(data: DataSet) -> ChunkList:
 
 
 def public_digest(address: Digest) -> Digest:
-    """Return the digest that identifies the data set with this address in jobs and on disk."""
+    """Return the digest by which jobs and disks name a data set. Its `address` is the digest of its `ChunkList`."""
     return digest("data set", address)
 
 
@@ -49,7 +49,7 @@ def derive_result_key(out_key: bytes | None, listed: LargeFiles) -> bytes:
 
 
 class DataCipher:
-    """Encrypts and decrypts one data set of `size_bytes`."""
+    """Encrypts and decrypts one data set of `size_bytes`. A chunk is `CHUNK_BLOCKS` consecutive blocks."""
 
     def __init__(self, key: bytes, size_bytes: int) -> None:
         self._cipher = AESGCM(key)

@@ -23,8 +23,7 @@ _DOMAINS_MAX = 1024
 
 
 class _Hashers(dict[str, list[blake3]]):
-    """A pool of idle hashers for each domain. Resetting a hasher is cheaper than copying it or deriving its key
-    again."""
+    """A pool of idle hashers for each domain. Resetting one is cheaper than copying it or deriving its key again."""
 
     def __missing__(self, domain: str) -> list[blake3]:
         if len(self) >= _DOMAINS_MAX:  # bounded, because peers can choose domains

@@ -1,6 +1,7 @@
-"""Encrypts messages between two nodes without trusting a hub or a certificate (docs/adr/networks.md).
+"""Encrypts messages between two nodes without trusting a relay or a certificate (docs/adr/networks.md).
 
 Each direction has its own key, which the writer obtains from the reader:
+
 1. The writer sends a key request (an "ask") with a new X-Wing public key (ML-KEM-768 and X25519).
 2. The reader responds with a "grant": a serial number and its key, encrypted to that public key.
 3. The writer sends each message under ChaCha20-Poly1305, with the serial number and a counter.
@@ -48,8 +49,8 @@ class _Writing(NamedTuple):
 
 
 class PairKeys:
-    """The pairwise keys of one process. Its `note` is sent with each request and grant. Bad input raises
-    QuorateError."""
+    """The pairwise keys of one process. Its `note`, which holds any data for peers, such as its address, is sent with
+    each request and grant. Bad input raises QuorateError."""
 
     def __init__(self, identity: Identity, network: bytes, note: bytes, draw: RandomBytes) -> None:
         self._identity, self._network, self.note, self._draw = identity, network, note, draw
@@ -61,8 +62,7 @@ class PairKeys:
         self._reading = lru_cache(_READERS_KEPT)(lambda peer, serial: ChaCha20Poly1305(self._key(peer, serial)))
 
     def ask(self, peer: NodeId) -> bytes:
-        """Return the key request for `peer`. It stays the same until a grant is accepted, so a late grant is still
-        valid."""
+        """Return the key request for `peer`. It is reused until a grant is accepted, so a late grant still fits."""
         if peer not in self._asked:
             key = SealKey.generate(self._draw)
             self._asked[peer] = key, self._signed(ASK, peer, key.public)
@@ -95,8 +95,8 @@ class PairKeys:
         return note
 
     def seal(self, peer: NodeId, channel: int, message: bytes) -> bytes:
-        """Encrypt a message, which needs an accepted grant. Only messages of different channels may arrive out of
-        order."""
+        """Encrypt a message, which needs an accepted grant. A `channel` is the number of a stream, within which
+        messages must arrive in order."""
         serial, cipher, counter = self._writing[peer]
         number = next(counter)
         head = _HEAD.pack(SEALED, serial, number)

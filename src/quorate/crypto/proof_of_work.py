@@ -1,5 +1,4 @@
-"""The proof of work (Hashcash) for joining without an invitation. A solution is valid for one identity in one
-network."""
+"""The proof of work (Hashcash) for joining without an invitation. A solution fits one identity in one network."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Encrypts small backups that others store for a node, with AES-256-SIV (RFC 5297) under a key from its seal key.
+"""Encrypts small backups ("keepsakes") that others store for a node, with AES-256-SIV (RFC 5297).
 
-The encryption is deterministic, so a transaction that contains a backup stays the same when it is retried.
+The key is derived from the node's private encryption key (`SealKey`). The encryption is deterministic, so a transaction
+that contains a backup stays the same when it is retried.
 """
 
 from __future__ import annotations

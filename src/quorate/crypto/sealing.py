@@ -85,15 +85,13 @@ def seal_input(plaintext: bytes, job_core: Digest, draw: RandomBytes) -> SealedI
 
 
 def open_input(ciphertext: bytes, secret: InputSecret, job_core: Digest, committed: Digest) -> bytes:
-    """Decrypt an input. Raises BadSeal if the key is not the `committed` one, or the data is damaged or another
-    job's."""
+    """Decrypt an input. Raises BadSeal for a key other than the `committed` one, or damaged or foreign data."""
     check_key_commitment(secret.content_key, job_core, committed)
     return open_chunks(secret.content_key, ciphertext, job_core)
 
 
 def seal_to(public: bytes, plaintext: bytes, info: bytes, draw: RandomBytes) -> bytes:
-    """Encrypt a result or log to `public`, as a wrapped new key and the chunks. Both are bound to the context
-    `info`."""
+    """Encrypt a result or log to `public`, as a wrapped new key and chunks. Both are bound to the context `info`."""
     key = draw(KEY_BYTES)
     return wrap(public, key, info) + seal_chunks(key, plaintext, digest("sealed to", info))
 

@@ -50,8 +50,7 @@ _DATELESS_ENTRIES = b"\x68dateless\xf5\x6acreated_ms\x00"
 
 
 class _SecretKeys(Value, frozen=True, tag="secret_keys"):
-    """An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new
-    identity."""
+    """An identity file: the key seeds, and a checksum without which a damaged seed would give a new identity."""
 
     size_max = 512
 
@@ -102,7 +101,8 @@ def check_bundle(bundle: KeyBundle) -> None:
 def node_id(bundle: KeyBundle) -> NodeId:
     """Return the id of the account that was created with these keys, which is the digest of the bundle."""
     if bundle.dateless and not bundle.created_ms:
-        # Hash the five-entry map of release 0.1.0. The two newer entries have the longest keys, so they come last.
+        # `dateless` keys are from release 0.1.0, and must keep the id that its map of five entries gave them. The two
+        # newer entries have the longest keys, so they come last and can be cut off.
         return NodeId(digest(type_tag(bundle), b"\xa5" + encode(bundle)[1:].removesuffix(_DATELESS_ENTRIES)))
     return NodeId(value_digest(bundle))
 

@@ -51,8 +51,7 @@ class Holders(NamedTuple):
     threshold: int
 
     def indexes_of(self, holder: int) -> range:
-        """Return the indexes of a holder's shares. They count from 1, because the key is the polynomial's value at
-        0."""
+        """Return the indexes of a holder's shares. They start at 1, because the polynomial's value at 0 is the key."""
         first = 1 + sum(self.weights[:holder])
         return range(first, first + self.weights[holder])
 
@@ -68,8 +67,8 @@ class Holders(NamedTuple):
     def signed(self, seed: bytes, body: bytes) -> bytes:
         """Append the dealer's signature, and proofs that it knows the secrets of the dealing's first two points.
 
-        Without these, it could make a complaint unmask another dealer's shares, or cancel that dealer's part of the
-        key.
+        Without these proofs, a dealer could copy another's one-time key, so that a complaint unmasks the other's
+        shares. It could also choose its first commitment so that it cancels the other's part of the key.
         """
         context = self._signed_text(public_key(seed), body)
         known = (_secret(seed), *self._dealt(seed)[:2])

@@ -153,8 +153,8 @@ def _of_node(node: NodeId, public: ec.EllipticCurvePublicKey, authority: x509.Ce
 
 @lru_cache(maxsize=128)
 def is_usual_authority(pem: bytes) -> bool:
-    """Return whether a root has the form that `Authority.create` gives. Zenoh drops all sessions on an unreadable
-    root."""
+    """Return whether a root certificate has the form that `Authority.create` gives. This matters because Zenoh, the
+    network library, drops all sessions if it cannot read one root."""
     try:
         certificate = _load(pem)
         _check_issued(certificate, certificate)
@@ -197,8 +197,7 @@ def issuer_among(leaf_pem: bytes, authorities: Iterable[bytes]) -> bytes:
 
 
 def check_certificate(leaf_pem: bytes, authority_pem: bytes, node: NodeId, now_ms: Millis) -> None:
-    """Raise BadSignature unless the authority issued the leaf for `node`, and both certificates are valid at
-    `now_ms`."""
+    """Raise BadSignature unless the authority issued the leaf for `node`, and both are valid at `now_ms`."""
     leaf, authority = _load(leaf_pem), _load(authority_pem)
     _check_issued(leaf, authority)
     _check_issued(authority, authority)

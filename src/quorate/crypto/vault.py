@@ -46,8 +46,8 @@ class Vault:
         return JobSeeds(digest("vault result key", self._secret, nonce), digest("vault ownership", self._secret, nonce))
 
     def keep(self, job: bytes, input_secret: bytes) -> bytes:
-        """Encrypt a job's content key and salt. The job id commits to both, so the derived key encrypts nothing
-        else."""
+        """Encrypt a job's content key and salt. The fixed nonces are safe: the encryption key depends on the job id,
+        which commits to both values, so that key never encrypts anything else."""
         return seal_chunks(digest("vault kept key", self._secret, job), input_secret, job)
 
     def recall(self, job: bytes, kept: bytes) -> bytes:
@@ -59,8 +59,8 @@ class Vault:
         return digest("vault module key", self._secret, network, requester, module)
 
     def holder_key(self) -> SealKey:
-        """Derive the key that decrypts the shares that this person holds for others. It survives an account
-        recovery."""
+        """Derive the key that decrypts the shares of other people's recovery keys that this person holds. It survives a
+        recovery of this person's own account."""
         return SealKey(digest("vault holder key", self._secret))
 
     def service_secret(self, network: bytes, nonce: bytes) -> bytes:
@@ -68,8 +68,8 @@ class Vault:
         return digest("vault service key", self._secret, network, nonce)
 
     def pseudonym(self, network: bytes, purpose: str) -> tuple[Identity, Vault]:
-        """Derive a pseudonym's identity and vault. All have one suite and no date, so they do not reveal their
-        owner."""
+        """Derive a pseudonym's identity and vault. All pseudonyms have the same algorithms and no creation time, so
+        neither reveals their owner."""
         named = (self._secret, network, purpose.encode())
         identity = Identity.generate(DEFAULT_SUITE, lambda size: digest("pseudonym identity", *named))
         return identity, Vault(digest("pseudonym vault", *named))

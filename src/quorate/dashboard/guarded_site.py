@@ -1,4 +1,5 @@
-"""Checks and answers every request for a page, so that only the signed-in browser is served."""
+"""Checks and answers every request for a page, so that only the signed-in browser is served. That browser has a cookie
+and a *form key*, a second secret that its script sends in a header (see `sign_in.py`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The labels of a job: its name, its state, and who could read what."""
+"""The labels of a job: its name, its state, and who could read what. The input of a job with `OWNERS_MEDIA` comes from
+several owners, and the *proposer* submits that job."""
 
 from __future__ import annotations
 
@@ -172,7 +173,8 @@ def with_names(note: str, timeline: Timeline) -> str:
 
 
 class Sight(NamedTuple):
-    """A party's access to a job's program, input and result: own, read, could (read), share, part or sealed."""
+    """A party's access to a job's program, input and result: own, read, could (it could read it), share (one secret
+    share), part (only its own input) or sealed (none)."""
 
     who: str
     program: str

@@ -145,7 +145,8 @@ async def _open_result(client: Client, job: JobView, found: OpenedJob) -> None:
 
 
 def figures_of(files: Mapping[str, bytes]) -> dict[str, str]:
-    """Return the images as data URLs, as an image request cannot send the form key. An SVG image runs no script."""
+    """Return the images as data URLs, because a browser's request for an image cannot send the session's secret header
+    (the form key). An SVG runs no script when it is shown as an image."""
     found, left = {}, FIGURES_BYTES_MAX
     for path, content in files.items():
         if (media := FIGURE_TYPES.get(path.rpartition(".")[2].lower())) and 0 < len(content) <= left:

@@ -57,7 +57,7 @@ class Inside:
         return messages.RunSeen(self._arrays.is_running(order.agreement))
 
     def _key(self, agreement: Digest, program: Digest) -> SealKey:
-        """Derive an agreement's key. It also depends on the program, since the evidence attests only that program."""
+        """Derive an agreement's key. It depends on the program too, since its attestation covers only that program."""
         return SealKey(digest("enclave seal key", self._secret, agreement, program))
 
     async def _try_out(self, order: messages.TryOut) -> messages.TriedOut:

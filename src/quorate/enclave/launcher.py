@@ -1,5 +1,6 @@
-"""The launcher measures the code, starts the enclave, and gets attestation reports from hardware or a SIMULATED chip.
+"""The launcher measures (hashes) the code, starts the enclave, and gets reports from hardware or a SIMULATED chip.
 
+A report is *evidence* for the enclave's key when a client sends a *challenge*, and *final evidence* for a run's claim.
 The enclave runs from the first challenge until no agreement can need its keys any more. The code is measured again for
 each report. If the code has changed, the launcher stops the enclave and never restarts it.
 """

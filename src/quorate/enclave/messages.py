@@ -10,7 +10,8 @@ from quorate.model.units import Digest, NodeId
 
 
 class EnclaveSetup(Frame, frozen=True):
-    """The first message: the settings for the enclave's workers. `artefacts` and `runtimes` are directories."""
+    """The first message: settings for the enclave's workers. `artefacts` (compiled modules) and `runtimes` are
+    paths."""
 
     slots: int
     memory_bytes_max: int

@@ -1,5 +1,4 @@
-"""The enclave process. Its standard input is a socket to the launcher, and it exits with the launcher. It never
-logs."""
+"""The enclave process. It never logs. Its standard input is a socket to the launcher, with which it exits."""
 
 from __future__ import annotations
 

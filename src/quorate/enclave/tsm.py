@@ -33,7 +33,8 @@ _CHAIN = (
 
 @dataclass(frozen=True)
 class TsmReader:
-    """Reads reports from the kernel, and certificates and collateral from `vendor` (each time, since they expire)."""
+    """Reads reports from the kernel. The certificates and the collateral (the vendor's data for checking a report)
+    expire, so they are read from the directory `vendor` each time."""
 
     vendor: Path
     reports: Path

@@ -139,8 +139,8 @@ class Downloads:
         return is_declared_open(index) or self._list_front_page(index) is not None
 
     def require_skippable(self, index: str, names: list[str]) -> None:
-        """Raise WorldError if a pip index's status 403 for `names` is a real denial: it lists one, or got a
-        password."""
+        """Raise WorldError if a pip index's status 403 for `names` is a denial, and does not just mean "not found". It
+        is a denial if the index was sent a password, or if its front page lists one of the names."""
         if self.has_password(index) and not is_declared_open(index):
             raise self.describe_forbidden(index, names)
         if listed := [name for name in names if normalised(name) in (self._list_front_page(index) or ())]:
@@ -172,10 +172,7 @@ class Downloads:
         return WorldError(f"the index at {host_of(address)} {message}", field="dependencies", fix=fix)
 
     def fetch_file(self, address: str, name: str, sha256: str) -> Path:
-        """Download a file unless it is local or cached, and return its path.
-
-        Raises InvalidField if its hash is not `sha256`.
-        """
+        """Download a file unless it is local or cached, and return its path. Raises InvalidField for a wrong hash."""
         address = address.partition("#")[0]
         if address.startswith("file:"):
             path = Path(unquote(urlsplit(address).path))
@@ -239,8 +236,7 @@ class Downloads:
 
     @contextmanager
     def _requesting(self, address: str) -> Iterator[Opener]:
-        """Yield a function that requests the address, and record the status. Status 404 or 410 ends the block
-        silently."""
+        """Yield a function that requests the address, and record the status. A 404 or 410 ends the block silently."""
         from http.client import HTTPException, HTTPResponse
 
         from quorate.execute.packages.connections import connection_settings, open_address  # slow to import

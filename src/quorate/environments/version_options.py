@@ -37,7 +37,7 @@ class VersionOptions(NamedTuple):
     - `packages_from` (`--packages-from`): the only environment file to read, instead of the project's own.
     - `python` (`--python-version`): a minor version of Python.
     - `packages` (`--package`): Python requirements in addition to the project's.
-    - `for_service`: if `packages_from` names no Python, use files such as .python-version, then a former web host's.
+    - `for_service`: if `packages_from` names no Python, try files like .python-version, then Dockerfile or app.yaml.
     """
 
     as_of: datetime | None = None

@@ -2,8 +2,8 @@
 
 Each batch waits in the engine's ordinary queue, and occupies a worker for at most one turn (a short time slice).
 Elements that a turn did not reach are sent again, in smaller batches. Results keep the order of the elements. If a
-batch fails or the time limit is reached, the whole array ends and its running guests are killed. A stoppable array
-starts no further batch after a stop notice, and returns the results so far.
+batch fails or the time limit is reached, the whole array ends and its running guests are killed. If the provider asks a
+stoppable array to stop (a notice, sent through `Saves`), it starts no further batch and returns the results so far.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ class _Array:
         name = self._task.id + self._number.to_bytes(_NUMBER_BYTES, "big")
         limits = msgspec.structs.replace(self._task.limits, run_ms=min(self._task.limits.run_ms, left_ms))
         inputs = tuple(self._task.inputs[index] for index in indexes)
-        wait_ms = self._task.memory_wait_ms if self._number == 1 else 0  # later batches may wait for earlier ones
+        wait_ms = self._task.memory_wait_ms if self._number == 1 else 0  # later ones wait without limit
         batch = msgspec.structs.replace(self._task, id=name, inputs=inputs, limits=limits, memory_wait_ms=wait_ms)
         self._batches.add(name)
         try:

@@ -2,7 +2,7 @@
 
 A child gets one end of a socket pair as its standard input, and replies on it (see `parent_channel`). It inherits no
 other file descriptor or environment variable unless the caller passes them. The child jails itself, and from then on
-dies when the thread that started it ends (see `worker_jail`).
+dies when the thread that started it ends (see `worker_jail`). `IDLE_GROUP` can give children the lowest CPU priority.
 """
 
 from __future__ import annotations
@@ -31,8 +31,7 @@ SEND_BUFFER_BYTES = MIB
 
 
 class Channel:
-    """Exchanges frames over a socket with an untrusted peer. Use it in one event loop, or only through
-    `request_blocking`.
+    """Exchanges frames with an untrusted peer over a socket. Use it in one event loop, or by `request_blocking` only.
 
     Reading raises OSError if the peer is gone, or if a frame is malformed or larger than `frame_bytes_max`.
     """

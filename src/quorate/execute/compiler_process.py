@@ -1,7 +1,7 @@
 """A jailed process that compiles one module and exits. It never runs a guest, so its machine code is safe to cache.
 
 It reads a `CompileOrder` followed by the module's raw bytes. The exit code indicates what it has written back: the
-machine code with the module's outline, or the reason why the module is refused.
+machine code with the module's outline (a summary of its declarations), or the reason why the module is refused.
 """
 
 from __future__ import annotations

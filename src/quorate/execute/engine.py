@@ -44,9 +44,9 @@ PURE = "pure"
 COMMAND = "command"
 CONTRACT = "contract"
 MACHINE, TRANSLATION = CONTRACT_ENGINES = ("machine", "translation")
-"""The engines for bytecode contracts, see `contracts.runner`."""
+"""The engines for bytecode contracts: an interpreter, or a translation to WebAssembly. See `contracts.runner`."""
 PROFILES = (PURE, COMMAND)
-"""The profiles of ordinary programs, which have one entry point. Contracts instead have several functions and state."""
+"""A profile is how a program is called. These have one entry point; a contract has several functions, and state."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -132,7 +132,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     command may use. `dependencies` holds all modules that the module imports, directly or indirectly. For a contract
     call, `stdin` is an encoded `CallArguments`, `world` an encoded `CallWorld`, and the output an encoded
     `CallOutcome`. A worker serves only one `requester`. The machine's own tasks have no requester, and leave their
-    worker available to any. Only a stoppable task has `saves`. Compile time is charged to the allowance `compiling`.
+    worker available to any. Only a stoppable task has `saves`. Compile time is charged to the quota `compiling`.
     """
 
     id: bytes
@@ -175,8 +175,8 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
 
     def cache_key(self, module: Module) -> Digest:
         """Return the cache key of a module's machine code. Keys differ by requester, since a fast cache hit would
-        reveal what others have run. Contracts and modules that the operator has installed are public, and share one
-        key."""
+        reveal what others have run. Contracts and the operator's installed modules are public, so all requesters share
+        a key."""
         if self.is_sealed:
             return digest("sealed machine code", self.requester, module.digest)
         is_public = not self.requester or not module.code or self.profile == CONTRACT

@@ -34,7 +34,8 @@ class Frame(msgspec.Struct, frozen=True, array_like=True, tag=True, forbid_unkno
 
 class Setup(Frame, frozen=True):
     """The first message to a worker: its jail settings, and the engine for bytecode contracts. `prepared` holds the
-    file descriptors that the worker has inherited, by program digest and name. `shared_buffer` is a descriptor too."""
+    file descriptors that the worker has inherited, by program digest and name. `shared_buffer` is the descriptor of the
+    shared memory that carries a run's progress to the pool, and stop notices to the worker."""
 
     parent: int
     data_bytes: int
@@ -100,6 +101,8 @@ class Withdraw(Frame, frozen=True):
 
 
 class Forget(Frame, frozen=True):
+    """A request to unload a module."""
+
     digest: bytes
 
 

@@ -1,8 +1,9 @@
 """The fork server for supervisors. A supervisor is a process that unpacks one image or runs one command in a jail.
 
-A supervisor holds no keys, and is never root when it reads its order. With the argument `tracer` it uses no namespaces
-and keeps its user. The server forks one for each message on its standard input. A message carries descriptors: a socket
-to the provider, the order's base directory and, optionally, the process list of a control group to join.
+A supervisor holds no keys, and gives up root before it reads its order (that task). With the argument `tracer` it uses
+no namespaces and keeps its user. The server forks one for each message on its standard input, which carries
+descriptors: a socket to the provider, the order's base directory and, optionally, the process list of a control group
+to join.
 """
 
 from __future__ import annotations

@@ -49,15 +49,15 @@ class Guest(NamedTuple):
     workspace: Workspace = NO_WORKSPACE
     arguments: tuple[str, ...] = ()
     blocks: BlockSource | None = None
-    trio: Trio | None = None
+    trio: Trio | None = None  # for a job on secret shares: its three members
     engine: str = ""
     """The engine version in the agreement, if all members must use the same version."""
     bills_crashes_by_use: bool = False
 
 
 def guest_of(core: JobCore, plaintext: bytes, modules: tuple[Module, ...], blobs: dict[str, bytes]) -> Guest:
-    """Build the `Guest` of a job from its decrypted input. Raise MalformedBytes if the input's format or number of
-    elements differs from what the job declares."""
+    """Build a job's `Guest` from its decrypted input. `core` is the job's signed description. Raise MalformedBytes if
+    the input's format or number of elements differs from what the job declares."""
     if core.input_media == RUN_INPUT:
         given = decode(plaintext, RunInput)
         guest = Guest(modules, given.inputs, blobs, given.workspace, given.arguments)
@@ -143,7 +143,7 @@ class ProgramKind:
         return 0
 
     def is_revised(self, program: Program) -> bool:
-        """Return whether the program is a container with the `v2` behaviour (see `execute/containers/task.py`)."""
+        """Return whether the program is a container with the flag `v2`: a user name, /var/tmp and large images."""
         return False
 
     def is_bare(self, program: Program) -> bool:

@@ -57,7 +57,8 @@ _GPU_CALLS = {
 }  # fmt: skip
 _ENOSYS, _CLONE_THREAD, _O_PATH, _F_SETFD = 0x00050000 | 38, 0x10000, 0o10000000, 2
 _FOREIGN_IOCTL = 0xFF00 & ~(ord("F") << 8)
-"""The ioctl bits to deny. NVIDIA's have type F or 0; terminal, socket and file attribute ioctls set one of these."""
+"""The ioctl bits to deny. NVIDIA's ioctls have the type byte "F" or 0. Those for terminals, sockets and file attributes
+have other types, each of which sets one of these bits."""
 
 # struct seccomp_data: int nr; u32 arch; u64 instruction_pointer; u64 args[6]. Both machines are little-endian.
 _NUMBER_AT, _AUDIT_AT, _ARGS_AT = 0, 4, 16

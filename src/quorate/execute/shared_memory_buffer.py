@@ -20,9 +20,9 @@ from quorate.model.runs.live_log import PROGRESS_MAX, STREAMS, TAIL_BYTES
 from quorate.model.units import AMOUNT_MAX
 
 _STEP, _CPU_MS, _PROGRESS, _BEGUN, _DONE, _NOTICE, _FUEL, _FUEL_CPU_MS, _WORDS = 0, 1, 2, 3, 5, 7, 8, 9, 10
-"""Indexes of the header's 64-bit words. `_BEGUN` and `_DONE` have one word per stream: its length after the write in
-progress, and after the last completed write. Only the pool writes `_NOTICE`: the number of the run that it will stop.
-`_FUEL` and `_FUEL_CPU_MS` are the fuel and the worker's processor time at the last write."""
+"""Indexes of the header's 64-bit words. `_STEP` numbers the current run. `_BEGUN` and `_DONE` have one word per stream:
+its length after the write in progress, and after the last completed one. Only the pool writes `_NOTICE`: the number of
+the run to stop. `_FUEL` and `_FUEL_CPU_MS` are the fuel and the worker's processor time at the last write."""
 _OWN_RATE_AFTER_MS = 250
 _HEAD_BYTES = 8 * _WORDS
 SHARED_BUFFER_BYTES = _HEAD_BYTES + len(STREAMS) * TAIL_BYTES

@@ -16,7 +16,7 @@ STARTER = PACKAGES + "start.py"
 GUEST_PACKAGE = PACKAGES + "quorate/"
 """The directory of the package `quorate` inside a job."""
 _NAME = "_starter"
-_IN_EACH_RUN = ("working_folder", "lookups")
+_IN_EACH_RUN = ("working_folder", "lookups")  # always needed, so never compressed
 _IN_BOTH = (
     *("downloads", "for_socket", "for_urllib_request", "for_requests_adapters", "for_httpx"),
     *("unseeded_random", "figures", "file_times", "processor_count", "project", "system_files", "variables"),
@@ -36,7 +36,7 @@ _NATIVE = (
     *("matplotlib_files", "for_matplotlib_font__manager", "for_matplotlib_style", "package_lookups", "latex"),
     "for_matplotlib_backends_backend__pdf",
 )
-"""The modules for native scripts only. Modules in none of these lists emulate features that WebAssembly lacks."""
+"""The modules for native scripts only; `_IN_BOTH` are also for WebAssembly. Unlisted ones emulate what that lacks."""
 
 
 class StarterSources(NamedTuple):

@@ -1,9 +1,9 @@
 """The worker process, which imports what it needs, warms up the engine, jails itself, and runs guests one at a time.
 
-The pool starts it as `python -I -m quorate.execute.worker`, with a socket as standard input and a shared buffer. A
-prepared worker also inherits read access to the files of a large program. It ends when the pool closes the socket, when
-it is killed, or when the machine fails during a run. The pool enforces the deadlines. The worker also sets a kernel
-alarm, in case the pool itself is suspended.
+The pool starts it as `python -I -m quorate.execute.worker`, with a socket as standard input and a shared buffer. It may
+also inherit read access to the files of a large, already compiled ("prepared") program. It ends when the pool closes
+the socket, when it is killed, or when the machine fails during a run. The pool enforces the deadlines. The worker also
+sets a kernel alarm, in case the pool itself is suspended.
 
 Inside the jail, nothing can be imported or opened, so even modules that are needed late are imported at the top.
 """
@@ -68,7 +68,7 @@ SAVE_EVERY_S = 1.0
 
 
 class SaveSender:
-    """The `SaveTaker` of the stoppable run `number`. It reads the stop notice, and sends saves to the pool."""
+    """Sends the states that the guest of run `number` saves to the pool, and reads the pool's notice to stop."""
 
     def __init__(
         self, number: int, shared_buffer: SharedBuffer, send: Callable[[frames.Frame], None], now_s: Callable[[], float]
@@ -236,7 +236,7 @@ class Worker:
         except UserError:
             raise
         except Exception:
-            # The artefact is authentic, but comes from another build of the engine and cannot be used.
+            # The artefact (cached machine code) is authentic, but is for another build of the engine, so compile again.
             return self._build_program(order, b"")
 
     def _build_program(self, order: frames.LoadModule, artefact: bytes) -> CompiledProgram | LoadedContract:
@@ -283,7 +283,7 @@ class Worker:
             return send(frames.refusal_of(order.number, error, error.field))
 
     def _announce_repeat(self, order: frames.RunTask) -> None:
-        """Extend the alarm for repeating a crashed run, and ask the pool to extend its deadline too."""
+        """Extend the alarm and the pool's deadline, because a crashed run is repeated to measure its fuel."""
         if self._repeating_number == order.number:
             return
         self._repeating_number = order.number

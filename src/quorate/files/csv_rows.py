@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from quorate.model.units import MIB
 
 CELL_LETTERS_MAX = 2 * MIB
-"""The longest cell that the table reader can encounter, since a row may span two of the blocks that it reads."""
+"""The longest cell that `tables/` can encounter, since a row may span two of the blocks in which it reads a file."""
 
 
 def split_rows(

@@ -37,7 +37,7 @@ class JobFolders(NamedTuple):
 
 
 def job_folders(*, is_nameless: bool) -> JobFolders:
-    """Return this machine's directories. If `is_nameless`, or if a job cannot use one, return a placeholder for it."""
+    """Return this machine's directories, or placeholders if a job cannot use them or `is_nameless` hides them."""
     here, home = os.getcwd(), os.path.normpath(os.path.expanduser("~"))
     return JobFolders(
         here if not is_nameless and _is_usable(here) else "/_" * here.count("/"),

@@ -14,7 +14,7 @@ _STATEMENT = re.compile(
     r"|\b(?P<lazy>lazy[ \t]+)(?=(?:import|from)[ \t])|\bexcept\*?[ \t]+(?P<errors>[\w.]+(?:[ \t]*,[ \t]*[\w.]+)+):"
 )
 _EXPRESSION = re.compile(rf"#.*|{_STRING_START}|!=|[][(){{}}:!]")
-_FIELD = "_field_of_text_"
+_FIELD = "_field_of_text_"  # a placeholder name for an expression of an f-string; `fill` puts the expression back
 OLDEST = (3, 12)
 
 

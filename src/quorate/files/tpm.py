@@ -35,8 +35,7 @@ class _TpmFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def seal(secret: bytes, tcti: str) -> bytes:
-    """Seal `secret` to the TPM at `tcti`, and return the content for the key file. Raises InvalidField or
-    WorldError."""
+    """Seal `secret` to the TPM at `tcti`, and return the key file's content. Raises InvalidField or WorldError."""
     key = os.urandom(32)
     with tempfile.TemporaryDirectory() as folder:
         _derive_parent(tcti, folder)

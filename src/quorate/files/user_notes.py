@@ -30,7 +30,7 @@ class VersionNote(ImportantNote):
 
 
 class DateNote(str):
-    """A note that suggests older versions of the packages. It is repeated if the run fails."""
+    """A note that suggests taking the packages as of an earlier date. It is repeated if the run fails."""
 
     __slots__ = ()
 

@@ -38,11 +38,11 @@ SETTINGS_BYTES_MAX = 1 << 20
 _T = TypeVar("_T")
 HANDOVER_CONSENT = "handover.consent"
 """A sequencer hands the ledger over to validators only while this file is in its directory. It is separate from the
-settings, because the validator still needs those if the consent is withdrawn too late."""
+settings, because a handover may already be under way when the file is removed, and the validator then needs those."""
 CONTINUE_CONSENT = "continue.consent"
 """A sequencer that finds this file in its directory removes it, and stops waiting for the nodes with ledger copies."""
-CONSENT_S = 5
-RECOVERY_WRITTEN = "recovery.written"
+CONSENT_S = 5  # how long the command that writes that file waits for the sequencer to take it
+RECOVERY_WRITTEN = "recovery.written"  # marks that a backup with the sequencer's keys was written
 REPLACED = "replaced"
 """With this file in the sequencer's directory, no process of the home runs: another machine has their keys."""
 BUCKET_KEY = "bucket.key"
@@ -85,7 +85,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     hub: bool = False
     """Whether this node relays the messages of other nodes. In a network with hubs, only hubs listen."""
     desk: str = ""
-    """HOST:PORT of the authority's admission endpoint, where certificates are renewed. Invitations name it."""
+    """HOST:PORT at which the authority (the machine that admits others) renews certificates. Invitations name it."""
     desk_listen: str = ""
     """Where the authority opens its admission endpoint, if that differs from `desk`, as behind a forwarded port."""
     one_port: bool = False
@@ -97,7 +97,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     device_profile: str = ""
     """A name from `model/nodes/device_profiles.py`, or empty."""
     yield_to: Literal["all", "desktop"] | msgspec.UnsetType = msgspec.UNSET
-    """Jobs get only the processor time that these programs leave idle. Earlier releases need the field left unset."""
+    """Jobs get only the processor time that other programs, all or the desktop's, leave idle. It is unset by default,
+    as earlier releases cannot read the field."""
     slots: int = 2
     warm_workers: Annotated[int, msgspec.Meta(ge=1)] = 1
     providers_here: int = 1
@@ -108,7 +109,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     stated_bandwidth_bytes_per_s: Count = 0
     base_micro: int = BASE_MICRO
     per_mega_fuel_micro: int = MEGA_FUEL_MICRO
-    attempt_micro: int = 20
+    attempt_micro: int = 20  # the price of a vote in a round without a quorum
     prove_micro: tuple[Count, ...] = (1_000, 2_000, 6_000, 20_000, 80_000)
     """The prices of proofs of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. If this is empty, the provider makes no proofs."""
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000
@@ -137,10 +138,10 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     bucket_region: str = BUCKET_REGION
     ray: str = ""
     """HOST:PORT of the Ray cluster on which a provider runs its guests."""
-    door: TcpListener = TcpListener()
+    door: TcpListener = TcpListener()  # the API over TCP
     gateway_port: Annotated[int, msgspec.Meta(ge=0, le=65_535)] = GATEWAY_PORT
     """The port on 127.0.0.1 of the gateway for services, which starts on request. 0 picks a free port."""
-    wire_log: bool = False
+    wire_log: bool = False  # whether to record the raw messages between nodes in a file
 
     @property
     def folder(self) -> Path:

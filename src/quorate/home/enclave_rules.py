@@ -11,7 +11,7 @@ from quorate.files.saved_text import read_text
 
 
 def require_family(family: str, home: Path) -> None:
-    """Raise BrokenFamily if the rules under `home` refuse this family of enclaves."""
+    """Raise BrokenFamily if the rules under `home` refuse this family (hardware type) of enclaves."""
     rules = with_rules_of(home, EvidencePolicy())
     for refused in rules.refused:
         if refused == family:

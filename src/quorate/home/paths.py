@@ -28,7 +28,7 @@ def home_path(given: str = "") -> str:
         return path
     from quorate.files.tilde import expanded
 
-    # earlier releases used a URL as a directory name, so keys may be there
+    # Refuse a URL, unless a directory has that name: earlier releases created one, and keys may be there.
     if ":/" in path and not os.path.isdir(path):
         from quorate.files.local_paths import require_local
 

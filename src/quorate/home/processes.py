@@ -1,8 +1,8 @@
 """The record of a deployment's processes: which there are, whether they are alive, and why one ended.
 
 `localnet.json` has the ids and start times of the processes, so that a reused process id is never mistaken for one of
-ours. Only one process writes the file: the supervisor while it runs, else the command that starts or stops the network.
-This file imports little, to keep the supervisor small.
+ours. Only one process writes the file: the *supervisor*, which restarts the others, or else the command that starts or
+stops the network. This file imports little, to keep the supervisor small.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ ENTRY = ("-P", "-m", "quorate.api.node_process")
 """The Python arguments that start a process of the network. The path of its configuration follows. With -P, Python
 imports nothing from the working directory, which may contain the user's files."""
 SUPERVISOR_ENTRY = ("-P", "-m", "quorate.node.deployment.supervisor")
-TOGETHER_ENTRY = ("-P", "-m", "quorate.api.localnet_process")
+TOGETHER_ENTRY = ("-P", "-m", "quorate.api.localnet_process")  # forks all processes, and then supervises them
 STOP_TIMEOUT_S = 6.0
 SUPERVISOR_LOG = "supervisor.log"
 LOG_BYTES_MAX = 4 << 20

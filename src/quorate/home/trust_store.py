@@ -1,9 +1,9 @@
 """The directory `credentials` under QUORATE_HOME. All nodes, agents and commands of one machine read it.
 
     <digest>.did.json    the DID document of one did:web
-    <digest>.list        a status list; older lists are kept, for checks as of an earlier time
-    <id>.held            a credential, with all the claims that this machine was given
-    <id>.shown           a presentation that a node of this machine includes in its offers
+    <digest>.list        a status list of revoked credentials; older lists are kept, for checks as of an earlier time
+    <id>.held            a credential, with all the claims (statements) that this machine was given
+    <id>.shown           a presentation (a credential with chosen claims) that a node here includes in its offers
 
 Storing a file here does not make its issuer trusted: policies and clauses name the trusted issuers.
 """

@@ -1,7 +1,8 @@
 """The history of a service as a hash chain, and the proofs that something belongs to it.
 
-The leader orders requests into blocks (`MessageSlot`). A head (`ServiceHead`) summarises the service after a block. The
-responses, events and outgoing messages of a block are the leaves of a Merkle tree, whose root the members sign.
+One of its members (hosts), the leader for the current *term*, orders requests into blocks (`MessageSlot`). A head
+(`ServiceHead`) summarises the service after a block. The responses (`answered`), events and outgoing messages
+(`letters`) of a block are the leaves of a Merkle tree, whose root the members sign.
 """
 
 from __future__ import annotations
@@ -79,9 +80,7 @@ def list_roots(head: ServiceHead) -> list[Branch]:
 
 
 def message_id(message: ServiceMessage) -> Digest:
-    """Return the id by which a repeated message is recognised. Headers are excluded, because a retry may have different
-    ones.
-    """
+    """Return the id by which a repeated message is recognised. It omits the headers, which a retry may change."""
     request = message.request
     texts = (message.origin, request.method, request.target)
     chunked = (request.chunked.root, request.chunked.size_bytes.to_bytes(8, "big")) if request.chunked else ()
@@ -107,9 +106,7 @@ def list_leaves(outcomes: Sequence[MessageOutcome]) -> list[Value]:
 
 
 def build_leaf_tree(outcomes: Sequence[MessageOutcome]) -> list[list[Digest]]:
-    """Return the Merkle tree over the responses, events and outgoing messages of a block of a web service's requests,
-    level by level from the leaves to the root.
-    """
+    """Return the levels of the Merkle tree over a block's `outcomes`, from the leaves to the root."""
     return merkle.levels([value_digest(leaf) for leaf in list_leaves(outcomes)])
 
 

@@ -101,8 +101,7 @@ class SlotKey:
 
 
 def has_signed(seat: ServiceSeat | None, statement: Value, signature: bytes) -> bool:
-    """Return whether the member that `seat` describes has validly signed `statement`. Return False if `seat` is
-    None."""
+    """Return whether the member that `seat` describes has validly signed `statement`, or False if it is None."""
     if seat is None:
         return False
     try:

@@ -1,8 +1,9 @@
-"""Stores directories as Merkle trees of chunks (`piece` in the code). A chunk is addressed by its digest, so two
-versions of a directory share their unchanged chunks.
+"""Stores a service's directories as Merkle trees of chunks (`piece` in the code). A chunk is addressed by its digest,
+so two versions of a directory share their unchanged chunks.
 
-The first byte of a chunk gives its kind: file data, a list of up to 128 chunks of a file, a directory, or a release.
-The size of a file determines the shape of its tree. So equal directories have equal digests, however they were written.
+The first byte of a chunk gives its kind: file data, a list of up to 128 chunks of a file, a directory, or a release (a
+deployed version of the code). The size of a file determines the shape of its tree. So equal directories have equal
+digests, however they were written.
 """
 
 from __future__ import annotations
@@ -162,9 +163,7 @@ def build_item_branch(item: FolderItem) -> Branch:
 
 
 def _sum_sizes(items: Iterable[FolderItem]) -> int:
-    """Return the bytes that these directory entries count towards a web service's storage: their sizes plus a fixed
-    overhead for each.
-    """
+    """Return the bytes that these entries count towards storage: their sizes plus a fixed overhead for each."""
     return sum(ITEM_BYTES + item.size_bytes for item in items)
 
 

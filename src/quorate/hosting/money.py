@@ -1,7 +1,9 @@
 """The costs and spending limits of a service (docs/adr/services.md). The ledger and the members use this same code.
 
-A voting member is paid for each minute in which it handles a message, for fuel, and for storage. A read replica is paid
-for every minute, and for storage. Reads are unpaid, because only one member sees a read and no other can confirm it.
+A voting member (`seats`) is paid for each minute in which it handles a message, for fuel, and for storage (*rent*). A
+read replica (`copies`) is paid for every minute, and for storage. Reads are unpaid, because only one member sees a read
+and no other can confirm it. `record.meter` has the totals at the last bill, and its `idle_ms` is when the countdown to
+the service's deletion began, or 0.
 """
 
 from __future__ import annotations
@@ -148,8 +150,7 @@ def _is_idle(record: ServiceRecord) -> bool:
 
 
 def owes_rent(record: ServiceRecord) -> bool:
-    """Return whether a running, funded service is due for deletion because its daily limit left storage charges
-    unpaid."""
+    """Return whether a running, funded service is due for deletion because its daily limit left rent unpaid."""
     return bool(record.meter.idle_ms) and not _is_idle(record)
 
 

@@ -2,8 +2,9 @@
 current term. The ledger and the members call the same function (docs/adr/services.md).
 
 A block of requests is agreed when three of four members have signed it. So any three votes include one from an honest
-signer, which reports the block as agreed or as still open. The next term starts at the highest agreed block and must
-continue with the open one. This guarantees that no request whose response was sent is lost.
+signer, which reports the block as agreed or as still open (proposed). The next term starts at the highest agreed block
+and must continue with the open one. This guarantees that no request whose response was sent is lost. In a vote, `twice`
+has two conflicting proposals (`lead`) of the leader, and `without` names a member to remove.
 """
 
 from __future__ import annotations
@@ -95,8 +96,7 @@ def _find_last_agreed(record: ServiceRecord, vote: Vow) -> Milestone:
 
 
 def _rank_milestone(milestone: Milestone) -> tuple[int, bytes]:
-    """Return the sort key of a point in the history: its message count, then its digest as a deterministic
-    tie-breaker."""
+    """Return the sort key of a point in the history: its message count, then its digest to break ties."""
     return milestone.count, milestone.head
 
 
@@ -121,7 +121,7 @@ def _choose_leaving_member(record: ServiceRecord, by_member: Mapping[NodeId, Vow
     """Return the member to replace in this view change, or None. `by_member` has each member's vote.
 
     That is a member whose removal is requested by more members than could be dishonest, or else one that asks to leave.
-    Requiring a full quorum of three would let a member stay by getting its own vote counted among the three.
+    A full quorum is not required: three votes start a term, and the member could always make its own one of them.
     """
     removal_votes = Counter(vote.without for vote in by_member.values())
     members = [seat.member for seat in record.seats]

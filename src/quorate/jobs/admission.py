@@ -48,7 +48,6 @@ def admit(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 @lru_cache(maxsize=16)
 def compute_network_id(genesis: Genesis) -> Digest:
-    """Return the network's id, which is the hash of its founding parameters (`genesis`)."""
     return value_digest(genesis)
 
 
@@ -120,8 +119,8 @@ def _check_limits(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 
 
 def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
-    """Raise a UserError if the job's options conflict with each other, its WebAssembly tier, its kind of program or the
-    network's capabilities."""
+    """Raise a UserError if the job's options conflict with each other, its WebAssembly tier (a size class, whose limits
+    are in `TIER_LIMITS`), its kind of program or the network's capabilities."""
     core = job.core
     tier_limits = TIER_LIMITS.get(core.program.wasm_tier)
     for name, limit in zip(("memory_bytes", "fuel", "run_ms"), tier_limits or (), strict=False):
@@ -148,7 +147,8 @@ def _check_options(job: Job, genesis: Genesis, now_ms: Millis) -> None:
 def _check_proving_options(job: Job) -> None:
     """Raise a UserError if the job's proving timeout does not match its proof method.
 
-    A job must have this timeout if and only if it requests a cryptographic proof, and must then also be provable.
+    A job has this timeout if and only if it requests a cryptographic proof. It must then fit into the ledger
+    transaction that checks the proof (`require_showable`).
     """
     core = job.core
     is_proved = method_of(core.proof).is_proved
@@ -237,8 +237,8 @@ def _require_jury_for_bond(core: JobCore) -> None:
 
 def _check_purchase_mode(core: JobCore) -> None:
     """Raise ContradictoryOptions if the job's purchase mode (`--buy`, such as an auction) does not fit the job, or
-    leaves no time to choose providers after the bidding.
-    """
+    leaves no time to choose providers after the bidding. `is_bought` is false if the requester's own node runs the
+    job."""
     if core.buy is None:
         return
     if core.call or not method_of(core.proof).is_bought:

@@ -34,7 +34,7 @@ class Settled(msgspec.Struct, frozen=True):
 
 
 class TransactionRefused(msgspec.Struct, frozen=True):
-    """The ledger refused a transaction of this agreement."""
+    """The ledger refused a transaction of this agreement. `noun` is the transaction's type, and `status` the reason."""
 
     noun: str
     status: str

@@ -14,7 +14,7 @@ from quorate.model.units import Millis
 from quorate.model.verdict import Tally
 
 REMOVED = re.compile(r'rule (?P<rule>[a-z ]{1,32}(?:"[^"]*")?) removed (?P<node>[0-9a-f]{8}): it (?P<why>.*)', re.S)
-NEVER = 1 << 61
+NEVER = 1 << 61  # a deadline this late means that there is none
 
 
 def build_removal_note(removal: Removal, now: Millis) -> Note:

@@ -1,4 +1,5 @@
-"""The restrictions and prices of preemptible and reserved jobs (docs/adr/market.md)."""
+"""The restrictions and prices of two purchase modes (`way`): a preemptible ("stoppable") job, which its provider may
+stop early, and a job on a machine that was reserved in advance. Any other job is "firm" (docs/adr/market.md)."""
 
 from __future__ import annotations
 
@@ -70,7 +71,7 @@ def list_preemptible_prices(core: JobCore, offers: Sequence[OfferLine]) -> tuple
 def reprice_listings(core: JobCore, listings: Sequence[Listing]) -> Sequence[Listing]:
     """Return the providers' offers with the prices that apply to the job's purchase mode, for a quote.
 
-    A preemptible job gets a discount, and a job on a reserved machine is free. Other modes keep the listed prices.
+    A preemptible job gets a discount. A job on a reserved machine is free, as the reservation is paid by the minute.
     """
     reprice = {"stoppable": stoppable, "reserved": for_nothing}.get(core.buy.way if core.buy else "")
     return [listing._replace(offer=reprice(listing.offer)) for listing in listings] if reprice else listings

@@ -1,7 +1,8 @@
 """Quotes a job before anything is spent: its cost, who would see what, and how it could go wrong.
 
-The quote runs the real matching step, so its numbers are those of the providers that the job would get now. It lists
-every privacy tier with its price, and every proof method.
+The quote runs the real matching step, so its numbers are those of the providers that the job would get now (its
+roster). It lists every privacy tier with its price, and every proof method. The sentences for users are constants here,
+or come from the receipt's wording (`SHOWN`, `OPERATORS`, `TLS`). A `way` is a purchase mode (`--buy`).
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ _ANY_CUT = SplitTerms(
     delta_ppb=0,
     follows=b"",
 )
-"""Placeholder terms for pricing the split tier. Prices depend on a job's limits, not on where the model is cut."""
+"""Placeholder terms for pricing the split tier, which cuts a model into parts. The cut does not affect the price."""
 
 
 def build_quote(
@@ -349,7 +350,7 @@ def _describe_visibility(core: JobCore) -> tuple[str, ...]:
     program = SCRIPT_IS_INPUT if core.input_media == RUN_INPUT else unsealed
     if core.sealed_modules:
         program = SHOWN["sealed_program"] + (f" {ARGUMENTS_SEEN}" if core.arguments else "")
-    # A split job is quoted with its preceding job on secret shares, whose id is still a placeholder of zeros.
+    # A split job is quoted with the job on secret shares that precedes it, whose id is still a placeholder of zeros.
     split = [line.replace(f"ran on shares, in job {'0' * 64}", "run on shares") for line in split_lines(core.split)]
     bidders = PRICE_CHOOSES if core.buy and core.buy.is_auction else ""
     wheels = WHEELS_SEEN if kind_of(core.program).has_wheels else ""

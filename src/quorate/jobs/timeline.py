@@ -40,7 +40,7 @@ def build_timeline(state: JobState) -> tuple[StepView, ...]:
 def _list_step_ends(state: JobState) -> list[tuple[StepName, int, str]]:
     """Return the name, end time and detail of each step in a job's timeline except "settle".
 
-    The time is in Unix milliseconds, and is 0 unless the step succeeded.
+    The time is in Unix milliseconds, and is 0 unless the step succeeded. A round's `width` is the size of its cohort.
     """
     last = state.current if state.rounds else Round(number=0, width=0, drawn=0, slots=())
     starts = (slot.started_ms for past in state.rounds for slot in past.slots if slot.started_ms)
@@ -76,8 +76,8 @@ def _build_settlement_step(state: JobState, began: int) -> StepView:
 
 
 def classify_vote(state: JobState, past: Round, slot: Slot) -> VoteState:
-    """Return a word for display that says how far a provider's vote has progressed, or how it compares with the
-    accepted result.
+    """Return a word for display that says how far a provider's vote has progressed ("due", "sealed" once committed,
+    "shown" once revealed), or how it compares with the accepted result.
 
     `past` is a round of the job, and `slot` is the provider's record in it.
     """

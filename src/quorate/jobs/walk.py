@@ -55,7 +55,9 @@ class Executor(NamedTuple):
 
 class Surroundings(NamedTuple):
     """The environment of the job. `secret` belongs to the node and `beacon` to the ledger; each has 32 random bytes.
-    `blob` is the input as it is sent. `wrap` encrypts the input's key for one member of an agreement.
+
+    `listings` are the offers, and `standing` the providers' scores. `blob` is the input as it is sent. `wrap` encrypts
+    the input's key for one member of an agreement.
     """
 
     genesis: Genesis
@@ -169,16 +171,20 @@ def _is_decided(terms: JudgedTerms, last: Ballot) -> bool:
 
 
 def _find_common_failure(ballot: Ballot) -> str:
-    """Return the failure that every member of the round reports, or "". Another cohort would report it too."""
+    """Return the failure that every member of the round reports, or "". Another cohort would report it too.
+
+    A status that members can agree on as the job's result (`is_votable`) is no such failure.
+    """
     found = {seat.opening.body.vote.status for seat in ballot.seats if seat.opening}
     status = common_failure(found)
     return "" if not status or is_votable(status) else status
 
 
 def run(terms: JudgedTerms, job: Job, cohort: Cohort, world: Surroundings) -> tuple[MemberWork, ...]:
-    """Step 4: let each member of the round run the program and make its claim.
+    """Step 4: let each member of the round run the program and make its claim. `width` is the number of members.
 
-    Under the proof method `rerun`, the first member's commitment determines whether a second one runs the program too.
+    Under the proof method `rerun`, the first member's commitment and the node's secret audit seed determine whether a
+    second member runs the program too.
     """
     method = method_of(terms.agreement.proof)
     number = cohort.number
@@ -221,7 +227,7 @@ def _run_member(job: Job, assignment: Assignment, world: Surroundings) -> Member
 
 
 def tally(terms: JudgedTerms, claims: Sequence[Claim], world: Surroundings) -> Ballot:
-    """Step 5: close the round and reveal its claims. Anyone who counts the returned ballot gets the same result."""
+    """Step 5: close the round, and return its ballot: the revealed claims, with one `Seat` for each member."""
     first = claims[0].opening
     close = RoundClose(
         network=first.network,
@@ -251,7 +257,7 @@ def settle(terms: JudgedTerms, ballots: Sequence[Ballot], world: Surroundings) -
 
 
 def conclude(ballots: Sequence[Ballot], verdict: Verdict, settlement: Settlement) -> Outcome:
-    """Step 7: return the outcome that the requester gets."""
+    """Step 7: return the outcome that the requester gets. `LATE` has the statuses of runs that hit their time limit."""
     failure = "" if verdict.accepted else _find_common_failure(ballots[-1])
     ended: Ending = "timed_out" if failure in LATE else "failed" if failure else "rejected"
     openings = {seat.member: seat.opening for seat in ballots[-1].seats if seat.opening}

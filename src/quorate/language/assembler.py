@@ -36,6 +36,7 @@ _LABEL: Final = re.compile(rf"({_NAME}):")
 _CODE: Final = re.compile(r'((?:[^";]|"[^"]*")*)(?:;.*)?')
 """Matches a line and captures the part before its comment, which begins at the first semicolon outside of quotes."""
 _DATA: Final = re.compile(r'"([^"]*)"|0x((?:[0-9a-fA-F]{2})+)')
+# The header field that each directive sets. A cell is a signed 64-bit integer on the stack or in a local.
 _NUMBERS: Final = {
     ".memory": "max_memory",
     ".cycles": "max_cycles",
@@ -46,7 +47,8 @@ _NUMBERS: Final = {
 
 
 class _Body:
-    """An unfinished function. `jumps` and `calls` list the code offsets that still need an address or an index."""
+    """An unfinished function with `slots` locals. `jumps` and `calls` list the code offsets that still need a
+    target."""
 
     def __init__(self, name: str, parameters: int, results: int, slots: int) -> None:
         self.name, self.parameters, self.results, self.slots = name, parameters, results, slots

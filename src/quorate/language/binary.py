@@ -26,9 +26,9 @@ from quorate.language.refusal_reasons import BinaryDefect, refusal
 
 MAGIC: Final = b"MHRB"
 VERSION: Final = 1
-SCHEDULE: Final = 1
+SCHEDULE: Final = 1  # the version of the table of instruction costs, which are counted in cycles
 BINARY_BYTES_MAX: Final = 1 << 18
-CELLS_MAX: Final = 1024
+CELLS_MAX: Final = 1024  # 64-bit integers in the stack and the locals
 MEMORY_MAX: Final = 1 << 24
 STATE_MAX: Final = 1 << 24
 FUNCTIONS_MAX: Final = 256
@@ -110,8 +110,7 @@ def address_of(binary: bytes) -> bytes:
 
 
 def declared_memory(binary: bytes) -> int:
-    """Return the memory limit in bytes from the binary's header, without validation, or 0 if the header is
-    truncated."""
+    """Return the memory limit in bytes from the binary's header, unvalidated, or 0 if the header is truncated."""
     return int(_HEADER.unpack_from(binary)[4]) if len(binary) >= _HEADER.size else 0
 
 

@@ -31,7 +31,7 @@ from quorate.language.state import KEY_BYTES_MAX, Change, ContractState
 
 _REQUEST = struct.Struct("<IIIIIIQQ16s16sI32s")
 _ANSWER = struct.Struct("<IIiIQqII")
-_CELL = struct.Struct("<q")
+_CELL = struct.Struct("<q")  # a cell, the contract's only type of value
 _BALANCE = struct.Struct("<16sQ")
 _RECORD = struct.Struct("<IIBB")
 ANSWER_BYTES: Final = _ANSWER.size + RESULTS_MAX * _CELL.size
@@ -100,7 +100,10 @@ def answer_size(head: bytes) -> int:
 
 
 def _raise_rejection(verdict: int, detail: int, place: int, room: int) -> None:
-    """Raise the error for a status which means that the engine did not complete the call."""
+    """Raise the error for a status (`verdict`) which means that the engine did not complete the call.
+
+    `detail` numbers the binary's defect, `place` is its address, and `room` is the working area needed, in bytes.
+    """
     if verdict == _NO_ROOM:
         raise NeedsRoom(room)
     if verdict == _NO_FUNCTION:

@@ -17,8 +17,7 @@ CALL_DEPTH_MAX: Final = 64
 
 
 class StackFrame:
-    """One active call. `base` counts the cells (64-bit values) of the frames below, and `back` is the return
-    address."""
+    """One active call. `base` counts the cells (64-bit values) of the frames below; `back` is the return address."""
 
     __slots__ = ("back", "base", "function", "locals", "stack")
 
@@ -39,7 +38,7 @@ class Machine:
         self.contract = contract
         self.memory = memory
         self.journal = journal
-        self.left = cycles
+        self.left = cycles  # the remaining cycles
         self.frames: list[StackFrame] = []
         self.frame: StackFrame
         self.instruction: Instruction

@@ -18,8 +18,8 @@ ID_BYTES: Final = 16
 DIGEST_BYTES: Final = 32
 PUBLIC_KEY_BYTES: Final = 32
 SIGNATURE_BYTES: Final = 64
-PROOF_BYTES: Final = 80
-BETA_BYTES: Final = 64
+PROOF_BYTES: Final = 80  # the proof of a verifiable random function (VRF)
+BETA_BYTES: Final = 64  # the output of a VRF
 
 
 class Trap(IntEnum):

@@ -96,7 +96,7 @@ def decode_function(binary: Binary, index: int) -> Instructions:
 
 
 def effect_of(binary: Binary, index: int, instruction: Instruction) -> tuple[int, int]:
-    """Return how many cells an instruction of function `index` pops and pushes."""
+    """Return how many cells (64-bit values) an instruction of function `index` pops and pushes."""
     op = instruction.op
     if op is Op.CALL:
         callee = binary.functions[instruction.immediate]

@@ -28,7 +28,7 @@ def build_movement(state: State, amount_micro: int, why: str, job: bytes = b"", 
 def record_movement(state: State, key: NodeId, moved: Movement) -> State:
     """Add a movement to the bounded history of account `key`, and update its earnings. This moves no money.
 
-    Contracts have no history, and movements of zero are not recorded.
+    Contracts and amounts of zero are skipped. A `payout_order` counts the earnings that are due to be paid as notes.
     """
     account = state.accounts.get(key)
     if account is None or not moved.amount_micro:

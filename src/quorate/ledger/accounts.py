@@ -1,6 +1,7 @@
 """The ledger's rules for free balances, stakes and standing offers.
 
-Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal.
+Each rule takes a transaction in `call`, and returns the new state with the events to log, or raises Refusal. `MOVES`
+and `OFFERS` are hourly quotas. An account's `bound_micro` is the stake that is locked for jobs with a higher bond.
 """
 
 from __future__ import annotations
@@ -172,7 +173,7 @@ def post_offer(state: State, call: Incoming[PostOffer]) -> Done:
     refuse_if(offer.network != state.network, Status.OTHER_NETWORK)
     refuse_if(not call.signer == signed.signer == offer.provider, Status.NOT_AUTHORISED)
     key = body_digest("offer", signed.body)
-    if state.accounts[call.signer].answer_by_ms:  # posting an offer counts as answering a roll call
+    if state.accounts[call.signer].answer_by_ms:  # an offer also answers a pending liveness check by the ledger
         state = with_account(state, call.signer, answer_by_ms=0)
     if key in state.offers:
         return Done(state)

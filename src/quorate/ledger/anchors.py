@@ -23,7 +23,7 @@ def get_last_anchor(state: State, account: NodeId, log: Digest) -> AnchorRecord 
 def anchor_log(state: State, call: Incoming[Anchor]) -> Done:
     """Record an anchor of the signer's log. Raise Refusal unless it extends the previous anchor.
 
-    Repeating the same size and root changes nothing, so an anchor keeps its first timestamp.
+    A repeat changes nothing, so an anchor keeps its first timestamp. `FREE_ANCHORS` is the quota without credits.
     """
     value = call.value
     last = get_last_anchor(state, call.signer, call.value.log)

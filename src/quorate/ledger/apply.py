@@ -63,8 +63,8 @@ class Applied(NamedTuple):
 
 
 class Begun(NamedTuple):
-    """The result of the start of a block, when the draws that waited for its entropy run. `late` pairs each event with
-    the transactions of the previous block that it responds to."""
+    """The result of the start of a block, which runs the draws that waited for its random value (entropy). `late` pairs
+    each event with the transactions of the previous block that it responds to."""
 
     applied: Applied
     late: tuple[cohort_draw.Late, ...]
@@ -114,7 +114,7 @@ def apply(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Verify
         with reading_as(now.protocol):
             done = _run_rule(now, tx, block, verify)
     except Refusal as refusal:
-        # A refusal costs its signer nothing, so unlimited recording would let anybody fill the ledger.
+        # Refusals are free, so a quota limits how many are recorded. False proofs of notes have a lower one.
         is_unregistered = tx.signer not in state.accounts and tx.signer not in state.sequencers
         quota = FALSE_NOTES if refusal.status is Status.NOTE_FORGED else REFUSALS
         if (
@@ -154,8 +154,8 @@ def _run_rule(state: State, tx: AuthenticatedTx, block: BlockContext, verify: Ve
 def _respond_without_recording(state: State, key: bytes, refusal: Refusal) -> Applied:
     """Return the response to a refused transaction, leaving the state unchanged.
 
-    If this same transaction opened or settled the escrow, it gets its first response again. Otherwise it gets the
-    refusal, which may quote the event that opened or settled it. `key` is the signer's id plus the transaction's id.
+    If this same transaction opened or settled the escrow (as its `Told` record shows), it gets its first response
+    again. Otherwise the refusal may quote the event that did. `key` is the signer's id plus the transaction's id.
     """
     event: Value | None = None
     record: Told | None = None

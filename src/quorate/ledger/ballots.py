@@ -44,7 +44,7 @@ KINDS: dict[str, type[Statement]] = {
     "delivery_ack": DeliveryAck,
     "cancel_ack": CancelAck,
 }
-OF_MEMBERS = (Commit, CancelAck)
+OF_MEMBERS = (Commit, CancelAck)  # the statements that a member signs; the requester's node signs the others
 
 
 class JudgedTerms(msgspec.Struct, frozen=True):

@@ -52,7 +52,7 @@ class VotedBlock:
     """A block of the consensus engine, with the validators that vote for it and their coin."""
 
     def __init__(self, network: Digest, council: Council, era: int, coin: DealtCoin, block: tuple[int, bytes]) -> None:
-        """Set up the coin for `block`, which is a height and a hash. `era` selects the validators in `council`."""
+        """Set up the coin for `block`, a height and a hash. `council` has the validator sets, one for each `era`."""
         self._council = council
         self._validators = council.of(era)
         self._dealings = coin.of(era)

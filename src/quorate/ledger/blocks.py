@@ -43,7 +43,7 @@ from quorate.model.units import DIGEST_BYTES, MIB, Bytes32, Count, Digest, Hash,
 
 TRANSACTIONS_MAX = 1 << 16
 BATCH_BYTES_MAX = 12 * MIB
-SETTLED_IN_QUEUE_MIN = 1_000
+SETTLED_IN_QUEUE_MIN = 1_000  # `Overdue` purges its queue only after more settlements than this
 
 
 class Posted(Part, frozen=True):
@@ -370,7 +370,7 @@ class Overdue:
         elif isinstance(event, Settlement):
             self._settled.add(event.agreement)
             if len(self._settled) > SETTLED_IN_QUEUE_MIN + len(self._queue) // 2:
-                # Drop settled agreements early. Most settle long before they are overdue, and would fill the memory.
+                # Drop settled agreements before their deadline. Most settle long before it, and would fill the memory.
                 self._queue = [item for item in self._queue if item[1] not in self._settled]
                 heapq.heapify(self._queue)
                 self._settled.clear()

@@ -26,7 +26,8 @@ REMEMBERED_BYTES_MAX = 2 * BlockEntry.size_max
 
 
 class CheckedEntry(NamedTuple):
-    """A consensus entry whose signatures are verified. `signers` has the keys that they were verified with."""
+    """A verified entry. `courier` is the node that submitted it, and `signers` has the keys that it was verified
+    with."""
 
     courier: NodeId
     transactions: tuple[AuthenticatedTx, ...]

@@ -1,7 +1,7 @@
 """The panel of a contract: the providers that run its calls. Only the ledger chooses them (docs/adr/contracts.md).
 
 A `DrawPanel` transaction orders the operators at random, using the entropy of its block or, if the genesis requires it,
-of the next block (`ledger.escrows.cohort_draw`). The first K of them with a valid offer run every call.
+of the next block (`ledger.escrows.cohort_draw`). The first K (the replica count) with a valid offer run every call.
 
 A draw is a separate transaction, and no other transaction depends on its result. So nobody can drop an unfavourable
 draw and try again. A panel lasts for `PANEL_MS`, even if calls fail; `is_redraw_due` lists the exceptions.

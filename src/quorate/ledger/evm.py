@@ -1,7 +1,7 @@
 """The statements that the ledger may sign for an EVM contract (docs/adr/evidence.md). They change no state.
 
 Each is derived from the signing node's own ledger state; the client only supplies bytes whose digests are in it. The
-state keeps a settled escrow for a day, and a refutation for a day after its jury. After that, nothing is signed.
+state keeps a settled escrow for a day, and a dispute (in `cases`) for a day after its jury. Later, nothing is signed.
 """
 
 from __future__ import annotations

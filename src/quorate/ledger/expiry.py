@@ -25,7 +25,7 @@ def advance_state(state: State, height: int, time_ms: int) -> State:
     """Move the ledger to the height and time of a new block, removing what has expired once an hour. Raise InvalidField
     if the height or time is lower than the state's.
 
-    `time_ms` is in Unix milliseconds.
+    `time_ms` is in Unix milliseconds. `state.past` is the archive of the rows that were moved to disk.
     """
     if height < state.height or time_ms < state.time_ms:
         raise InvalidField(
@@ -50,7 +50,7 @@ def _sweep_expired_rows(state: State, hour: int) -> State:
     for key, offer in [*state.offers.items()]:
         if offer.expires_ms < now:
             state = _remove_offer(state, key, offer)
-    # A dispute's pledge is returned only if the jury overturns the result. Any that remains at expiry is burnt.
+    # A dispute's pledge (its deposit) is returned only if the jury overturns the result. At expiry it is burnt.
     burnt = state.council.burnt_micro + sum(case.pledge_micro for case in state.cases.values() if case.until_ms < now)
     lost_scores = _drop_expired(state.lost_scores, now, until_ms=lambda lost: lost[-1].until_ms)
     for name, lost in [*lost_scores.items()]:
@@ -121,8 +121,8 @@ def _refund_ticket_fund(state: State, key: Digest) -> State:
     """Refund the buyers of anonymous payment tickets whose issuing key, with the digest `key`, has expired, and remove
     its rows.
 
-    An unsigned purchase is refunded in full. Nobody knows whose tickets were left unspent, so all signed purchases
-    share the fund.
+    A purchase that still awaits its signature (`blinded`) is refunded in full. Nobody knows whose tickets were left
+    unspent, so all signed purchases share the fund.
     """
     fund = state.ticket_funds[key]
     share, rest = divmod(fund.left_micro, fund.sales.sold or 1)

@@ -174,8 +174,7 @@ def genesis_state(genesis: Genesis, past: Past | None = None) -> State:
 
 def _check_governors(state: State) -> None:
     """Raise InvalidField unless the governors, the accounts that administer a new network, have different operators,
-    include its founder, and are enough for the required approvals.
-    """
+    include its founder (the `authority`), and are enough for the required approvals."""
     rule = state.genesis.joining
     operators = {state.accounts[key].operator for key in rule.governors if key in state.accounts}
     if len(operators) < len(rule.governors) or (rule.governors and rule.authority not in rule.governors):

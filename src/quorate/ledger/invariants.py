@@ -15,7 +15,8 @@ from quorate.model.contracts.contract import ID_BYTES
 
 
 def held_micro(state: State) -> int:
-    """Return the sum of all money on the ledger, in micro-credits. It must equal the initial supply."""
+    """Return the sum of all money on the ledger, in micro-credits. It must equal the initial supply. It includes
+    withdrawn (`leaving`) stake, pledges for disputes, tickets not yet signed (`blinded`), and the `pot` of fees."""
     accounts = sum(item.balance_micro + item.stake_micro + item.leaving_micro for item in state.accounts.values())
     accounts += state.treasury_micro or 0
     contracts = sum(record.balance_micro + record.storage_micro for record in state.contracts.values())

@@ -45,7 +45,7 @@ def _describe_obligation(escrow: Escrow, node: NodeId, time_ms: int) -> Obligati
     """
     windows = escrow.pending if escrow.pending and time_ms <= escrow.pending.reveal_by_ms else None
     seats = (ballot.seat(node) for ballot in windows.ballots.rounds) if windows else ()
-    # Ledger time stops while there are no blocks, so the windows of a forced round may in fact be over.
+    # A forced round does not rule out a Cancel: ledger time stops without blocks, so its windows may be over.
     is_ending = escrow.pending is not None and escrow.pending.cause != "force"
     return Obligation(
         agreement=escrow.terms.agreement_id,

@@ -1,7 +1,7 @@
 """Computes a job's verdict and payments from its ballots. The ledger, nodes and receipt verifiers all use this code.
 
+A ballot is one round's evidence: a *seat* for each commitment, and the *closing*, the requester's list of them.
 `judge_ballots` counts the ballots (with `verify.verdicts`, which has all voting logic) and decides who is owed what:
-
 - In the accepted round, each agreeing member earns the price of its own offer, at most `price_max_micro`. Dissent and
   failure earn nothing. A member that the closing omitted, but that opened on the ledger, earns the attempt fee.
 - In any other round, each valid opening earns the attempt fee, at most `attempt_max_micro` (R6).
@@ -201,7 +201,7 @@ def _pay_split_vote(terms: JudgedTerms, ballots: Ballots, ruling: Judgement) -> 
         usage = billed_split([voter.body for voter in voters], method_of(agreement.proof).places)
         prices = {voter.member: _compute_price_due(terms, voter.member, usage) for voter in list_leading_voters(voters)}
         is_last = ballot.number == agreement.rounds or is_scattered(agreement, voters)
-        is_whole = ballot.close is not None and not round_tally.silent  # or an opening may be missing
+        is_whole = ballot.close is not None and not round_tally.silent  # otherwise an opening may be missing
         dues = tuple(prices.get(due.account, due) for due in ruling.dues)
         return ruling._replace(dues=dues, conclusive=is_last and is_whole)
     return ruling

@@ -38,13 +38,13 @@ OWN_PROOFS = Quota("own_proofs", 64, "checks of a provider's own proofs")
 """These two quotas are counted per provider, because only provider accounts need an admission and a stake."""
 RESULT_PARTS = Quota("result_parts", 4_096, "parts of forced results")
 WAIVED_KIB = Quota("waived_kib", 131_072, "KiB of forced results whose fee no escrow could pay")
-"""This suffices for the largest result. Beyond it, the provider pays the fee."""
+"""A forced result is one that a provider posts to the ledger to get paid. The quota suffices for the largest one.
+Beyond it, the provider pays the fee."""
 FALSE_NOTES = Quota("false_notes", 16, "false proofs of notes")
 """This quota is counted for the member that signs the spending transaction."""
 APPROVALS = Quota("approvals", 120, "proposals and approvals")
 ENDPOINT_CHANGES = Quota("desks", 16, "changes of a governor's address or certificate")
-"""`ENDPOINT_CHANGES` limits changes of an admission endpoint. Both quotas are low, as every node keeps these events for
-ever."""
+"""Limits changes of where a governor admits new members. Like `APPROVALS` it is low: nodes keep the events for ever."""
 TERMS = Quota("terms", 1_000, "new leaders of one service")
 BILLS = Quota("bills", 120, "bills of one service")
 

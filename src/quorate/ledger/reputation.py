@@ -117,7 +117,7 @@ def undo_refutation(state: State, key: NodeId, job: JobId) -> State:
 
 
 def withdraw_unbacked_offers(state: State, key: NodeId) -> State:
-    """Withdraw the offers of an account whose score or stake has become too low. Its uptime promise ends too."""
+    """Withdraw an account's offers and uptime promise if its score, or its stake not locked for jobs, is too low."""
     account = state.accounts[key]
     genesis = state.genesis
     unbound = account.stake_micro - account.bound_micro(state.time_ms)

@@ -16,8 +16,7 @@ from quorate.model.units import AMOUNT_MAX, NodeId
 
 def collect_fee(state: State, key: NodeId, earned_micro: int, job: bytes = b"") -> State:
     """Move the network fee on `earned_micro` micro-credits, which account `key` has just been paid, into the pot for
-    hourly rewards. `job` labels the entry in its history.
-    """
+    hourly rewards. `job` labels the entry in its history. `swept_hour` is the ledger's current hour."""
     if not state.genesis.fee_per_mille or not earned_micro:
         return state
     fee = earned_micro * state.genesis.fee_per_mille // 1000

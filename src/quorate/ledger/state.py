@@ -91,7 +91,7 @@ class Upload(msgspec.Struct, frozen=True):
 
 
 class PayoutOrder(msgspec.Struct, frozen=True):
-    """An order to pay an account's earnings into notes of `amount_micro` with this `leaf`
+    """An order to pay an account's earnings into notes of `amount_micro` with this Merkle `leaf`
     (`ledger.anonymity.shielded_payouts`). `due_micro` only counts earnings that are still in the balance."""
 
     amount_micro: MicroCredits
@@ -118,7 +118,7 @@ class Account(msgspec.Struct, frozen=True):
     withdrawn_ms: int = 0
     answer_by_ms: int = 0
     name: str = ""
-    neighbourhood: str = ""
+    neighbourhood: str = ""  # its group of related operators
     removed: bool = False
     lent_micro: int = 0
     leaving: tuple[LeavingStake, ...] = ()
@@ -180,7 +180,7 @@ class RosterRecord(msgspec.Struct, frozen=True):
     operators: int
     engines: frozenset[str]
     prices: Mapping[NodeId, Prices]
-    tariffs: frozenset[Prices]
+    tariffs: frozenset[Prices]  # the distinct price lists
     fuel_max: int
     memory_bytes_max: int
 
@@ -495,7 +495,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     height: int
     time_ms: int
     accounts: Table[NodeId, Account]
-    components: Table[bytes, NodeId]
+    components: Table[bytes, NodeId]  # the account of each public signing key
     changes: Table[int, KeptEvent]
     contracts: Table[Digest, ContractRecord]
     ids: Table[bytes, bytes]
@@ -521,7 +521,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     notes: Table[tuple[Digest, int], NoteRow]
     note_owners: Table[tuple[Digest, NodeId], bool]
     spent_notes: Table[tuple[Digest, bytes], KeptEvent]
-    noted_jobs: Table[JobId, bool]
+    noted_jobs: Table[JobId, bool]  # jobs whose result has become a note
     scores: Table[str, int]
     lost_scores: Table[str, tuple[LostScore, ...]]
     cases: Table[JobId, CaseRecord]
@@ -530,9 +530,9 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     pot_hour: int
     earners: Table[NodeId, int]
     roll: KeptEvent | None
-    council: Council
+    council: Council  # the history of the validators
     events: int
-    swept_hour: int
+    swept_hour: int  # the hour (since 1970) of the last removal of expired rows
     past: Past | None
     upgraded_to: int = 0
     named_governors: Governors | None = None

@@ -16,7 +16,7 @@ class Status(StrEnum):
     OK = "ok"
 
     # the signer and the network, then whether the quoted statements can be decoded
-    NOT_IN_FORCE = "not_in_force"
+    NOT_IN_FORCE = "not_in_force"  # needs a newer protocol version
     WRONG_NETWORK = "wrong_network"
     SIGNER_UNREGISTERED = "signer_unregistered"
     REMOVED = "removed"
@@ -40,7 +40,7 @@ class Status(StrEnum):
     # members
     NAME_INVALID = "name_invalid"
     NAME_TAKEN = "name_taken"
-    NEIGHBOURHOOD_MISMATCH = "neighbourhood_mismatch"
+    NEIGHBOURHOOD_MISMATCH = "neighbourhood_mismatch"  # a neighbourhood is a group of related operators
     IRREMOVABLE = "irremovable"
 
     # amounts
@@ -88,16 +88,16 @@ class Status(StrEnum):
     JURY_TOO_SMALL = "jury_too_small"
     DISPUTE_MISMATCH = "dispute_mismatch"
     BOND_UNCOVERED = "bond_uncovered"
-    ROSTER_UNKNOWN = "roster_unknown"
+    ROSTER_UNKNOWN = "roster_unknown"  # a roster lists a job's candidate providers
     ROSTER_MISMATCH = "roster_mismatch"
     ROSTER_UNSORTED = "roster_unsorted"
     OFFER_NOT_STANDING = "offer_not_standing"
     OFFER_EXPIRED = "offer_expired"
     OFFER_CHANGED = "offer_changed"
     OFFER_USED = "offer_used"
-    PANEL_TOO_SMALL = "panel_too_small"
+    PANEL_TOO_SMALL = "panel_too_small"  # a panel is the providers that run a contract
     TOO_FEW_HOSTS = "too_few_hosts"
-    SEAT_SHARE_USED = "seat_share_used"
+    SEAT_SHARE_USED = "seat_share_used"  # a seat is a provider's place in a hosted service
     OPERATOR_MISMATCH = "operator_mismatch"
     DEMANDS_UNMET = "demands_unmet"
     ENGINE_MISMATCH = "engine_mismatch"

@@ -32,9 +32,9 @@ from quorate.model.serialization.codec import Value, decode, encode, type_tag
 from quorate.model.signing.signature import Stamp
 from quorate.model.units import Digest
 
-_BACKWARDS = bytes(reversed(range(256)))
+_BACKWARDS = bytes(reversed(range(256)))  # inverts each byte, to reverse the sort order
 _LIST = "CREATE TABLE listed (place BLOB, job BLOB, state TEXT, PRIMARY KEY (place, job)) WITHOUT ROWID"
-_PAID = "paid_unheard"
+_PAID = "paid_unheard"  # the kind of row for a payment whose settlement the old node never received
 
 
 def place_of(submitted_ms: int, job: bytes) -> bytes:

@@ -133,7 +133,7 @@ class Head:
 
 
 class Books:
-    """The final accounts and contracts of the ledger in `store`. Raises WorldError if the amounts do not add up."""
+    """The final accounts and contracts (`Head`) of the ledger in `store`. Raises WorldError if they do not add up."""
 
     def __init__(self, genesis: Genesis, store: OldStore) -> None:
         self._store = store

@@ -38,7 +38,7 @@ class Slot(msgspec.Struct, frozen=True):
     started_ms: int
     commit: Signed | None
     opening: Opening | None
-    gone: str
+    gone: str  # why the member dropped out, or ""
 
     @property
     def said(self) -> str:
@@ -51,7 +51,7 @@ class Round(msgspec.Struct, frozen=True):
     """One round of a job. The first `drawn` slots came from the draw, and any later ones are replacements."""
 
     number: int
-    width: int
+    width: int  # the number of positions
     drawn: int
     slots: tuple[Slot, ...]
     close: RoundClose | None
@@ -75,7 +75,7 @@ class JobOutline(msgspec.Struct, frozen=True):
     """The fields of a stored job that are needed to index all jobs."""
 
     job_id: JobId
-    condition: str
+    condition: str  # the job's state in the terms of 0.1.0
     submitted_ms: int
     agreement: bytes
     verdict: Verdict | None

@@ -473,7 +473,7 @@ def _check_asked(case: Case, record: RoundRecord, asked: Sequence[Assignment], f
 
 
 def _hash_cohort(case: Case, record: RoundRecord, remaining: Sequence[NodeId]) -> bytes:
-    """Recompute the digest of the round's drawn cohort with the closing's salt. Return b"" if there is no closing."""
+    """Recompute the digest of the round's cohort with the salt of its closing (RoundClose), or return b"" if none."""
     close = body_of(record.close, RoundClose) if record.close else None
     if close is None:
         return b""
@@ -691,7 +691,7 @@ def _check_payment(case: Case, item: Payment) -> None:
     require(item.amount_micro <= paid_max, f"{short(item.account)} is paid more than was agreed")
 
 
-NOT_OURS = ("conflict", "unpayable")
+NOT_OURS = ("conflict", "unpayable")  # results that depend on ledger state outside the receipt
 
 
 class CallEffect(NamedTuple):

@@ -1,4 +1,4 @@
-"""Decrypts and checks the result of a job of release 0.1.0. A copy counts only if it has the tag that was voted on."""
+"""Decrypts and checks the result of a job of release 0.1.0. A copy counts only if its hash (tag) was voted on."""
 
 from __future__ import annotations
 

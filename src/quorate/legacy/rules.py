@@ -11,7 +11,8 @@ from quorate.legacy.values import Agreement, Opening, Prices, Proof, Roster, Tal
 from quorate.model.units import Digest, MicroCredits, NodeId
 from quorate.verify.verdicts import count
 
-OWN_SEQUENCER = "own-sequencer"
+OWN_SEQUENCER = "own-sequencer"  # a job's consent that its own side orders the ledger
+# the statuses of a run on which members can agree
 VOTABLE = frozenset(
     [
         "success",

@@ -89,7 +89,8 @@ class Seat(msgspec.Struct, frozen=True):
 
 
 class Ballot(msgspec.Struct, frozen=True):
-    """The evidence of one round. `assigned` is in the order of the evidence, and `seats` in draw order."""
+    """The evidence of one round. Its *closing* (`close`) is the requester's final list of commitments. `assigned` is in
+    the order of the evidence, and `seats` in draw order."""
 
     number: int
     close: RoundClose | None = None
@@ -384,8 +385,7 @@ def _attempt_fee(terms: Terms, member: NodeId) -> Due:
 
 
 def payments(terms: Terms, dues: Sequence[Due], spend_micro: int, bond_micro: int) -> tuple[Payment, ...]:
-    """Return the escrow's payments: `dues` in order while `spend_micro` lasts, then a refund of the rest and the
-    bond."""
+    """Return the payments: `dues` in order while `spend_micro` lasts, then a refund of the rest and the bond."""
     requester, left = terms.agreement.requester, spend_micro
     paid = []
     for due in dues:

@@ -18,6 +18,7 @@ OPERATORS = (
     "Operators assert their own independence; nothing proves that two of them are not one. Members may share results "
     "off-band instead of computing them."
 )
+# the roster is the list of eligible providers
 WEIGHTS = (
     "The requester's node chose which standing offers form the roster and their weights in the draw, by published "
     "reputation and by load as it saw it."
@@ -31,6 +32,7 @@ CLASSICAL_COMMITMENTS = (
     "sealing are."
 )
 USAGE = "Usage is as executors claim it, in buckets of a power of two, and public; sizes and timing are visible."
+# what the node that built the receipt may have omitted
 KEEPER = (
     "The requester's node put this receipt together. It may have left out acknowledgements, members it asked last in "
     "vain, and openings that reached it: their members read as silent."
@@ -58,7 +60,7 @@ def dispute(core: JobCore) -> str:
 
 
 def machine(core: JobCore) -> str:
-    """Return the sentence about resource requirements, or "" if the job has none."""
+    """Return the sentence about resource requirements, or "" if the job has only the defaults (`PLAIN`)."""
     return RESOURCES if core.resources != PLAIN else ""
 
 

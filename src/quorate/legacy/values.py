@@ -111,7 +111,7 @@ class Resources(Part, frozen=True):
     gpu_units: Annotated[int, msgspec.Meta(ge=0, le=GPU_UNITS_MAX)]
 
 
-PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)
+PLAIN = Resources(cpu_cores=1, storage_bytes=0, bandwidth_bytes_per_s=0, gpu_units=0)  # a job without special needs
 ProofMethod = Literal["trust", "rerun", "quorum"]
 Level = Literal["public", "private"]
 
@@ -120,7 +120,7 @@ class Proof(Part, frozen=True):
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     threshold: Annotated[int, msgspec.Meta(ge=0, le=COHORT_MAX)]
-    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
+    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]  # the share of claims that are rerun
 
     def __post_init__(self) -> None:
         if self.method != "quorum" and self.replicas != 1:
@@ -252,8 +252,8 @@ class Job(Value, frozen=True, tag="job"):
     core: JobCore
     input_digest: Hash
     input_bytes: Count
-    pedersen: KeyBytes
-    salted: KeyBytes
+    pedersen: KeyBytes  # a Pedersen commitment to the input
+    salted: KeyBytes  # a salted digest of the input
     key_commitment: KeyBytes
     out_key_commitment: KeyBytes
     ownership_proof: KeyBytes
@@ -321,10 +321,10 @@ Body = Annotated[bytes, msgspec.Meta(max_length=4 * MIB)]
 
 
 class Signed(Value, frozen=True, tag="signed"):
-    noun: Word
+    noun: Word  # the type tag of `body`
     body: Body
     signer: Node
-    stamp: Hash
+    stamp: Hash  # the digest of the batch signature
     index: Count
     salt: bytes
     path: Path
@@ -435,6 +435,8 @@ class RosterEntry(Part, frozen=True):
 
 
 class Roster(Value, frozen=True, tag="roster"):
+    """The providers that may be drawn for a job."""
+
     network: Hash
     entries: Annotated[tuple[RosterEntry, ...], msgspec.Meta(max_length=ROSTER_MAX)]
 
@@ -479,7 +481,7 @@ class Assignment(Value, frozen=True, tag="assignment"):
     round: Count
     member: Node
     cohort: Hash
-    wrap: KeyBytes
+    wrap: KeyBytes  # the input key, encrypted for the member
 
 
 class Ack(Value, frozen=True, tag="ack"):

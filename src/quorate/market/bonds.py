@@ -12,7 +12,7 @@ from quorate.model.network import Genesis
 from quorate.model.units import DAY_MS, ROUNDS_MAX
 from quorate.verify.methods import method_of
 
-DAILY_FEE_SHARE = 1_000
+DAILY_FEE_SHARE = 1_000  # the daily fee is the surety divided by this
 BOND_PER_PAY = 40
 """A member whose result is refuted loses this multiple of its pay. Cheating gains at most the pay, and a spot check
 detects one false result in 20. So cheating does not pay even if only half of the detected cases lead to a

@@ -150,8 +150,7 @@ class ChannelTick(msgspec.Struct, frozen=True):
 
 
 class DrawNow(msgspec.Struct, frozen=True):
-    """The effect that posts a `DrawChannel` transaction. An unsigned `voucher` is this node's own, and is signed
-    first."""
+    """The effect that posts a `DrawChannel` transaction. An unsigned `voucher` is this node's own, to be signed."""
 
     then: Literal["stay", "close", "end"]
     voucher: Signed | Voucher | None
@@ -393,7 +392,7 @@ def _on_voucher(state: ChannelState, event: VoucherReceived, now: Millis) -> Cha
 def _post_as_payee(state: ChannelState, is_busy: bool, now: Millis) -> ChannelStep:
     """Redeem the payee's voucher if that is due, and end a closing channel.
 
-    A payer that owes a slice gets no early end and must wait out the window, or it could open a new channel at once.
+    A payer that owes a slice must wait out the window. Otherwise it could at once leave its debt for a new channel.
     """
     unposted_micro = state.paid_micro - state.drawn_micro
     voucher = state.voucher if unposted_micro else None

@@ -15,7 +15,7 @@ from quorate.model.protocols import rules_among
 from quorate.model.runs.run_use import RunUse
 from quorate.verify.methods import method_of
 
-SLICE_FUEL, SLICE_S = 10**9, 60
+SLICE_FUEL, SLICE_S = 10**9, 60  # the work in one slice: this much fuel, and this many seconds
 
 
 def check_channel(job: Job, terms: Agreement, roster: Roster, opened: ChannelOpened) -> None:

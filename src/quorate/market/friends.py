@@ -91,8 +91,8 @@ def _credit_left(circle: Circle, friend: NodeId, under_way: Mapping[NodeId, int]
 
 
 def charged(circle: Circle, node: NodeId, guarantor: NodeId | None, price_micro: int, now_ms: int) -> Circle:
-    """Return the circle with a job's price added to the debt of `node`. `guarantor` vouched when the job was
-    accepted."""
+    """Return the circle with a job's price added to the debt of `node`. `guarantor` is the friend that vouched for
+    `node` when the job was accepted."""
     debt = circle.debts.get(node, Debt())
     if not debt.owed_micro:
         debt = replace(debt, since_ms=now_ms, guarantor=guarantor)

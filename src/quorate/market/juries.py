@@ -1,5 +1,5 @@
 """The rules of a jury that need no ledger state: its size, which fields its job copies from the disputed job, and who
-gets the forfeited bonds. The ledger, the accuser and the verifier of a receipt all use these rules."""
+gets the forfeited bonds. The ledger, the accuser (who opens the dispute) and a receipt's verifier all use them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,8 @@ def pledge_micro(genesis: Genesis, dispute: Dispute) -> int:
     """Return the accuser's deposit for drawing a jury, which is refunded only if the jury refutes the result.
 
     Without it, an accuser could dispute job after job until its accomplices are drawn. It equals the bonds that a false
-    verdict would take, so one failed attempt costs as much as a successful one would gain.
+    verdict would take, so one failed attempt costs as much as a successful one would gain. `surety_micro` is the bond
+    that the job demands of each member beyond the network's.
     """
     return (genesis.bond_micro + dispute.surety_micro) * len(dispute.members)
 
@@ -61,6 +62,7 @@ def find_copy_mismatch(copy: Job, first: Job) -> str:
     """Return the first field in which a jury's job `copy` differs illegally from the disputed job `first`, or "".
 
     The time limit may be raised: a juror that runs out of time casts no vote, so more time cannot change a result.
+    `PLAIN` requests no special resources, and `OWN_SEQUENCER` accepts a ledger that the requester's side orders.
     """
     core = copy.core
     if first.private:
@@ -83,9 +85,10 @@ def find_copy_mismatch(copy: Job, first: Job) -> str:
 
 
 def with_first_requester_harmed(dispute: Dispute) -> Dispute:
-    """Return the dispute with the original requester as the harmed party, for an appeal that finds a third result.
+    """Return the dispute with the original requester (`sender`) as the harmed party, who receives forfeited bonds.
 
-    The members that the first jury refuted were wrong too, so the ledger does not compensate them.
+    This applies if a second jury, on appeal, agrees with neither the job's members nor the first jury. The members that
+    the first jury refuted were then wrong too, so the ledger does not compensate them.
     """
     return msgspec.structs.replace(dispute, harmed=(dispute.sender,))
 

@@ -25,7 +25,8 @@ RECOVERY_PER_DAY = 100
 """The points by which a low score recovers each day, up to `STRANGER`, since an excluded operator cannot earn any."""
 DISSENTS_MIN = 3
 DISSENT_FACTOR = 4
-"""An outlier has differed at least `DISSENTS_MIN` times, and at more than this multiple of the others' rate."""
+"""A *dissent* is a result that differs from the accepted one. An *outlier* is an operator with at least `DISSENTS_MIN`
+dissents, whose rate of dissent is more than this multiple of the others' rate."""
 OUTLIER_MS = GATE // RECOVERY_PER_DAY * DAY_MS
 """An outlier is excluded for as long as an operator with a wrong result."""
 VOTES_MAX = 200

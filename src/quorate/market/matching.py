@@ -55,7 +55,7 @@ OPENING_MARGIN_MS = 10_000
 SETTLING_MARGIN_MS = 60_000
 """Extra time between the last timeout and `settle_by_ms`, to allow for clock skew and for posting the settlement."""
 SCORE_MAX = 10_000
-FAR_SHOWN_MAX = 8
+FAR_SHOWN_MAX = 8  # how many offers beyond a full roster are listed as removed
 
 
 class MatchRequest(NamedTuple):
@@ -82,7 +82,7 @@ class Scores(NamedTuple):
     `reputation` has the published score of each provider with a valid offer on the ledger, and `suites` its signature
     suite. `absence` returns why a provider is unreachable, or "". `unheard` lists providers whose offers are on the
     ledger but never reached this node. `answer_ms` has response times, and `experience` gives this node's private
-    scores of operators. `refused` returns the offers that the node's policy rejects for a job.
+    scores of operators; one below `GATE` is bad. `refused` returns the offers that the node's policy rejects for a job.
     """
 
     reputation: Mapping[NodeId, int]
@@ -181,7 +181,8 @@ def _hide_load_from_votes(request: MatchRequest, scores: Scores) -> Scores:
 def _weighs_prices(core: JobCore) -> bool:
     """Return whether prices lower the weights in the draw of this job.
 
-    An auction chooses by bids instead. For a job on secret shares, the receipt's odds of collusion ignore prices.
+    An auction chooses by bids instead. The receipt of a job on secret shares (`is_joint`) states the odds that
+    colluding members were drawn, and those odds take no account of prices.
     """
     return not (core.buy and core.buy.is_auction) and not tier_of(core).is_joint
 
@@ -290,7 +291,8 @@ def operators(listings: Sequence[Listing]) -> int:
 
 
 def _count_positions(request: MatchRequest, listings: Sequence[Listing]) -> int:
-    """Return how many positions of a cohort these offers can fill with independent providers."""
+    """Return how many positions of a cohort these offers can fill with independent providers. The members of a *joint*
+    job, which compute on secret shares, must be from different neighbourhoods (groups of related operators)."""
     is_joint = tier_of(request.job.core).is_joint
     return len({listing.neighbourhood for listing in listings}) if is_joint else operators(listings)
 

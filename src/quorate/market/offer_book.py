@@ -19,8 +19,8 @@ HELD_PER_PROVIDER_MAX = 16
 
 
 class Listing(NamedTuple):
-    """An offer with its digest and its signed form. `operator` is the provider's operator according to the ledger, and
-    is empty until the ledger has the offer."""
+    """An offer with its digest and its signed form. The provider's `operator` and its `neighbourhood` (a group of
+    related operators) are those that the ledger records, and are empty until the ledger has the offer."""
 
     digest: Digest
     offer: Offer

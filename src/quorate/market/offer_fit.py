@@ -48,9 +48,11 @@ def unwanted(demands: Demands, operator: str) -> str:
 
 
 def broken_terms(job: Job, terms: Agreement, roster: Roster) -> Misfit | None:
-    """Return how the agreement or roster violates the job's options, or None. The ledger runs this check too.
+    """Return how the agreement or the roster (the list of candidates) violates the job's options, or None.
 
-    The reason is a whole sentence here. Raise PolicyRefused for an unsupported privacy tier.
+    The ledger runs this check too. The reason is a whole sentence here. Raise PolicyRefused for an unsupported privacy
+    tier. If a tier `is_joint`, the members compute together on secret shares, and must be from different neighbourhoods
+    (groups of related operators).
     """
     tier, demands = tier_of(job.core), job.core.demands
     if (terms.results, terms.by_neighbourhood, terms.attested) != (tier.results, tier.is_joint, bool(tier.enclave)):

@@ -2,8 +2,8 @@
 the providers of contracts, and a requester's node to its jobs.
 
 No such rule excludes half of the operators or more. Otherwise a few colluders could choose their offers so that only
-they remain. The one exception is a tie between engines, which only the released engine can win. That is safe, because
-colluders cannot make the other operators leave that engine.
+they remain. The one exception is a tie between engines, which only the engine of the official release (`at_tie`) can
+win. That is safe, because colluders cannot make the other operators leave that engine.
 """
 
 from __future__ import annotations
@@ -38,7 +38,6 @@ def common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int, at
 
 
 def no_common_engine(offered: Iterable[tuple[str | bytes, str]], operators: int) -> str:
-    """Return the error message for operators without a common engine."""
     backers = sorted(_backers(offered).items(), key=lambda item: (-item[1], item[0]))
     each = ", ".join(f"{count} run {engine}" for engine, count in backers[:SHOWN_MAX])
     return f"no engine runs at more than half of {operators} operators: wait until their upgrade is done ({each})"

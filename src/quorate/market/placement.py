@@ -66,8 +66,8 @@ def beyond_class(core: JobCore, device_class: str) -> str:
 
 
 def everyday_memory_bytes(offer: Offer) -> int:
-    """Return the cap on the default memory limit of a job on the own node. It is at least the limit of the "full" tier,
-    so that a program which would work at a provider does not fail because the own machine is small."""
+    """Return the cap on the default memory limit of a job on the own node. It is at least the limit of the WebAssembly
+    tier "full", so that a program which would work at a provider does not fail because the own machine is small."""
     return max(offer.memory_bytes_max, TIER_LIMITS["full"][0])
 
 

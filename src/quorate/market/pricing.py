@@ -4,7 +4,8 @@ all use these functions.
 A run costs `base`, plus `per_mega_fuel` for each started 10^6 of fuel. All elements of an array job count as one run,
 with the sum of their fuel. A member that voted for the accepted result gets the price of its own offer, at most the
 agreement's `price_max_micro`. A valid reveal in a round without a quorum earns the offer's attempt fee, at most
-`attempt_max_micro` (protocol rule R6), unless the agreement has `pays_split_vote`. The escrow covers the worst case.
+`attempt_max_micro` (protocol rule R6). If the program can be nondeterministic (`may_split`), the agreement may pay for
+the work instead (`pays_split_vote`). The escrow covers the worst case.
 
 A call of a function has the prices of that function. It also costs a sixtieth of `per_minute` for each started second,
 and `per_mebibyte` for its input and its result, prorated by byte. Each of the two amounts is rounded up.
@@ -64,8 +65,7 @@ def meter_of(job: Job) -> Meter:
 
 
 def prices_for(core: JobCore, offer: Offer) -> Prices:
-    """Return the offer's prices for this job, multiplied by the factor of each requested privacy tier and rounded
-    up."""
+    """Return the offer's prices for this job, times the factor of each requested privacy tier, rounded up."""
     function = offer.function_for(core.program)
     return in_tiers(function.prices if function else offer.prices, offer, core.privacy)
 
@@ -123,8 +123,7 @@ def billed_fuel(agreed: Sequence[ClaimBody]) -> int:
 
 
 def pays_split_vote(core: JobCore, offers: Iterable[Offer]) -> bool:
-    """Return whether an agreement with these offers must pay for a split vote, in which the providers' results
-    differ."""
+    """Return whether an agreement with these offers must pay members whose results differ (a *split vote*)."""
     is_voted = core.program.may_split and method_of(core.proof).places > 1
     return is_voted and rules_among(offer.protocol for offer in offers).pays_split_votes
 

@@ -1,8 +1,9 @@
 """Prices preemptible ("stoppable") and reserved work, and computes free machines and payments due (docs/adr/market.md).
 
-From the time of booking, the buyer keeps a reservation paid `AHEAD_MINUTES` in advance, whether it uses the machines or
-not. If the reservation ends early, nothing is refunded and nothing more is due. The provider keeps the machines for as
-long as they are paid. So neither side has to trust the other for more than these minutes.
+From the time of booking, the buyer keeps a reservation (a `Hold`) paid `AHEAD_MINUTES` in advance, whether it uses the
+machines or not. If the reservation ends early, nothing is refunded and nothing more is due. The provider keeps the
+machines for as long as they are paid. So neither side has to trust the other for more than these minutes. A parameter
+named `standing` is the provider's listed offer, or its prices.
 """
 
 from __future__ import annotations
@@ -112,8 +113,7 @@ def _at_share(standing: Offer, per_mille: int) -> Offer:
 
 
 def minute_micro(standing: Prices) -> int:
-    """Return the price of one reserved machine for a minute. It is at least 1, since 0 marks jobs within a
-    reservation."""
+    """Return the price of a reserved machine for a minute: at least 1, since 0 marks jobs within a reservation."""
     busy_micro = standing.per_mega_fuel_micro * FUEL_PER_CPU_MS * MINUTE_MS // MEGA_FUEL
     return max(1, busy_micro * RESERVED_PER_MILLE // 1000)
 

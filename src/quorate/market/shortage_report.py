@@ -54,7 +54,8 @@ def _bond_fix(core: JobCore, listings: Sequence[Listing]) -> str:
 def absent_operator(core: JobCore, listings: Sequence[Listing]) -> str:
     """Return an error message if an operator that the job names has no offer, which suggests a typo, or else "".
 
-    A job started by a clause is exempt: its list is signed, so one operator could stop all payments by leaving.
+    A job started by a clause (it has a `cause`) is exempt. Its list of operators is part of the signed clause, so one
+    operator could otherwise block all of the clause's jobs and payments by leaving.
     """
     if core.cause:
         return ""

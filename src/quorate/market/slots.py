@@ -33,8 +33,7 @@ class SlotUser(NamedTuple):
 
 
 class Moves(NamedTuple):
-    """Scheduling decisions by job key: the slots to start a job with, the cause to stop it, or the reason to refuse
-    it."""
+    """Decisions by job key: the slots to start a job with, the cause to stop it, or the reason to refuse it."""
 
     start: dict[bytes, int]
     stop: dict[bytes, StopCause]
@@ -42,7 +41,8 @@ class Moves(NamedTuple):
 
 
 def moves(slots: int, kept: Mapping[bytes, Hold], jobs: Sequence[SlotUser], now_ms: int, *, drains: bool) -> Moves:
-    """Return which `jobs` (in order of arrival) to start, stop and refuse now. `kept` has the reservations."""
+    """Return which `jobs` (in order of arrival) to start, stop and refuse now. `kept` has the reservations. A job is
+    told to stop `NOTICE_MS` in advance. A provider that `drains` stops and refuses all stoppable jobs."""
     found = Moves({}, {}, {})
     for reservation in dict.fromkeys(job.reservation for job in jobs if job.reservation):
         _plan_reserved(kept.get(reservation), [job for job in jobs if job.reservation == reservation], now_ms, found)

@@ -19,7 +19,7 @@ from quorate.verify.methods import method_of
 
 NO_USE = RunUse(0, 0)
 FASTEST_WASM = 3
-"""A tight WebAssembly loop uses about this multiple of the usual fuel per millisecond."""
+"""A tight WebAssembly loop uses about this multiple of the usual fuel per millisecond (`FUEL_PER_CPU_MS`)."""
 ARRAY_SLOTS_MAX = 64
 
 
@@ -52,8 +52,8 @@ def within_others(
 
     A member whose run `ended` by itself implies its own use, or 0 without a report. A member that was stopped implies
     its own use plus `rate` fuel for each millisecond that the capped member ran longer. Otherwise a requester could
-    stop most members at once, and read the last one's log almost for free. Only the highest limits count, one for each
-    position, so that a member that was replaced cannot lower the pay of its successor.
+    stop most members at once, so that their low use caps the last one's pay, and read its log almost for free. Only the
+    highest limits count, one for each position, so that a replaced member cannot lower the pay of its successor.
     """
     places = method_of(proof).width_at_start(1)
     whole = [uses.get(member, NO_USE) for member in ended]

@@ -115,8 +115,7 @@ class EnvelopeCodec(EvidenceVerifier):
         return [signed for batch, _ in batches for signed in batch]
 
     def sign_evidence(self, values: Iterable[Value]) -> dict[int, Signed]:
-        """Sign those of `values` that need a signature in one batch, and return them keyed by the `id()` of each
-        value."""
+        """Sign those of `values` that need a signature in one batch, and return them keyed by their `id()`."""
         distinct = evidence_among(values)
         return dict(zip(distinct, self.sign(tuple(distinct.values())), strict=True))
 
@@ -167,8 +166,8 @@ class EnvelopeCodec(EvidenceVerifier):
         )
 
     def _requesters_keys(self, items: Sequence[_OutgoingItem]) -> Iterator[Plain]:
-        """Yield the public keys of each job's requester that a provider may not know, to accompany the job's
-        `Brief`."""
+        """Yield the public keys of each job's requester that a provider may not know. They accompany the job's `Brief`,
+        the message with which a member checks its assignment."""
         for signer in dict.fromkeys(one.value.job.signer for one in items if isinstance(one.value, Brief)):
             if not self.directory.is_known_to_all(signer) and signer in self.directory:
                 yield Plain(noun=_KEYS, body=encode(self.directory[signer]))

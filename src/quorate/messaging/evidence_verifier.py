@@ -1,4 +1,5 @@
-"""The verifier of signed statements and ledger events, and its directory of keys. Nodes and clients both use it."""
+"""The verifier of signed statements and ledger events, and its directory of keys. Nodes and clients both use it. A
+*bundle* here is an account's set of public keys, and a *stamp* is one signature for a batch of statements."""
 
 from __future__ import annotations
 
@@ -62,14 +63,12 @@ class Directory(Mapping[NodeId, KeyBundle]):
         return account or node_id(bundle)
 
     def add_from_client(self, bundle: KeyBundle) -> None:
-        """Add the keys that a client presents to the API, unless they are pinned. Raise WrongKey if they were
-        replaced."""
+        """Add the keys that a client presents to the API, unless pinned. Raise WrongKey if they were replaced."""
         if not self.is_pinned(self.account_of(bundle)):
             self.add(bundle)
 
     def add(self, bundle: KeyBundle) -> NodeId:
-        """Cache an account's initial keys, whose digest is its id, and return that id. Pinned keys are left
-        unchanged."""
+        """Cache an account's initial keys, whose digest is its id, and return that id. Pinned keys stay unchanged."""
         check_bundle(bundle)
         key = node_id(bundle)
         if not self.is_pinned(key):

@@ -33,7 +33,7 @@ class RosterEntry(Part, frozen=True):
     offer: Hash
     provider: Node
     operator: Word
-    neighbourhood: Word
+    neighbourhood: Word  # a group of related operators
     weight: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]
 
 
@@ -74,7 +74,7 @@ class Agreement(Value, frozen=True, tag="agreement"):
     roster: Hash
     proof: Proof
     rounds: Annotated[int, msgspec.Meta(ge=1, le=ROUNDS_MAX)]
-    reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]
+    reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]  # how many substitutes may replace members that fail
     results: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     by_neighbourhood: bool
     attested: bool

@@ -32,7 +32,7 @@ SIMULATED = "sim-"
 
 class Proof(Part, frozen=True):
     """The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a
-    job, 0 means the network's share. A re-run or a spot check covers one job in `one_in`."""
+    job, 0 means the network's default fraction. A re-run or a spot check covers one job in `one_in`."""
 
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]

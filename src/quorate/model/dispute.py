@@ -39,15 +39,14 @@ class Dispute(Part, frozen=True):
     agreement: Hash
     sender: Node
     status: Word
-    tag: Bytes32
+    tag: Bytes32  # the hash of the output, as in a `Vote`
     members: Members
     harmed: Members
     surety_micro: Annotated[Count, Since(10)] = 0
     core: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES), Since(10)] = b""
 
     def is_refuted_by(self, vote: Vote) -> bool:
-        """Return whether `vote` has a different result. Log and fuel are ignored: a correct result never costs a
-        bond."""
+        """Return whether `vote` has another result. Log and fuel are ignored: a correct result never costs a bond."""
         return (vote.status, vote.tag) != (self.status, self.tag)
 
 

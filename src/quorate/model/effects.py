@@ -21,8 +21,7 @@ class Send(msgspec.Struct, frozen=True):
 
 class Post(msgspec.Struct, frozen=True):
     """Sign `transaction` and resend it to the ledger until it responds. The statements in `own` are signed first and
-    added to the transaction's evidence. The values in `beside` are signed together with the transaction, but not
-    sent."""
+    added to its evidence. The values in `beside` are signed together with the transaction, but not sent."""
 
     transaction: Value
     own: tuple[Value, ...] = ()

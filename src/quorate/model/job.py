@@ -41,7 +41,7 @@ from quorate.model.units import (
 
 PrivacyWord = Literal["enclave", "padded", "shares", "split"]
 INPUT_BYTES_MAX = 64 * MIB
-PARTS = 3
+PARTS = 3  # the inputs of a job on secret shares, one for each member
 ELEMENTS_MAX = 4096
 ELEMENT_FUEL_MIN = 100_000
 """The minimum fuel billed for an element of an array. It pays for the new WebAssembly store that each element needs."""
@@ -158,8 +158,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     regions: Annotated[tuple[Word, ...], msgspec.Meta(max_length=16)]
     priority: Annotated[int, msgspec.Meta(ge=0, le=9)]
     demands: Demands
-    wrap_authority: Literal["client", "node"]
-    dispute_disclosure: Literal["none", "jury"]
+    wrap_authority: Literal["client", "node"]  # who encrypts the input's key for the members
+    dispute_disclosure: Literal["none", "jury"]  # whether a jury may read a private job
     nonce: Bytes32
     sealed_modules: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=1 + DEPENDENCIES_MAX), Since(12)] = ()
 
@@ -294,11 +294,11 @@ class Job(Value, frozen=True, tag="job"):
     input_digest: Hash
     input_bytes: Count
     parts: Annotated[tuple[InputPart, ...], msgspec.Meta(max_length=PARTS)]
-    pedersen: KeyBytes
-    salted: KeyBytes
+    pedersen: KeyBytes  # the Pedersen commitment to the input
+    salted: KeyBytes  # the other commitment to the input, a salted digest
     key_commitment: KeyBytes
     out_key_commitment: KeyBytes
-    ownership_proof: KeyBytes
+    ownership_proof: KeyBytes  # a Schnorr-style proof that binds the result to the requester
     module_keys: Annotated[bytes, msgspec.Meta(max_length=1024), Since(12)] = b""
 
     @property

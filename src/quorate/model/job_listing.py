@@ -42,6 +42,7 @@ class JobFilter(NamedTuple):
         return cls(frozenset(states), checked_name(text, "text").casefold(), since_ms)
 
     def admits(self, state: str, name: str, job: bytes) -> bool:
-        """Return whether a job matches. `job` is its id or a prefix; under four digits would match ids by chance."""
+        """Return whether a job matches. `job` is its id, or a prefix of it. The filter's text matches a part of the
+        name or the start of the id; for the id it needs four digits, because fewer would match by chance."""
         is_named = len(self.text) >= 4 and job.hex().startswith(self.text[: 2 * len(job)])
         return (not self.states or state in self.states) and (is_named or self.text in name.casefold())

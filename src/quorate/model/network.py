@@ -60,7 +60,7 @@ class GenesisAccount(Part, frozen=True):
     role: Word
     name: Word
     operator: Word
-    neighbourhood: Word
+    neighbourhood: Word  # a group of operators that might collude
     balance_micro: Micro
     stake_micro: Micro
 
@@ -103,7 +103,8 @@ class Caps(Part, frozen=True):
 
 
 class Windows(Part, frozen=True):
-    """The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel."""
+    """The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel. A
+    round is *forced* if a member moves its vote to the ledger, because the requester's side stalls or cheats."""
 
     commit_ms: Ms
     reveal_ms: Ms
@@ -184,7 +185,7 @@ class Checkpoint(Value, frozen=True, tag="checkpoint"):
     to decode a checkpoint to learn that it has to stop."""
 
     network: Hash
-    era: Count
+    era: Count  # rises with each handover to another set of validators
     height: Count
     size: Count
     root: Hash

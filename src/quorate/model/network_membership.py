@@ -12,10 +12,11 @@ from quorate.model.signing.signed_statements import Proven
 from quorate.model.units import Count, Hash, Micro, Ms, Node, Word
 
 UNINVITED = "uninvited"
-"""The operator and neighbourhood of every member that joins by proof of work, without an invitation. One person can
-join many times this way, so all such members together get at most one place in a job's cohort."""
+"""The operator and the neighbourhood (group of related operators) of every member that joins by proof of work, without
+an invitation. One person can join many times this way, so together they get at most one place in a cohort."""
 DIRECT_MEMBERS_MAX = 256
-"""The member limit without hubs: each node connects to every other, and renews all access rules when one joins."""
+"""The member limit of a network without *hubs*, the public nodes that relay for the others. Each node then connects to
+every other, and renews all access rules when one joins."""
 MEMBERS_MAX = 4096
 NEWS_MAX = 32
 ID_DIGITS_MIN = 8

@@ -144,8 +144,8 @@ class EnclaveOffer(Part, frozen=True):
 
 
 class HostingOffer(Part, frozen=True):
-    """A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute
-    in which a message arrives, per 10^9 fuel, and per mebibyte stored for a day."""
+    """A provider's terms for hosting services. It signs their slots (numbered batches of messages) with the Ed25519
+    `key`. The prices are per minute in which a message arrives, per 10^9 fuel, and per mebibyte stored for a day."""
 
     key: Bytes32
     minute_micro: Micro
@@ -198,7 +198,7 @@ class Offer(Value, frozen=True, tag="offer"):
     slots: Count
     uptime_per_mille: Annotated[int, msgspec.Meta(ge=0, le=1000)]
     answers: Annotated[bytes, msgspec.Meta(max_length=32)]
-    hold: Hold
+    hold: Hold  # whether jobs are firm, stoppable or on reserved machines
     issued_ms: Ms
     expires_ms: Ms
     protocol: Annotated[Small, Since(10)] = OLDEST

@@ -11,7 +11,7 @@ from quorate.model.serialization.codec import Value
 from quorate.model.units import MIB, Count, Digest, Hash, Word
 
 TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30_000)}
-"""Memory in bytes, fuel, run time in milliseconds."""
+"""The limits of each tier of WebAssembly: memory in bytes, fuel, and run time in milliseconds."""
 DEPENDENCIES_MAX = 16
 GivenWord = Literal["clock", "environment", "files", "random"]
 GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)

@@ -1,4 +1,5 @@
-"""The files that a proposer and the data owners exchange for a job on secret shares (docs/adr/secret-shares.md)."""
+"""The files that a proposer and the data owners exchange for a job on secret shares (docs/adr/secret-shares.md). The
+*proposer* suggests a computation, the *plan*, over the owners' data, and alone learns its result."""
 
 from typing import Annotated, ClassVar
 
@@ -25,8 +26,8 @@ class ProposedColumn(Part, frozen=True):
 
 class ProposalSheet(Value, frozen=True, tag="proposal_sheet"):
     """The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except
-    each owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length
-    of a vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0."""
+    each owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip`
+    is a vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0."""
 
     salt: Bytes32
     columns: Annotated[tuple[ProposedColumn, ...], msgspec.Meta(max_length=INPUTS_MAX)]

@@ -20,46 +20,46 @@ NEWEST = 13
 @dataclass(frozen=True)
 class Since:
     """Marks a field that a later protocol added, as in `protocol: Annotated[Small, Since(10)] = 9`. The default must
-    mean what earlier protocols did. It is omitted when encoding, so that earlier values keep their bytes and
-    digests."""
+    mean what earlier protocols did. It is not encoded, so that earlier values keep their bytes and digests."""
 
     protocol: int
 
 
 class Rules(NamedTuple):
     """The behaviours that differ between protocols. Each default is the behaviour of protocol 9.
+
     With `offers_name_protocol`, the ledger accepts offers only from providers that support the protocol in force.
-    `engine_at_tie` is the engine chosen for a contract's panel or a service's hosts if exactly half of the operators
+    `engine_at_tie` is the engine chosen for the providers of a contract or a service if exactly half of the operators
     run it. Providers must not offer the program kinds in `later_kinds`, because other nodes may not support them.
     """
 
     offers_name_protocol: bool
     engine_at_tie: str
     later_kinds: tuple[str, ...] = ("native", "pinned_container")
-    pays_split_votes: bool = False
+    pays_split_votes: bool = False  # members whose results differ may be paid without a quorum
     has_hardware_enclaves: bool = False
     has_gpu_functions: bool = False
-    caps_organisations: bool = False
-    enforces_rent: bool = False
-    gateways_sign: bool = False
+    caps_organisations: bool = False  # limits one organisation's services at each provider
+    enforces_rent: bool = False  # a service lapses if it is behind on its storage charges
+    gateways_sign: bool = False  # a gateway signs the visitors' messages to a service
     clauses_name_operators: bool = False
-    seals_links: bool = False
+    seals_links: bool = False  # each message between nodes must be encrypted
     pays_unfinished_runs: bool = False
-    has_named_bonds: bool = False
-    takes_large_results: bool = False
-    judges_sealed_jobs: bool = False
-    spreads_replicas: bool = False
+    has_named_bonds: bool = False  # a job may demand a higher bond than the network's
+    takes_large_results: bool = False  # a large result can be posted to the ledger in parts
+    judges_sealed_jobs: bool = False  # the owner of a sealed job may dispute it
+    spreads_replicas: bool = False  # a service's read replicas go first to regions that it lacks
     service_edition: int = 1
-    shows_deposits: bool = False
-    clears_honest_votes: bool = False
-    copies_ledger: bool = False
+    shows_deposits: bool = False  # a contract can read the deposit of its call
+    clears_honest_votes: bool = False  # an early round's vote for the accepted result is no dissent
+    copies_ledger: bool = False  # a sequencer sends encrypted backups to other nodes
     seals_programs: bool = False
-    relays_reveals: bool = False
-    trims_copies: bool = False
+    relays_reveals: bool = False  # the requester's node forwards openings between members
+    trims_copies: bool = False  # the backup copies of jobs omit redundant data
     bills_crashes_by_use: bool = False
-    bonds_follow_price: bool = False
-    holds_deposits: bool = False
-    lends_by_owner: bool = False
+    bonds_follow_price: bool = False  # a refuted member loses a multiple of its pay
+    holds_deposits: bool = False  # posting results or proofs to the ledger costs a fee
+    lends_by_owner: bool = False  # members ask each other for a blob by its owner and digest
 
     def allows(self, capability: str) -> bool:
         return capability.partition(":")[0] not in self.later_kinds

@@ -30,7 +30,9 @@ class ReputationEvent(Part, frozen=True):
 
 
 class CallSettled(Part, frozen=True):
-    """How a contract call ended. `state` and `version` are those of the contract's head after the settlement.
+    """How a contract call ended. `state` and `version` are those of the contract's *head*, its newest state,
+    afterwards.
+
     `applied`: the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded
     and changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the
     call failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has.

@@ -1,5 +1,6 @@
 """The messages between a client and the requester's node. They pass through the API, which authenticates the caller.
-Everything that a third party must be able to verify is signed."""
+Everything that a third party must be able to verify is signed. `stamps` are the batch signatures of the signed parts,
+and `bundles` the signers' public keys. A *wrap* is a job's key, encrypted for one recipient."""
 
 from typing import Annotated
 

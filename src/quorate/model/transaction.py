@@ -64,8 +64,7 @@ class TransferCredits(Value, frozen=True, tag="transfer"):
 
 
 class DepositStake(Value, frozen=True, tag="deposit"):
-    """Moves money from the signer's free balance to its stake, from which bonds are taken. It expires like a
-    transfer."""
+    """Moves money from the signer's free balance to its stake, which backs its bonds. It expires like a transfer."""
 
     network: Hash
     amount_micro: Micro
@@ -118,8 +117,8 @@ class Deploy(Value, frozen=True, tag="deploy"):
 
 
 class DrawPanel(Value, frozen=True, tag="draw_panel"):
-    """Asks the ledger to draw a new panel for a contract. `after_ms` is the time of the panel that it replaces, or 0
-    for the first one."""
+    """Asks the ledger to draw a new *panel* for a contract: the providers that run its calls. `after_ms` is the time of
+    the panel that it replaces, or 0 for the first one."""
 
     network: Hash
     contract: Hash
@@ -175,9 +174,9 @@ SealedOpening = Annotated[bytes, msgspec.Meta(max_length=4096)]
 
 
 class ForceRound(Value, frozen=True, tag="force_round"):
-    """Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
-    requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
-    it loses its store while its bond is at stake."""
+    """Starts a *forced round*, which votes on the ledger, by opening its commit and reveal windows. A member sends it,
+    with its assignment and commitment, if the requester's side stalls or cheats. `sealed_opening` is an optional backup
+    that only the member can decrypt, in case it loses its store while its bond is at stake."""
 
     network: Hash
     agreement: Hash
@@ -225,8 +224,7 @@ class PostResultPart(Value, frozen=True, tag="post_result_part"):
 
 
 class CloseForced(Value, frozen=True, tag="close_forced"):
-    """Asks the ledger to settle a forced round from the evidence that it has. Anyone may send it after the reveal
-    window."""
+    """Asks the ledger to settle a forced round from its evidence. Anyone may send it after the reveal window."""
 
     network: Hash
     agreement: Hash

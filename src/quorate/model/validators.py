@@ -135,7 +135,8 @@ class AskHandovers(Value, frozen=True, tag="ask_handovers"):
 
 
 class BlockEntry(Value, frozen=True, tag="block_entry"):
-    """An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`."""
+    """An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`, the node
+    that submitted them."""
 
     courier: Node
     transactions: Annotated[tuple[Signed, ...], msgspec.Meta(min_length=1, max_length=ENTRY_TRANSACTIONS_MAX)]

@@ -17,7 +17,7 @@ class Tally(Part, frozen=True):
     agreed: Members
     dissented: Members
     failed: Members
-    silent: Members
+    silent: Members  # the members without an opening
 
 
 class Verdict(Value, frozen=True, tag="verdict"):

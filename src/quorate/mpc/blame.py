@@ -19,7 +19,7 @@ from quorate.errors import QuorateError
 from quorate.model.serialization.codec import decode
 from quorate.model.shares.mpc_session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
 
-NEVER = MARKED_ROUNDS_MAX + 1
+NEVER = MARKED_ROUNDS_MAX + 1  # the round of a false message if there is none
 _ACCUSING = ("garbled", "other_plan")
 _MISSING = ("silent", "absent", "stalled")
 

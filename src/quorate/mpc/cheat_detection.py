@@ -1,10 +1,9 @@
 """Detects a cheating party by verifying all multiplications at once, and checks the client's input shares.
 
 Random weights combine all products into one inner product claim, <x, y> = z, which is false if any product was. The
-claim is folded until it is short, and then tested against a random vector (after Goyal and Song, 2020). Each coin (a
-jointly drawn random value) turns a false claim into a true one with a probability of at most 2^-60.
-
-A "lane" is the array of residues modulo one of the primes.
+claim is *folded*, or shortened by the factor `FOLD`, until it has at most `UNFOLDED_MAX` terms, and is then tested
+against a random vector (after Goyal and Song, 2020). Each coin (a jointly drawn random value) turns a false claim into
+a true one with a probability of at most 2^-60. A "lane" is the array of residues modulo one of the primes.
 """
 
 from __future__ import annotations

@@ -27,15 +27,15 @@ from quorate.mpc.sharing import Noise, value_at
 
 
 class JoinedOutputs(NamedTuple):
-    """The `outputs`, as int64 or as Python integers if they need more bits, and the parties whose shares were
-    `wrong`."""
+    """The `outputs`, as int64 or as larger Python integers, and the parties whose shares were `wrong`."""
 
     outputs: tuple[np.ndarray, ...]
     wrong: tuple[int, ...]
 
 
 def deal(plan: Plan, inputs: Sequence[np.ndarray], seed: bytes) -> tuple[bytes, bytes, bytes]:
-    """Return the input shares of parties 1, 2 and 3. `seed` must be 32 secret random bytes, new for each job."""
+    """Return the input shares of parties 1, 2 and 3. `seed` must be 32 secret random bytes, new for each job. If the
+    parties of the plan exchange no messages (`silent`), they also get each input times the key, to compute the tags."""
     circuit = check(plan)
     require_inputs(plan, inputs)
     order, lanes = order_of(circuit), circuit.primes
@@ -59,7 +59,8 @@ def deal_own(inputs: Sequence[np.ndarray], lanes: int, seed: bytes) -> tuple[byt
 
 
 def _all_three(secret: Residues, seed: bytes) -> tuple[bytes, ...]:
-    """Return explicit shares for all three parties. Without a seed to expand, a provider merges them without numpy."""
+    """Return explicit shares for all three parties. `deal` sends party 1 only a seed, but a provider that merges the
+    shares of several owners would need numpy to expand it."""
     line = {0: secret, 1: Noise(seed, "first shares").residues(*secret.shape)}
     return field.to_bytes(line[1]), field.to_bytes(value_at(line, 2)), field.to_bytes(value_at(line, 3))
 

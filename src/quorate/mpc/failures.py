@@ -1,4 +1,4 @@
-"""The errors of a computation on shares. This file needs no numpy, so a node can import it."""
+"""The errors of a computation on shares. A *part* is one party's input. A node can import this file without numpy."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """Authenticates and encrypts the frames between two parties of a job on shares (docs/adr/secret-shares.md).
 
 A frame has a header, a body and a 16-byte authentication tag. The keys are derived from a seed that only the two
-parties and the client have, so neither a relaying hub nor the transport has to be trusted.
+parties and the client have, so neither a relaying node nor the transport has to be trusted. A *greeting* is a party's
+status message, and an *attempt* is one try at the computation, with new nonces.
 """
 
 from __future__ import annotations
@@ -45,8 +46,7 @@ def head_of(frame: bytes) -> FrameHead | None:
 
 @dataclass(frozen=True)
 class Trio:
-    """The three members of a job, as seen by party number `place`. `seeds` has the seed that it shares with each
-    peer."""
+    """The three members of a job, as party number `place` sees them. `seeds` has the seed shared with each peer."""
 
     agreement: Digest
     members: tuple[NodeId, ...]
@@ -106,8 +106,7 @@ class SealedLine:
         return head + self._out.encrypt(counter, memoryview(message)[start : start + PIECE_BYTES], head)
 
     def open(self, frame: bytes) -> tuple[bytes, bool]:
-        """Decrypt the next piece, and return it with whether it ends its message. Raises BadSeal for any other
-        frame."""
+        """Decrypt the next piece. Return it and whether it ends its message. Raises BadSeal for any other frame."""
         head = frame[: HEAD.size]
         try:
             piece = self._in.decrypt(self._opened.to_bytes(12), memoryview(frame)[HEAD.size :], head)

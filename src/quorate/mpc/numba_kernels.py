@@ -105,6 +105,7 @@ def _mix(weights: Any, rows: Any, out: Any, prime: Any) -> None:
 
 
 def gram(x: np.ndarray, y: np.ndarray, out: np.ndarray, prime: int) -> None:
+    """Write the inner product of each row of x with each row of y to `out`."""
     one, many = (x, y) if len(x) == 1 else (y, x)
     if len(one) == 1 and not many.flags.c_contiguous:  # use the transpose, to avoid copying the matrix
         _mix(one.ravel(), np.ascontiguousarray(many.T), out.ravel(), prime)

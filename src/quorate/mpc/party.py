@@ -1,4 +1,8 @@
-"""Runs a plan on secret shares as one of the three parties. It performs no I/O, and is deterministic."""
+"""Runs a plan, the program of a job on secret shares, as one of the three parties, deterministically and without I/O.
+
+The result has *tags*: its inner products with the client's secret key, which expose an altered share. The parties of a
+`silent` plan exchange no messages. `lanes` is the number of primes in use.
+"""
 
 from __future__ import annotations
 
@@ -23,8 +27,7 @@ from quorate.mpc.sharing import Noise
 
 
 class Finished(NamedTuple):
-    """A party's outcome. `result` is its share, and `opened` a digest of all revealed values, equal if all are
-    honest."""
+    """A party's share of the `result`. `opened` is a digest of all revealed values, equal if all are honest."""
 
     result: bytes
     opened: Digest

@@ -1,6 +1,7 @@
 """The communication rounds of one party: multiplication, opening (revealing) values, and joint random coins.
 
-docs/adr/secret-shares.md states the four numbered rules that keep a cheating party from learning anything.
+docs/adr/secret-shares.md states the four numbered rules that keep a cheating party from learning anything. `Noise` is a
+seeded random stream, of which each pair of parties shares one. `lanes` is the number of primes in use.
 """
 
 from __future__ import annotations

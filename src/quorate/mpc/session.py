@@ -24,8 +24,7 @@ TICK_MS = 1_000
 SILENT_TICKS_MAX = 5
 """The timeout for a silent peer. It counts ticks and not time, so that a stalled node does not blame its peers."""
 LEFT_TICKS_MAX = 2
-"""How long a party continues after a peer has aborted. It may detect the same cheating, which identifies the
-cheater."""
+"""How long a party goes on after a peer has aborted. It may detect the same cheating, which identifies the cheater."""
 
 
 class PartyPeer(msgspec.Struct, frozen=True):

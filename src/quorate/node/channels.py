@@ -1,4 +1,5 @@
-"""Tracks a node's payment channels as payer or as payee, and carries out the effects of `market/channel.py`."""
+"""Tracks a node's payment channels as payer or as payee, and carries out the effects of `market/channel.py`. A `Turn`
+is one iteration of the node's loop; it collects what to save and send."""
 
 from __future__ import annotations
 
@@ -19,7 +20,7 @@ from quorate.node.loop.loop_turn import Asker, Turn
 from quorate.node.node import Node
 from quorate.node.state_machines import MachineKind, Machines, Needs, RetentionRule
 
-ENDED_DAYS = 30
+ENDED_DAYS = 30  # how long an ended channel is kept
 LIVE_MAX = 4_096
 """The most channels to track, since anyone can open one to a provider. Jobs on further channels need an escrow."""
 
@@ -30,8 +31,7 @@ def _evidence_needed(state: ChannelState) -> Needs:
 
 
 class ChannelSide(Asker):
-    """A node's channels on one `side`. `jobs` maps channel and agreement to the most that an open job can still
-    cost."""
+    """A node's channels on one `side`. `jobs` maps channel and agreement to the most that an open job can cost."""
 
     def __init__(self, node: Node, side: Side) -> None:
         self.node = node
@@ -123,6 +123,7 @@ class ChannelSide(Asker):
                 self.machines.step(key, channel.Resumed(), turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
+        """Request the channels that the ledger lists as open, while this node accepts no new work."""
         for key in found.channels:
             self.ask_for(key, turn)
 

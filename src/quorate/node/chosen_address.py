@@ -25,7 +25,7 @@ _claims: dict[str, socket.socket] = {}
 
 
 def choose_first_address(config: NodeConfig) -> str:
-    """Return the address for a machine that has just reached the admission endpoint of `config`."""
+    """Return the address for a machine that has just reached its network's admission endpoint, `config.desk`."""
     host = host_towards(config.desk) or LOOPBACK
     return _choose_port(config, host, None)
 

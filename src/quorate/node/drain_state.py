@@ -3,7 +3,8 @@
     serving ◀──resume / drain──▶ drained ──leave──▶ left ──resume──▶ serving
 
 A node that was restored from a backup is `recovering` until the ledger has nothing open for it. A node that is not
-serving asks the ledger for its open obligations, and its roles close them (docs/adr/networks.md).
+serving asks the ledger for its open obligations, and its roles close them (docs/adr/networks.md). A `Turn` is one
+iteration of the node's loop.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.node.loop.rows import decode_stored
 from quorate.node.retention.expiry_index import ExpiryIndex, Thing
 
-REMEMBERED_MAX = 2_000
+REMEMBERED_MAX = 2_000  # how many stamps are remembered as already stored in this hour
 
 
 class EvidenceStore:
@@ -44,7 +44,7 @@ class EvidenceStore:
             self._expiry_index.use(self.things((statement,)), self._expiry_index.usual_days)
 
     def things(self, statements: Iterable[Signed]) -> Iterator[Thing]:
-        """Yield the rows that are needed to verify these statements."""
+        """Yield the kind and key of each row that is needed to verify these statements."""
         for statement in statements:
             yield "stamp", statement.stamp
             if not self.directory.is_pinned(statement.signer):

@@ -1,4 +1,5 @@
-"""Stores a node's friends and their debts, and exchanges tabs (debt notices). `market/friends.py` has the rules."""
+"""Stores a node's friends and their debts, and exchanges tabs (debt notices). A *friend* is a node whose jobs run here
+for free or on credit, and the *circle* holds them all. `market/friends.py` has the rules."""
 
 from __future__ import annotations
 
@@ -37,7 +38,7 @@ class Friends:
         self._node = node
         self.own_debts: dict[NodeId, int] = {}
         """The providers that have this node as a friend, and what it owes to each."""
-        self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None
+        self.on_tab: Callable[[list[NodeId]], None] = lambda nodes: None  # called with a provider that has sent a tab
         self._tabs = RateLimits(node.now, per_s=1)
         self._next_tabs = node.alarm("friends", self._send_tabs)
         node.keep("friends' rows", lambda key, turn: None, self._restore)

@@ -43,7 +43,7 @@ from quorate.node.peers.membership import member_named
 from quorate.node.peers.peer_requests import PeerRequests
 
 HANDOVER_MOTION = "let the sequencer hand the ledger over to validators"
-TERM_MS = 2 * CLOCK_SKEW_MS_MAX
+TERM_MS = 2 * CLOCK_SKEW_MS_MAX  # how long a posted transaction stays valid
 
 
 class Governance:

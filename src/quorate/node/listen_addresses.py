@@ -13,7 +13,7 @@ from quorate.errors import InvalidField, PortTaken
 from quorate.model.nodes.addresses import PORT_MAX, NodeAddress, parse_endpoint
 
 LOOPBACK = "127.0.0.1"
-SET_ASIDE_S_MAX = 0.2
+SET_ASIDE_S_MAX = 0.2  # the timeout of the connection that reserves a port
 
 
 def consecutive_addresses(first: str, count: int) -> list[NodeAddress]:

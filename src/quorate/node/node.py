@@ -110,8 +110,8 @@ class Node:
         self.policies = NodePolicies(ports.store)
         self.fetcher = Fetcher(self.ports.blobs, ports.transport, genesis.caps.blob_bytes)
         self.package_sources: list[BlobSource] = []
-        self.heard: dict[NodeId, Millis] = {}
-        self.skewed: dict[NodeId, int] = {}
+        self.heard: dict[NodeId, Millis] = {}  # when each peer's last message arrived
+        self.skewed: dict[NodeId, int] = {}  # the peers with a wrong clock, and by how many ms
         self.clocks = PeerClocks(ports.clock)
         pinned = [*genesis.ledger, *(account.bundle for account in genesis.accounts), identity.bundle]
         self.evidence = EvidenceStore(self.expiry_index, pinned)
@@ -250,7 +250,8 @@ class Node:
         turn.saves_side_rows = True
 
     def _retain(self, turn: Turn) -> None:
-        """Record when this turn's blobs expire, remove expired data, and add the bookkeeping rows if the turn saves."""
+        """Record when this turn's blobs expire, and remove expired data. If the turn saves, add the *side rows*:
+        bookkeeping that is written with the next save, but never triggers one."""
         if turn.blobs:
             self.expiry_index.use(blob_things(map(blob_digest, turn.blobs)), self.expiry_index.usual_days)
         self.sweeper.sweep(turn)
@@ -291,8 +292,7 @@ class Node:
         await self.ports.store.close()
 
     def spawn_contained(self, source: bytes, work: Awaitable[None]) -> None:
-        """Run `work` in the background, for one job or peer. Errors are only logged, except those of the node's
-        disk."""
+        """Run `work` for one job or peer in the background. Errors are only logged, except those of the disk."""
         self.spawn(self._run_contained(source, work))
 
     async def _run_contained(self, source: bytes, work: Awaitable[None]) -> None:
@@ -391,8 +391,7 @@ class Node:
             if turn.saves_side_rows:
                 self.expiry_index.rows.saved()
         except QuorateError as error:
-            # Notify everyone who waits for this turn. Then stop the node, because its memory no longer matches its
-            # disk.
+            # Notify everyone who waits for this turn. Then stop the node, whose memory no longer matches its disk.
             for on_failure in turn.failed:
                 on_failure(error)
             raise

@@ -16,7 +16,8 @@ UPLOADS = Cap("uploads", most=2048 * MIB, hourly=1024 * MIB)
 
 
 class OrganisationCaps:
-    """The allowances; get it with `node.part`. Pass it a job's node, since a requester can create accounts freely."""
+    """Each organisation's allowances; get it with `node.part`. The `account` to pass is that of a job's node, and not
+    of its requester, since a requester can create accounts freely."""
 
     def __init__(self, node: Node) -> None:
         self._members, self._now = node.members, node.now
@@ -32,8 +33,7 @@ class OrganisationCaps:
         self._sole_buyer = buyers.pop() if len(buyers) == 1 else ""
 
     def share_of(self, account: NodeId) -> str:
-        """Return the organisation whose caps apply, or an empty string if the protocol has none or it is the only
-        buyer."""
+        """Return the organisation whose caps apply, or "" if the protocol has no caps or it is the only buyer."""
         if self._known != self._members.known:
             self._read_members()
         organisation = self._organisations.of(account)

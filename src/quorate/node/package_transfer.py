@@ -21,7 +21,7 @@ from quorate.node.node import Node
 from quorate.node.transfers.blob_fetcher import Fetcher
 from quorate.node.transfers.range_requests import PAUSE_S
 
-BEGIN_S = 60
+BEGIN_S = 60  # the time allowed for a download to begin
 BYTES_PER_S_MIN = 100_000
 
 

@@ -30,9 +30,9 @@ class LocalWorkers(NamedTuple):
     seal_key: SealKey
     settings: PoolSettings
     runtimes: RuntimeStore
-    artefacts: ArtefactStore
+    artefacts: ArtefactStore  # the cache of compiled WebAssembly
     native: OfferedScripts
-    residents: ResidentMemory
+    residents: ResidentMemory  # accounts for processes that keep their memory between calls
     cores: CoreLimit
 
 
@@ -69,7 +69,8 @@ class ProviderPlugin(Protocol):
 
 
 class ContractPlugin(Protocol):
-    """What a requester needs for jobs that call a contract. `ContractHandler` implements and documents the methods."""
+    """What a requester needs for jobs that call a contract. `ContractHandler` implements and documents the methods. A
+    contract's *panel* is the providers that run its calls."""
 
     def panel_prices(self, contract: Digest) -> tuple[Prices, ...] | None: ...
 

@@ -35,7 +35,7 @@ class NodePolicies:
         self.write: Callable[[Caller, str, str, str], None] = lambda caller, endpoint, about, outcome: None
 
     def asked(self, question: Question, job: bytes, caller: Caller = OWNER) -> Decision:
-        """Decide `question` by the enforced policies, and log that decision and those of the shadow policies."""
+        """Decide `question` by the enforced policies. Log that decision, and those of the shadow (trial) policies."""
         decision = decide(self.book.enforced, question)
         shadows = tuple(decide([policy], question).line for policy in self.book.shadows)
         self.record(question.at, job, decision.line, shadows, caller)

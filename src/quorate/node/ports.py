@@ -15,9 +15,9 @@ class Ports(NamedTuple):
     clock: Clock
     entropy: Entropy
     transport: Transport
-    chain: Chain
+    chain: Chain  # the connection to the ledger
     store: Store
     blobs: BlobStore
-    chunks: Chunks
+    chunks: Chunks  # the storage of data sets
     lacking: Callable[[], str] = lambda: ""
-    copies: Copies | None = None
+    copies: Copies | None = None  # remote copies of the blobs

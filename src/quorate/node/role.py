@@ -2,7 +2,7 @@
 
 To add a role, subclass `Role` in `node/roles/` and register it in `node/wiring.py`. A role is constructed with its
 node. It keeps its state machines in `Machines`, sets timers with `node.alarm`, and posts transactions with
-`node.transactions`. It overrides only the methods below that it needs.
+`node.transactions`. It overrides only the methods that it needs. A *turn* is one iteration of the node's loop.
 """
 
 from __future__ import annotations

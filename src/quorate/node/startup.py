@@ -1,4 +1,5 @@
-"""Starts a real node: first its certificate, then the node, then its admission endpoint if it is an authority."""
+"""Starts a real node: first its certificate, then the node, then its admission endpoint (`config.desk`) if it is an
+*authority*, a machine that admits new members and renews their certificates."""
 
 from __future__ import annotations
 

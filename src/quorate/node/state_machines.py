@@ -3,7 +3,8 @@
 A machine is a set of pure functions and a frozen state (see ARCHITECTURE.md). `MachineKind` names the functions of one
 kind, and `Machines` holds all its states at one node. Live states are in memory. Ended states are read from the store
 on demand, so a node starts as fast after a million jobs as after one. After some days, only a small archive record (the
-*remains*) is left of an ended machine, and after a year nothing (`RetentionRule`).
+*remains*) is left of an ended machine, and after a year nothing (`RetentionRule`). A `Turn` is one iteration of the
+node's loop, a `Thing` is the kind and key of a stored row or blob, and a *stamp* is a batch signature.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class Machines(Generic[State, Event, Effect]):
     ) -> None:
         self.machine = machine
         self.live: dict[bytes, State] = {}
-        self.old = Volumes(node.expiry_index, machine.noun)
+        self.old = Volumes(node.expiry_index, machine.noun)  # the archive records
         self._node = node
         self._carry_out = carry_out
         self._changed = changed

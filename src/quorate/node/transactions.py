@@ -1,4 +1,8 @@
-"""Sends a node's transactions until the ledger responds, and passes each response to the role that posted it."""
+"""Sends a node's transactions until the ledger responds, and passes each response to the role that posted it.
+
+A *turn* is one iteration of the node's loop, and a *stamp* is the batch signature of its statements. `Chain.speaks`
+returns whether a peer's responses count as the ledger's.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +32,7 @@ from quorate.ports import Chain
 log = logging.getLogger("quorate.node")
 
 RESEND_MS = 1_500
-QUEUED_MS, RESEND_MS_MAX = 30, 15_000
+QUEUED_MS, RESEND_MS_MAX = 30, 15_000  # the extra delay for each queued transaction, and the longest delay
 SILENT_LEDGER_MS = 15_000
 """How long a notice about the ledger's clock is still reported if the ledger sends nothing more. By then, the transport
 has disconnected a stalled peer."""
@@ -95,8 +99,10 @@ class Transactions:
 
     def post(self, asker: Asker, key: bytes, post: Post, turn: Turn) -> None:
         """Queue a transaction, to be signed with this turn, sent after the save, and resent until the ledger responds.
+
         Raise MalformedBytes now if it is too large: that fails only the message that caused it, whereas an error after
-        the turn would stop the node. The stamps of an `Equivocation` are stored here, as no saved state quotes both.
+        the turn would stop the node. An `Equivocation` quotes two contradictory statements. Their stamps are stored
+        here, because no saved state quotes both.
         """
         encode(post.transaction)
         if isinstance(post.transaction, Equivocation):

@@ -1,4 +1,8 @@
-"""Builds a node from its configuration. Only modules named `wiring.py` may import concrete adapters."""
+"""Builds a node from its configuration. Only modules named `wiring.py` may import concrete adapters.
+
+An *authority* admits new members at its admission endpoint, `config.desk`. A *hub* relays between other nodes, and with
+`one_port` it uses that endpoint's port for this too. A `Keeper` stores the sequencer's backups of the ledger.
+"""
 
 from __future__ import annotations
 

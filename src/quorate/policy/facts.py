@@ -49,8 +49,7 @@ OLDER_KINDS = {NATIVE: (RUNTIME, CONTAINER)}
 """A policy that does not mention a job kind may predate it. The policy must then also allow the job as each of these
 older kinds, so that rules such as "no scripts" and "no containers" keep their meaning."""
 JAIL_LAYERS = {NATIVE: LAYERS}
-"""The isolation layers of job kinds that have their own jail. They replace the offer's list, which is for
-WebAssembly."""
+"""The isolation layers of job kinds with their own jail. They replace the offer's list, which is for WebAssembly."""
 
 
 class Question(msgspec.Struct, frozen=True):

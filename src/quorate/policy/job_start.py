@@ -1,7 +1,8 @@
 """Evaluates policies before a job starts: the start rules, the quota of the job's region, and the offer rules.
 
 The ledger draws the members of a contract call or a jury, and a requester may not restrict that draw. Such a job
-therefore starts only if the offer rules allow it regardless of the provider.
+therefore starts only if the offer rules allow it regardless of the provider. Decisions have two wordings: `SHOWN` is
+for users, and `CARRIED` is the one that logs store.
 """
 
 from __future__ import annotations
@@ -23,8 +24,7 @@ NOT_CHOSEN = "it needs the provider, and the ledger draws those of this job; let
 
 
 class JobRuling(NamedTuple):
-    """The decisions on a job's start and on each offer. `is_full` means that only the quota blocks it, so retry
-    later."""
+    """The decisions on a job's start and on each offer. If `is_full`, only the quota blocks it, so retry later."""
 
     start: Decision
     is_full: bool = False

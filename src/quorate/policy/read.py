@@ -1,4 +1,8 @@
-"""Parses the TOML text of a policy or an emergency order. Invalid text raises BadText, which names the key at fault."""
+"""Parses the TOML text of a policy or an emergency order. Invalid text raises BadText, which names the key at fault.
+
+A rule applies at *places* (decision points). A `shadow` policy is only tried out, and not enforced. The key
+`conditions` selects the edition of the language of conditions.
+"""
 
 from __future__ import annotations
 
@@ -55,8 +59,7 @@ class _OrderKeys(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class PolicyRule(NamedTuple):
-    """A parsed rule. `reads` holds the (variable, field) pairs that it uses; an empty field means the whole
-    variable."""
+    """A parsed rule. `reads` has the (variable, field) pairs that it uses; an empty field means the whole variable."""
 
     name: str
     allows: bool
@@ -66,8 +69,7 @@ class PolicyRule(NamedTuple):
 
 
 class RulesAt(NamedTuple):
-    """The rules of one decision point, deny rules first. `fields` lists what they read of its variable besides
-    `job`."""
+    """One decision point's rules, deny rules first. `fields` is what they read of the variable other than `job`."""
 
     rules: tuple[PolicyRule, ...]
     conditions: ConditionList

@@ -11,7 +11,7 @@ from quorate.policy.facts import BESIDE_JOB, JAIL_LAYERS, OLDER_KINDS, AskedAt, 
 from quorate.policy.read import Policy, RulesAt
 from quorate.texts.cel import Fault
 
-SILENCE = CARRIED["policy_silence"]
+SILENCE = CARRIED["policy_silence"]  # stands for the rule if none matched; logs store `CARRIED`, users see `SHOWN`
 
 
 class Decision(NamedTuple):
@@ -86,8 +86,7 @@ def _with_only(layers: Sequence[str], offer: Fields | None) -> Fields | None:
 
 
 def _decisions(policy: Policy, at: AskedAt, job: Fields, others: Sequence[Fields | None]) -> list[Decision]:
-    """Return one policy's decisions. Entries of `others` that agree in all fields that rules read are evaluated
-    once."""
+    """Return one policy's decisions. Entries of `others` that look the same to the rules are evaluated only once."""
     here = policy.at[at]
     own = BESIDE_JOB[at]
     known = dict[str, Decision]()

@@ -63,7 +63,7 @@ def verified(
         )
     policy = dataclasses.replace(
         rules or EvidencePolicy(),
-        # Hardware may have no weakness, such as debug mode, because a receipt would not show it.
+        # On real hardware, allow no weakness (such as debug mode), because a receipt would not show it.
         allow=frozenset(() if launches else core.demands.allow),
         binding=binding_of(agreement, member, found.claim or found.nonce, found.key, core.program.digest),
         measurements=frozenset(launches or {core.demands.enclave_code}),

@@ -34,8 +34,7 @@ from quorate.model.units import Digest, JobId, NodeId
 
 OutputPart = Literal["result", "log"]
 OpenCopy = Callable[[OutputPart, NodeId, bytes], tuple[bytes, Digest]]
-"""Decrypts a member's copy of a result or log. Returns the plaintext and its tag (its hash in votes). Raises
-BadSeal."""
+"""Decrypts a member's result or log, and returns the plaintext and its tag (its hash in votes). Raises BadSeal."""
 OpenLive = Callable[[Digest, NodeId, bytes], bytes]
 """Decrypts the progress or live log that a member sent during its run. Raises BadSeal."""
 
@@ -171,8 +170,7 @@ class OwnerSide(Protocol):
         """Return the encrypted input key for member `number` of a verified draw (protocol message 4)."""
 
     def input_in(self, job: Job, keys: JobKeys | None, blob: bytes) -> bytes:
-        """Return the plaintext of the input, in order to rerun the job. Only tiers with an empty `privacy` need
-        this."""
+        """Return the input's plaintext, to rerun the job. Only tiers whose `Tier.privacy` is empty need this."""
         raise InvalidField(
             "the input of this job cannot be read back, because its privacy tier does not support that", field="job"
         )
@@ -183,8 +181,7 @@ class OwnerSide(Protocol):
     def live_opener(self, keys: JobKeys | None) -> OpenLive: ...
 
     def dealing(self, keys: JobKeys, blobs: Sequence[bytes] = ()) -> Dealing:
-        """Return the secrets of a job on shares, with its input `blobs` decrypted. Raises a PeerError for a bad
-        blob."""
+        """Return the secrets of a job on shares, with its input `blobs` decrypted. A bad blob raises a PeerError."""
         raise InvalidField(
             "the members of this job did not compute on shares, so there is no secret-shared input to reconstruct",
             field="job",
@@ -308,7 +305,7 @@ class Tier(NamedTuple):
     is_split: bool = False
     """Whether the job runs only the middle layers of a model."""
     follows_shares: bool = False
-    """Whether the client first runs a job on shares. Only users select such a tier, not jobs: see `tiers.CHAINS`."""
+    """Whether the client first runs a job on shares. Users select such a tier; no job names it (`tiers.CHAINS`)."""
     step_ms: int = 0
     """If not 0, the job hides its timing: clients submit only at multiples of this interval, and a member sends no
     progress and delays its result to a multiple of it."""

@@ -1,4 +1,7 @@
-"""Checks and signs bundles from the user's own remote host, which has no signing key and cannot ask for consent."""
+"""Checks and signs bundles from the user's own remote host, which has no signing key and cannot ask for consent.
+
+A *withheld* file is private: a bundle lists only its salted digest. The salts are in an *opening* file beside it.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +59,7 @@ def adopt_bundle(fetched: Path, path: Path, project: LocalProject, consent: Cons
             "made"
         ] or bundle.large_files.keys() != bundle.large_copies.keys():
             raise BadBundle("the host has returned an incomplete bundle", field="bundle", fix="repeat the command")
-        # As with a pseudonym.
+        # The host cannot know that this machine would name no authors, as when the user has a pseudonym.
         if report.citation and not read_citation(consent.private_names, lambda label, text: None):
             message = "the host's bundle names the authors, which a bundle of this machine would not do"
             raise PolicyRefused(message, field="bundle", fix=f"add --withhold {CITATION_FILE}")

@@ -67,7 +67,7 @@ class _Side(NamedTuple):
     bundle: Bundle
     report: BundleCheck
     inner: str
-    placeholders: frozenset[InputFile]
+    placeholders: frozenset[InputFile]  # inputs whose content the bundle does not have, as the run never read it
 
     def list_files(self) -> dict[str, InputFile | OutputFile]:
         """Return the inputs and outputs by their names in the bundle. An empty standard stream does not count."""
@@ -148,7 +148,7 @@ def _compare_file(
         return Change(title, "added" if after else "removed", *sizes)
     if (before.sha256, before.size_bytes) == (after.sha256, after.size_bytes):
         return None
-    # Equal salted digests prove equal content. Unequal ones prove nothing, because the salts may differ.
+    # A withheld (private) file has a salted digest. Equal ones prove equal content, but the salts may differ.
     if before.is_withheld or after.is_withheld or before in old.placeholders or after in new.placeholders:
         return Change(title, "unknown", *sizes)
     first = old.find_content(name, before)

@@ -71,7 +71,7 @@ class Difference(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class SaltedDigest(NamedTuple):
-    """The salt of a withheld output, from the author's opening file, and its salted digest. Both are hexadecimal."""
+    """A withheld (private) output's salt, from the author's "opening" file of salts, and its salted digest, in hex."""
 
     salt: str
     sha256: str
@@ -90,10 +90,8 @@ def hash_salted(salt: str, content: FileContent) -> str:
 def find_differences(
     first: Element, again: Element, *, withheld: Mapping[str, SaltedDigest] = {}
 ) -> Iterator[Difference]:
-    """Yield a Difference for each output that differs. `withheld` has the withheld outputs of `first`, by path.
-
-    A different status or exit code comes first, because it explains the others.
-    """
+    """Yield a Difference for each output that differs between two runs' results. `withheld` has the withheld outputs of
+    `first`, by path. A different status or exit code comes first, because it explains the others."""
     if (first.status, first.exit_code) != (again.status, again.exit_code):
         ends = [f"{run.status} with exit code {run.exit_code}" for run in (first, again)]
         yield Difference(f"the run ended as {ends[0]}, and now as {ends[1]}")

@@ -41,6 +41,7 @@ class LargeFolderDraft:
         return (self.folder / name_large_file(file)).exists()
 
     def stamp(self, file: InputFile | OutputFile) -> StampedFile:
+        """Return the copy with its current size and modification time, by which a later change is detected."""
         return stamp_file(self.folder / name_large_file(file))
 
     @contextlib.contextmanager

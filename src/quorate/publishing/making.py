@@ -1,4 +1,4 @@
-"""Makes a bundle from the files that were passed to a job. This is used for requests and for WebAssembly.
+"""Makes a bundle from the files that were passed to a job, for WebAssembly and for requests to a data owner.
 
 A project's bundle holds only the files that its run read (`project_bundles.py`), but is also written here.
 
@@ -164,7 +164,7 @@ class LocalRunner:
 
 
 class BundleMaker:
-    """Makes one bundle at `path`, without the input files and directories that are `withheld`."""
+    """Makes one bundle at `path`. Of the `withheld` input files and directories, it has only salted digests."""
 
     def __init__(self, path: Path, withheld: Sequence[str], progress: Progress) -> None:
         """Load the signing key, and raise a UserError if no bundle can be written at `path`."""
@@ -269,7 +269,7 @@ class BundleMaker:
             self._salts = withholding.choose_salts(withholding.opening_beside(self._path), paths)
         run = withholding.withhold(run, {path: self._salts[path] for path in paths}, has_named_seed=has_named_seed)
         for own in (self._path, locate_large_folder(self._path)):
-            if _list_inputs_below(run, {placed(own)[0]}):  # Each bundle would contain all earlier ones.
+            if _list_inputs_below(run, {placed(own)[0]}):  # Otherwise each bundle would contain all earlier ones.
                 fix = "remove the old bundle, or write the new one outside the directories that you send"
                 raise errors.InvalidField(
                     f"the bundle file {own} would be an input of its own run", field="bundle", fix=fix

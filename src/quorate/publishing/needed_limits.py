@@ -51,8 +51,8 @@ def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed
 def lower_output_limit(limits: RecipeLimits, result: Element) -> RecipeLimits:
     """Return the limits with the output limit lowered to what the result needs.
 
-    A job on a network may return all that its providers can store. Its script cannot see that limit, so lowering it is
-    safe. The memory limit must stay, because the receipt names it.
+    A job on a network gets an output limit of all that its providers can store. Its script cannot see that limit, so
+    lowering it is safe. The memory limit must stay, because the job's receipt names it.
     """
     needed_bytes = round_up(max(INLINE_TOTAL_BYTES_MAX, int(_measure_result(result) * SPACE_MARGIN)))
     return msgspec.structs.replace(limits, output_bytes=min(limits.output_bytes, needed_bytes))

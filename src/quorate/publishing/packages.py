@@ -135,7 +135,8 @@ async def prepare_packages(
 def _needs_download(files: PackageFiles, package: PinnedPackage) -> bool:
     """Return whether a package is not yet confirmed to come from its origin, and so must be downloaded.
 
-    A source of the origin `address` only needs to be cached: it claims no well-known name, and cannot be downloaded.
+    A source that `is_elsewhere` comes from a repository that only the author has configured. It only needs to be
+    cached: it claims no well-known name, and cannot be downloaded.
     """
     if isinstance(package, SourceArchive) and package.is_elsewhere:
         return not files.path(package.sha256).exists()

@@ -59,7 +59,7 @@ async def recall_instructions(place: Place) -> Instructions:
 
 
 def name_used_sandbox(place: Place) -> str:
-    """Return the name of the sandbox in which the scripts ran at `place`. If there were several, prefer the tracer."""
+    """Return the name of the sandbox that ran the scripts at `place`. Of several, prefer the tracer (no namespaces)."""
     used = place.cluster.sandboxes if place.cluster else {choose_own_backend().name}
     return TRACER if TRACER in used else min(used, default="")
 

@@ -99,8 +99,8 @@ class LastBundle(msgspec.Struct):
 class ProjectState(msgspec.Struct):
     """The stored part of a project's record. File and directory names are relative to the project's directory.
 
-    `inputs` has the job paths of the files that each step has read, and `checks` the keys of the confirmations and
-    probes that have passed.
+    `inputs` has the job paths of the files that each step has read. `checks` has the keys of the passed checks for a
+    bundle: confirmations (second runs of a step) and probes (runs with an input hidden).
     """
 
     folder: bytes
@@ -294,7 +294,7 @@ class ProjectRecord:
             files=(*request.files, *files),
             empty_folders=(*request.empty_folders, *(path for path in last.folders if os.path.isdir(name_of(path)))),
             programs=last.programs,
-            r_packages=last.r_packages if _has_same_code(last) else (),  # Drop a private package once it is unused.
+            r_packages=last.r_packages if _has_same_code(last) else (),  # Changed code may no longer use them.
         )
 
     def list_inputs(self, steps: Collection[str]) -> list[str]:
@@ -336,7 +336,6 @@ def find_saved_command(request: RunRequest) -> SavedCommand | None:
 
 
 def hash_file(name: str | Path) -> bytes:
-    """Return the SHA-256 of a file. Raises OSError."""
     with open(name, "rb") as file:
         return hashlib.file_digest(file, "sha256").digest()
 

@@ -45,7 +45,7 @@ COPIES_BYTES_MAX = 16 * MIB
 INLINE_ROOM_BYTES = INLINE_TOTAL_BYTES_MAX - 4 * MIB
 """Leaves room in a job's input for its settings and the names of its files."""
 READ_BY_PRODUCTS = "read by-products"
-"""The key in the project record for TeX by-products that count as inputs, because no step typesets their document."""
+"""The project record's key for TeX's auxiliary files that count as inputs, as no step typesets their document."""
 _SHOWN_FIGURE = re.compile(r"figure-\d+\.\w+")
 """Quorate's launcher saves shown figures under these names. It skips names that exist, so old figures are hidden."""
 
@@ -146,7 +146,8 @@ def _choose_by_products(paths: Collection[str], origin: Origin, record: ProjectR
 
 
 def list_parents(paths: Collection[str]) -> set[str]:
-    """Return all directories above these paths, except OUTSIDE: creating that in the job would hide results."""
+    """Return all directories above these paths, except OUTSIDE, the job's directory for files from outside the project.
+    Creating that in the job would hide results."""
     return {path[: slash.start()] for path in paths for slash in re.finditer("/", path)} - {OUTSIDE[:-1]}
 
 

@@ -1,4 +1,4 @@
-"""Reads and writes `quorate.toml`, which stores the current directory's command and the files to withhold.
+"""Reads and writes `quorate.toml`: this directory's command, and the files to withhold (keep out of bundles).
 
 The file is shared through git, so it is untrusted. It has no keys for network options, and `saved_permissions.py`
 guards the keys that access anything outside the project.

@@ -23,8 +23,8 @@ KEY_FILE = "signing-key.pem"
 
 
 def find_key_file() -> Path:
-    """Return the path of the signing key. A pseudonym has its own key, because a shared one would identify its
-    owner."""
+    """Return the path of the signing key. A pseudonym, which the variable `AS_VARIABLE` selects, has its own key,
+    because a shared one would identify its owner."""
     from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_keyring
     from quorate.home.config import home_folder
 

@@ -1,4 +1,4 @@
-"""Turns the author's notes about changed versions into a part of a bundle's report."""
+"""Turns the notes on packages whose versions differ from the project's into a part of a bundle's report."""
 
 from __future__ import annotations
 

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from quorate.client.client import Client
     from quorate.client.teams.job_copies import OriginalJob
 
-SETTLING_S = 30.0
+SETTLING_S = 30.0  # how long to wait for the settlement of a job that already has its result
 RO_CRATE = "https://w3id.org/ro/crate/1.1"
 _CRATE_DESCRIPTION = "The code, data and results of one run of an analysis, as a Quorate bundle that can be rerun."
 
@@ -158,7 +158,7 @@ def publish(
     receipt_file: bytes = b"",
     additions: FormatAdditions = NO_ADDITIONS,
 ) -> BundleCheck:
-    """Write the bundle of `draft` and its large files, and return its report. Raises a UserError or a WorldError."""
+    """Write `draft.bundle` and its large files, and return a reader's check. Raises a UserError or a WorldError."""
     report, log, output_salts = additions
     recipe = msgspec.structs.replace(run.recipe, format=_choose_format(run.recipe, report))
     if recipe.format != layout.FORMAT:
@@ -311,7 +311,7 @@ def encode_crate(citation: layout.Citation, recipe: layout.Recipe, outcome: RunO
         "@type": "Dataset",
         "name": citation.title,
         "description": _CRATE_DESCRIPTION,
-        # Today's date would give an unchanged project another id each day.
+        # Use the recipe's clock. Today's date would give the bundle of an unchanged project another id each day.
         "datePublished": time_text(recipe.clock_ms)[:10],
         "author": _refer_to(authors),
         "license": _refer_to(licenses) or "The citation names no licence.",

@@ -12,7 +12,7 @@ from quorate.model.protocols import rules_among
 from quorate.receipt.parsed_receipt import ParsedReceipt, require, short
 
 FINAL = "final when the channel ends"
-CHOSE = f"the requester's node chose the provider; {FINAL}"
+CHOSE = f"the requester's node chose the provider; {FINAL}"  # for the receipt's summary line
 UNPAID = "no voucher pays for this job in full"
 
 
@@ -66,6 +66,6 @@ def _compute_amount_due(parsed: ParsedReceipt) -> int:
     (offer,) = parsed.offers.values()
     result = parsed.receipt.rounds[-1].openings[0].body if parsed.receipt.deliveries else None
     amount = due_micro(parsed.job, parsed.agreement, offer, result)
-    if result is None and rules_among([offer.protocol]).pays_unfinished_runs:  # the receipt does not show the run's use
+    if result is None and rules_among([offer.protocol]).pays_unfinished_runs:  # the run's fuel is unknown
         return max(amount, parsed.agreement.price_max_micro)
     return amount

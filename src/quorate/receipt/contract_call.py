@@ -101,7 +101,7 @@ def check_call_effect(parsed: ParsedReceipt, settlement: Settlement) -> CallEffe
 
 
 def _list_possible_results(parsed: ParsedReceipt, call: ContractCall, settlement: Settlement) -> tuple[str, ...]:
-    """Return the statuses, such as `applied` or `conflict`, that the ledger may have given this contract call."""
+    """Return the statuses that the ledger may have given this contract call. `CallSettled` explains each of them."""
     if not settlement.accepted:
         return ("void",)
     if settlement.cause != "settle" and not parsed.receipt.outcome:

@@ -16,9 +16,9 @@ from quorate.model.validators import Handover
 def list_history_claims(genesis: Genesis, handovers: Sequence[Handover], *proofs: Proven | None) -> list[HistoryClaim]:
     """Return the validator sets and the log root on which each proof of a ledger event relies.
 
-    A node can compare them with its own history, to detect a forgery by former validators. `handovers` are the signed
-    changes of the validator set. Proofs that are None are skipped. A sequencer's checkpoints are listed too, because a
-    sequencer could go on signing them after it has handed the ledger over to validators.
+    A node can compare them with its own history, to detect a forgery by former validators. Each of the `handovers` is a
+    signed change of the validator set, and begins an *era*. Proofs that are None are skipped. A sequencer's checkpoints
+    are listed too, because it could go on signing them after it has handed the ledger over to validators.
     """
     eras = tuple(value_digest(handover.validators).hex() for handover in handovers)
     checkpoints = (decode(proven.checkpoints[0].body, Checkpoint) for proven in proofs if proven)

@@ -1,5 +1,5 @@
-"""Steps 0 to 7 of checking a receipt: its form, the network, keys and signatures, the job, the agreement, the roster,
-the escrow.
+"""Steps 0 to 7 of checking a receipt: its form, the network, keys and signatures, the job, the agreement, the roster of
+candidate providers, and the escrow.
 
 Each step is a function. It returns a sentence about what it found, or raises if something is wrong.
 """

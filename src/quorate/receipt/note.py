@@ -27,7 +27,7 @@ RESULT = (
 
 
 class NoteCheck(msgspec.Struct, frozen=True, kw_only=True):
-    """The report on a note receipt. Show `line` first. `notes` and `accounts` give the size of the anonymity set."""
+    """The report on a note receipt. Show `line` first. The note is one of `notes`, which `accounts` accounts added."""
 
     outcome: Finding
     line: str

@@ -18,7 +18,7 @@ from quorate.verify.claims import needs_proof
 if TYPE_CHECKING:
     from quorate.verify.stark.system import ProofSystem
 
-SEAL = "stark"
+SEAL = "stark"  # the name under which a report says that it has verified the proof
 NOT_AT_HAND = "proof not at hand"
 
 

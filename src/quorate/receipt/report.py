@@ -78,7 +78,7 @@ def _list_contents(report: ReceiptCheck) -> Iterator[tuple[str, str]]:
 def _format_steps(report: ReceiptCheck, columns: int) -> Iterator[str]:
     """Yield the lines of the table of a receipt's verification steps, wrapped to `columns` characters.
 
-    A proof that could not be checked is marked `open`.
+    A proof that could not be checked, so that the report has no `seal`, is marked `open`.
     """
     rows = [(str(step.number), step.name, "holds" if step.holds else "fails", step.sentence) for step in report.steps]
     if report.proof and not report.seal:

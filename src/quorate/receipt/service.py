@@ -165,7 +165,7 @@ class _ParsedAnswer:
         return f"of network {network.hex()}" + ("" if self._pinned else ", which is not verified")
 
     def seats(self) -> str:
-        """Check that the ledger recorded the service and the providers that run it (step 2). Raises PeerError."""
+        """Check that the ledger recorded the service and its members, each in a *seat* (step 2). Raises PeerError."""
         return (
             f"the ledger has appointed {', '.join(seat.operator for seat in self.record.seats)} for {self.record.name}"
         )

@@ -378,7 +378,7 @@ def check_result(receipt: Receipt, output: bytes, tag_key: bytes = b"") -> None:
     """Check that `output`, the canonical bytes of an `Output`, is the result that the receipt accepts.
 
     This does not verify the receipt, so call `check` first. For a private job, `tag_key` is its disclosed result key
-    K_out (R1). Raises BadCommitment or BadSeal.
+    (K_out in rule R1 of docs/spec/protocol.md). Raises BadCommitment or BadSeal.
     """
     if not isinstance(receipt, Receipt):
         _load_legacy_reader().check_result(receipt, output, tag_key)

@@ -15,7 +15,7 @@ from quorate.model.text_encodings import as_utf8
 
 RESULTS_FOLDER = ".quorate-results"
 """The directory that temporarily holds the large results of local runs."""
-NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})
+NEVER_MISSED = frozenset({".git", ".hg", ".svn", "__pycache__", RESULTS_FOLDER})  # left out without a warning
 CACHES = frozenset(
     {".ipynb_checkpoints", ".mypy_cache", ".pytest_cache", ".ruff_cache", ".hypothesis", ".terraform", ".direnv"}
     | {".venv", ".tox", ".nox", ".pixi", ".eggs", ".idea", ".vscode"}

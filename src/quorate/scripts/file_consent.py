@@ -52,7 +52,8 @@ class Need(NamedTuple):
 def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, is_guess: bool = False) -> RunRequest:
     """Return the request with the needed files added, after asking the user where consent is required.
 
-    If the user declines, the result has `needed="skip"`. Raises TooLarge, or UnsentFiles with the options to pass.
+    `is_guess` means that the script may not read them all. `request.readers` is empty for a job on this machine. If the
+    user declines, the result has `needed="skip"`. Raises TooLarge, or UnsentFiles with the options to pass.
     """
     if request.is_observed and len(_files_of(needs)) > FILES_MAX and is_guess:
         return request  # the observed run will show which of these files the script reads
@@ -61,7 +62,7 @@ def with_needs(request: RunRequest, script_name: str, needs: Sequence[Need], *, 
     _check_file_count(script_name, needs)
     needs = _mark_outside(needs, stays_here=not request.readers)
     is_allowed = request.needed == "send" or not request.readers
-    # An observed run asks for consent only before publishing, but an untrusted script must not read the user's keys.
+    # A run whose reads are observed needs consent only to publish, but an untrusted script must not read keys.
     doubtful = [need for need in needs if need.is_guarded or not request.is_observed]
     doubtful = [
         need for need in doubtful if not is_allowed or _why_confirm(need) or (request.public and _warning(need))

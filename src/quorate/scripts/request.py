@@ -51,7 +51,7 @@ class RunRequest:
     public: bool = False
     anonymous: bool = False
     """Whether to withhold local directory names, the time zone and file modification times from the job."""
-    without: Sequence[str] = ()
+    without: Sequence[str] = ()  # what the program may not use: "clock", "environment", "files" or "random"
     limits: NamedLimits = field(default_factory=NamedLimits)
     needed: Literal["ask", "send", "skip"] = "ask"
     """How to handle local files that a script needs but the user has not named. "ask" fails if `ask` is None."""

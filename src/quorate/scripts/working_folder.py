@@ -1,4 +1,4 @@
-"""Chooses the working directory that a script has inside its job."""
+"""Chooses the working directory that a script has inside its job. A name that is hidden from the job becomes `_`."""
 
 from __future__ import annotations
 

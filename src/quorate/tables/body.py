@@ -29,6 +29,7 @@ NOTE = re.compile(
     r"[*#©†¹²³(\[]|[-_=`]{3}|\w\)|\d \w|[^:]*[^\d:]:|.* = |(\S+ ){5}|\d+ (rows|records)|" + NOTE_WORD.pattern,
     re.IGNORECASE,
 )
+# options that an error offers
 BY_NUMBER = Choice({"header_row": "0", "missing": "drop-text"}, "read all rows, and number the columns 1, 2, ...")
 
 

@@ -31,8 +31,8 @@ class _Use(NamedTuple):
 
 class _Statement(NamedTuple):
     places: int | None = None
-    within: Any = None
-    listed: Any = None
+    within: Any = None  # the range that the user has stated
+    listed: Any = None  # the categories that the user has stated
 
 
 class DataTable(Mapping[str, Column]):
@@ -465,7 +465,8 @@ def _counted(count: int, thing: str) -> str:
 def find_total_doubt(
     source: Source, name: str, totals: Totals, is_kept: Any, options: ReadingOptions
 ) -> UnclearTable | None:
-    """Return the error that asks the user about possible totals, or None. Rows that are excluded anyway are ignored."""
+    """Return the error that asks the user about possible totals, or None. Rows that are excluded anyway are ignored.
+    `Totals` explains the kinds of row, such as `nested` and `trailing`."""
     groups = (totals.sure, totals.doubtful, totals.nested, totals.trailing)
     sure, doubtful, nested, trailing = ([at for at in rows if is_kept[at]] for rows in groups)
     last_resort = [] if options.rows else _offer_first_block(source, sorted(sure + doubtful + nested), is_kept)

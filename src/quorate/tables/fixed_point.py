@@ -136,7 +136,7 @@ def _range_around(integers: Any, places: int) -> tuple[int, int]:
     """
     smallest = int(integers.min())
     largest = int(integers.max())
-    if places > FOUND_PLACES_MAX and max(-smallest, largest) < 10**places:  # with a range up to 1, sums could overflow
+    if places > FOUND_PLACES_MAX and max(-smallest, largest) < 10**places:  # a range of 1 could overflow sums
         high = 1 << (max(-smallest, largest, 1) - 1).bit_length()
         return -high if smallest < 0 else 0, high
     size = -(-max(-smallest, largest, 1) // 10**places)

@@ -13,7 +13,7 @@ from quorate.tables.total_labels import is_ledger_side
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
 
-TIMES_MAX = 4
+TIMES_MAX = 4  # with subtotals among them, the other rows may add up to this multiple of the total
 CLOSE = 0.01
 UNMATCHED_MAX = 0.2
 """How far a total may differ from the sum of its parts, relatively, because some years may lack their total."""

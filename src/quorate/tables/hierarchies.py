@@ -56,7 +56,7 @@ def _parent_names(names: TextColumn, codes: Any, values: Any) -> Any:
 
 
 def _lettered_twins(names: TextColumn, amounts: Any) -> Any:
-    """Return a mask of the sections (A, B, ...) whose large amounts equal those of exactly one division (01, ...)."""
+    """Mask the codes A, B, ... whose large amounts equal those of exactly one two-digit code, their only child."""
     is_section = names.matches("^[A-Z]$")
     divisions = amounts[:, names.matches(r"^\d\d$")]
     for at in np.flatnonzero(is_section):

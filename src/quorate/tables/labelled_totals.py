@@ -1,7 +1,8 @@
 """Decides from their numbers whether rows with a label such as Total, All ages or World are totals.
 
 Rows that are not totals are called parts. The evidence for a total has three levels: a "doubtful" total is plausible, a
-"sure" total is confirmed by its numbers, and a "stated" total is sure and also unambiguously labelled.
+"sure" total is confirmed by its numbers, and a "stated" total is sure and also unambiguously labelled. `Labels` in
+`total_labels.py` explains the masks for the kinds of label, such as `hinted`, `phrases` and `sweeping`.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ FOUND_PLACES_MAX = 9
 """The most places that are kept regardless of magnitude. Numbers with more are tiny, or come from a computation."""
 KEPT_DIGITS = 12
 KEPT_DIGITS_MIN = 6
-RANGED_DIGITS_MIN = 3
+RANGED_DIGITS_MIN = 3  # the fewest digits that the largest number must keep if the user states a range
 FLOAT_DIGITS = 15
 WHOLE_LIMIT = 2**63
 SUM_LIMIT = 2**60

@@ -16,7 +16,7 @@ import numpy as np
 SAMPLE_ROWS = 500
 HUGE = 1e30
 GROUP_ROWS_MAX = 60
-EASY_FIT = 0.02
+EASY_FIT = 0.02  # a sum that matches by chance with at least this probability is no evidence
 BEYOND_CHANCE = 3
 """The number of digits that must match before an unlabelled row counts as a total."""
 

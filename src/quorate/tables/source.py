@@ -31,7 +31,7 @@ class Source(ABC):
     """A mask of the rows that the user has selected, or None if there is no selection."""
     pandas_index: Any = None
     """The index of the rows, if the source is a DataFrame or a Series."""
-    aliases: Sequence[Sequence[str]] = ()
+    aliases: Sequence[Sequence[str]] = ()  # for each column, its name followed by its other names
     form = ""
     """A description of how the file was read."""
     skipped: Sequence[str] = ()

@@ -20,7 +20,7 @@ BEAM_DIGITS = 4
 """The beam search drops a candidate whose score is this far below the best one."""
 BLOCK_COST = 0.5
 """The score penalty for each block, because small numbers add up by chance, and a missing value fits nearly any sum."""
-UNEVEN_COST = 2
+UNEVEN_COST = 2  # the score penalty for a sum that mixes levels, and for each last row that is in no sum
 KNOWN_PART_DIGITS = 0.35
 """The small score per known part if a row exceeds these parts by a plausible amount for the missing ones."""
 DIGITS_MIN = 1

@@ -60,7 +60,7 @@ def _count_columns(letters: str) -> int:
 def classify_formula(text: str, row: int, column: int, origin: tuple[int, int]) -> str:
     """Return "sure" if a formula only aggregates its own column, "doubtful" if it partly does, and otherwise "".
 
-    A shared formula is written for the cell `origin`, and its relative references move with the cell.
+    Excel stores a filled-down formula once, as written for the cell `origin`. Its relative references move with a cell.
     """
     text = re.sub(r'"[^"]*"|\s|_xlfn\.', "", text).upper()
     whole = {_count_columns(name) + (0 if fixed else column - origin[1]) for fixed, name in WHOLE_COLUMN.findall(text)}

@@ -71,6 +71,7 @@ def chosen_sheet(book: Any, names: list[str], wanted: str) -> Any:
 
 
 def text_of(cell: object, stored: str, type_mark: str) -> str:
+    """Return a cell as text. Append `type_mark` to any value that is not text, or else `stored` to a fraction."""
     if type_mark and not isinstance(cell, str):
         return text_of(cell, "", "") + type_mark
     if not isinstance(cell, float):

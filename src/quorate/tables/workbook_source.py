@@ -30,7 +30,7 @@ SPARE_BYTES = 96 * MIB
 MEMORY_PER_BYTE = 8
 CELL_BYTES = 32
 """The memory that python-calamine needs for a cell, including the empty cells above and left of a table."""
-FACTS_START = b"\xff"
+FACTS_START = b"\xff"  # ends the CSV; the sheet's *facts* follow: its hidden rows, total formulas and currencies
 SHEET_CHOICES_MAX = 12
 SAVE_AGAIN = "open it in a spreadsheet program, and save it as CSV or xlsx without a password"
 

@@ -44,7 +44,7 @@ _TOKEN = re.compile(
 _NUMBER_OR_TOKEN = re.compile(
     rf"(?P<number>0[xX]\w+|\d+[uU]|(?P<decimal>(?:\d*\.)?\d+(?:[eE][+-]?\d+)?))|`[^`]*`|{_TOKEN.pattern}", re.DOTALL
 )
-Facts = Mapping[str, Any]
+Facts = Mapping[str, Any]  # the values of an expression's variables, by name
 
 
 @dataclass(frozen=True)
@@ -330,7 +330,7 @@ def edition_warning(text_id: str) -> str:
 
 class NumberField(NamedTuple):
     path: FieldPath
-    words: str
+    words: str  # the field's name in messages
     may_lack: bool
 
     def flaw(self, facts: Mapping[str, Any]) -> str:

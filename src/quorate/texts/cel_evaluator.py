@@ -15,7 +15,7 @@ _CAUGHT_ERROR_COST = 40
 
 
 def evaluated(term: Term, facts: Mapping[str, Any]) -> Any:
-    """Evaluate `term` on facts from `plain_facts`. Raises NoAnswer or Abort."""
+    """Evaluate `term` on the variables in `facts`, which `plain_facts` has converted. Raises NoAnswer or Abort."""
     return _Evaluation(facts).value(term)
 
 

@@ -29,7 +29,7 @@ def odds(pool: int, colluders: int, size: int, needed: int, rounds: int, *, is_b
 
 
 def panel_odds(pool: int, colluders: int, size: int, needed: int) -> Odds:
-    """Return the odds that colluders control a contract's calls on one day, or can block them, in parts per 10^9.
+    """Return the odds that colluders control, or can block, a contract's *panel*: those who run its calls for a day.
 
     `size` providers are drawn from `pool` operators, of which `colluders` vote together, and `needed` must agree.
     Colluders who can block calls can also force a new draw, so they can try again until too few of them are drawn.

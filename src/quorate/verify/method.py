@@ -118,7 +118,8 @@ class Method:
 
     @property
     def rule(self) -> str:
-        """The sentence that states when this job's result is accepted. The ledger hashes it in the verdict."""
+        """The sentence that states when this job's result is accepted. It has the fixed wording `CARRIED`, because the
+        ledger hashes it in the verdict."""
         return self._format_sentence("rule", CARRIED)
 
     def trusted(self, verdict: Verdict, wording: Wording = SHOWN) -> str:

@@ -196,7 +196,8 @@ def _require_too_long(system: ProofSystem, files: ProofFiles, body: ClaimBody) -
     except WorldError as error:
         if isinstance(error, UnsupportedMachine) and not error.limit:  # this machine has too little memory
             raise
-        # This failure is the same on every machine, so it must reject the claim instead of stopping the ledger.
+        # This failure of the tracer, which records a run for the prover, is the same on every machine, so it must
+        # reject the claim instead of stopping the ledger.
         raise BadProof(
             "the tracer fails on this run, so the provider's claim that the run is too long to prove cannot be "
             "confirmed",

@@ -22,10 +22,10 @@ from quorate.ports import Row, Store
 log = logging.getLogger("quorate.node")
 
 REMOVAL_KIND = "copy_to_remove"
-AT_ONCE = 4
+AT_ONCE = 4  # how many blobs are copied or removed in parallel
 RETRY_S = 3.0
 FIRST_LIST_S = 5.0
-"""How long after the start a read of a missing blob waits for the bucket's listing."""
+"""For this long after the start, a read of a missing blob waits for the bucket's listing (see `_may_miss`)."""
 
 
 class CopiedBlobs(FileBlobs):

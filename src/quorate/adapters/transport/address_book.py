@@ -1,4 +1,4 @@
-"""A file of learned peer addresses, with which a restarted node finds its peers while the network's founder is down.
+"""A file of learned peer addresses, so that a restarted node finds its peers while the network's first node is down.
 
 The addresses are only hints, because peers are authenticated on connecting. A lost or damaged file is not an error.
 """

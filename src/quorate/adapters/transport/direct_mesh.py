@@ -1,8 +1,9 @@
-"""A mesh without hubs: each node has a link to every other node.
+"""A mesh without hubs (routers): each node has a link to every other node.
 
 Frames are sealed (encrypted and authenticated) to prove their sender. Under protocol 9, only Zenoh's access rules,
-which use the name in a certificate, prove it. A peer announces its presence with Zenoh liveliness *tokens*, which
-contain its *run* (a random id of its process) and its address.
+which use the name in a certificate, prove it. A peer announces its presence with Zenoh liveliness *tokens*, whose
+`word` holds its *run* (a random id of its process) and its address, or is PAUSE (it will reconnect) or BYE (it will
+not). `attendance` lists the reachable peers, and keeps an *excused* one for `RETURN_S` after it disconnects.
 
 The session is reopened when the members, certificate or address change, and after sleep. A node also remembers its
 peers' addresses: Zenoh dials a peer that it knows from gossip only once, so a broken link would otherwise stay broken.
@@ -41,7 +42,7 @@ from quorate.model.nodes.addresses import NodeAddress, parse_endpoint
 from quorate.model.units import NodeId
 
 _LOG = logging.getLogger(__name__)
-_GATHER_S = 0.05
+_GATHER_S = 0.05  # a delay, so that several changes share one reopening
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
 """The minimum lifetime of a session, plus a share per member, so that messages get through while many nodes join."""
 _TOKENS_MAX = 8
@@ -60,7 +61,8 @@ _SLEEP_S_MIN = 5.0
 
 
 class _LoopbackStream(PacedStream):
-    """Accepts messages in pieces, but sends each whole and unpaced, since the nodes of one machine sleep together."""
+    """Sends each message whole and without flow control, which protects against a sleeping receiver: the nodes of one
+    machine sleep together. It still accepts messages in pieces."""
 
     def send(self, message: bytes) -> None:
         Stream.send(self, message)

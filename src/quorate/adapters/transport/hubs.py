@@ -1,5 +1,6 @@
 """The links of a mesh with hubs. Hubs are Zenoh routers that are linked to each other. Every other node is a *spoke*,
-which does not listen, and has a session (a *side*) with each of two hubs. No session changes when a member joins."""
+which does not listen, and has a session (a *side*) with each of two hubs. No session changes when a member joins. A
+node's *declarations* tell Zenoh what it subscribes to, and include the liveliness *tokens* that show its presence."""
 
 from __future__ import annotations
 
@@ -39,8 +40,7 @@ _CLOSING_S = 3.0
 _MUTE_S = 3.0
 """How long a linked hub may lack a liveliness token. It doubles with each repair, as a hub can hide its token."""
 _INTERRUPTED_S = 6.0
-"""Like `_MUTE_S`, for a hub that lost one of its two connections. If the hub is down, the other ends within this
-time."""
+"""Like `_MUTE_S`, for a hub that lost one of its two connections. If it is down, the other ends within this time."""
 _EMPTY_LINK_S = 10.0
 """A spoke drops a link on which its hub's token is missing for this long, since the hub's session may have closed."""
 _REPAIR_MEMORY_S = 86_400.0
@@ -49,17 +49,16 @@ FOLLOW_ALL_MAX = 16
 IN_USE_S = 300.0
 """A peer that was unused for this long is no longer tracked after either node has lost its connections."""
 _TOKEN_WAIT_S = 3.0
-_FILES = 4 * MEMBERS_MAX
+_FILES = 4 * MEMBERS_MAX  # the number of open files that a hub asks to be allowed
 
 
 def ranked_hubs(node: NodeId, hubs: Mapping[NodeId, str]) -> list[str]:
-    """Rank the hubs' addresses for `node`. Rendezvous hashing spreads spokes evenly, and a new hub moves few."""
+    """Rank the hubs' addresses for `node` by rendezvous hashing: spokes spread evenly, and few move to a new hub."""
     return [hubs[hub] for hub in sorted(hubs, key=lambda hub: digest("hub rank", node, hub))]
 
 
 class HubRoutes(RelayedRoutes):
-    """A hub's links. It reopens its session only for a new certificate, to ban a non-member, or to repair a hub
-    link."""
+    """A hub's links. It reopens its session only for a new certificate, to ban a non-member, or to repair a link."""
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above)

@@ -4,7 +4,7 @@ q/NETWORK/NODE/in/BOX/SENDER    frames for a node; BOX consists of its side and 
 q/NETWORK/NODE/up/WORD          a liveliness token, which exists while the node's session is reachable
 q/NETWORK/find/TOPIC/NODE       a node's reply to discovery queries; a topic has four segments
 
-A node with links to two hubs has a session for each, called its sides 0 and 1. Every other node has only side 0. Behind
+A node with links to two hubs (routers) has a session for each: its sides 0 and 1. Other nodes have only side 0. Behind
 hubs, SENDER is `*` and the sender is in an attachment, unless the receiver runs a release before 0.6.0.
 """
 
@@ -23,8 +23,7 @@ _WORD = re.compile(r"[0-9a-z.:\[\]_-]{1,320}")
 PAUSE, BYE = "pause", "bye"
 """The last token that a session declares: PAUSE if another session will follow, and BYE if none will."""
 TAKES_PIECES = "p"
-"""A suffix of a process's run id: it accepts split messages and attachments. Earlier releases treat the id as
-opaque."""
+"""Ends a process's id in WORD if it accepts split messages and attachments. Earlier releases treat the id as opaque."""
 
 
 class Channel(IntEnum):

@@ -1,4 +1,8 @@
-"""The base class of both mesh topologies (`direct_mesh` and `hubs`), and the detection of a second copy of a node."""
+"""The base class of both mesh topologies (`direct_mesh` and `hubs`), and the detection of a second copy of a node.
+
+A *hub* is a router. A *spoke* is a node behind hubs, and has a session (a *side*) with each of two. A *run id*
+identifies one process of a node. A Zenoh liveliness *token* shows that a session is up, and `word` is its text.
+"""
 
 from __future__ import annotations
 
@@ -41,8 +45,7 @@ _FRAMES_PER_TICK = 8
 
 
 class Above(NamedTuple):
-    """The callbacks from `Routes` to its transport. `frame` gets only members' frames, with the authenticated
-    sender."""
+    """The callbacks from `Routes` to its transport. `frame` gets only members' frames, and their proven sender."""
 
     frame: Callable[[NodeId, Channel, bytes], None]
     reached: Callable[[NodeId], None]
@@ -243,11 +246,9 @@ class SecondCopyDetector:
             self._tokens.add((session, word))
 
     def forget_session(self, session: Hashable) -> None:
-        """Drop the tokens that a closed session saw."""
         self._tokens = {token for token in self._tokens if token[0] is not session}
 
     def tick(self) -> None:
-        """Send a challenge if one is due."""
         self._frames_left = _FRAMES_PER_TICK
         if self._tokens and time.monotonic() >= self._challenged_at + CHALLENGE_EVERY_S:
             self._challenged_at = time.monotonic()

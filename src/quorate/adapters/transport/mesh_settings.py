@@ -1,4 +1,4 @@
-"""A node's mesh settings (identity, addresses and members), and their validation."""
+"""The settings of a node in the mesh (the network between nodes), and their validation. A *hub* relays for others."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Sends frames through hubs. TLS only authenticates the hub, so each frame is sealed with a key of its pair of nodes.
+"""Sends frames through hubs (routers). TLS authenticates only the hub, so each pair of nodes seals frames with a key.
 
 Any member can declare any liveliness token here, so a token is only a routing hint. A peer becomes reachable when it
-responds to a key request with a signed *grant*, and unreachable when it stops acknowledging frames. The grant also
-contains the peer's *run* (the id of its process) and, if it is a hub, its address.
+responds to a key request with a signed *grant*, and unreachable when it stops acknowledging frames. The grant's *note*
+contains the peer's *run* (the id of its process) and, if it is a hub, its address. `word` is the text of a token.
 
 Keys outlast connections. A peer that returns or is silent is first pinged with its existing key, because new handshakes
 would add to the congestion that may have silenced it.
@@ -43,7 +43,7 @@ SUSPECT_S = 2.0
 PINGS = 6
 """This many pings, over about 12 s, must go unanswered before a new key is requested from a peer."""
 FRESH_KEY_S = 10.0
-"""A key younger than this is not replaced just because its peer requests one, or the two would loop forever."""
+"""A key younger than this is not replaced when the peer requests one, or each request would cause another in return."""
 _KEY_REQUESTS_MAX = 32
 """The most key requests per tick. Each takes some milliseconds, and a starting node sees hundreds of peers at once."""
 _WORDS_MAX = 8
@@ -105,8 +105,6 @@ class _Peer:
 
 
 class RelayedRoutes(Routes):
-    """The base class of `HubRoutes` and `SpokeRoutes`."""
-
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above, _LINGER_S)
         note = f"{self._run} {(settings.announced or settings.listen) if settings.hub else ''}"
@@ -200,8 +198,8 @@ class RelayedRoutes(Routes):
             peer.way = None  # it may be retrying because this route loses frames
         self._send(node, Channel.MESSAGES, grant)
         peer.unsent_grant = b"" if peer.tokens else grant
-        # The peer rejects this node's key once a second copy of this node has used a newer one. The peer's frames still
-        # arrive, so a new request is the only sign of that. Repeats are ignored, or two slow nodes would loop.
+        # A peer rejects this node's key once a second process with this node's identity has used a newer one. Only a
+        # new request shows that, as the peer's frames still arrive. Repeats are ignored, or two slow nodes would loop.
         is_new = blob_digest(request) != peer.last_ask
         peer.last_ask = blob_digest(request)
         is_settled = peer.ask_at == inf or peer.pings is not None

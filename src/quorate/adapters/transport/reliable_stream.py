@@ -1,4 +1,4 @@
-"""Numbers and retransmits the messages between two nodes, so that a reopened session or a dead hub loses none.
+"""Numbers and retransmits the messages between two nodes, so that a reopened session or a dead relay loses none.
 
 The sender keeps a message until the receiver acknowledges it. If no acknowledgement comes, the sender sends a probe.
 The probe is queued behind the messages, so its response shows whether any were lost. Only then are they retransmitted,
@@ -46,7 +46,7 @@ class Stream:
     def __init__(self, name: bytes, put: Callable[[bytes], None]) -> None:
         self._name, self._put = name, put
         self._kept: deque[tuple[FrameKind, bytes]] = deque()
-        self._let_go = self._sent_at_tick = 0
+        self._let_go = self._sent_at_tick = 0  # the number of the last message that is no longer kept
         self._other, self._arrived = bytes(NAME_BYTES), 0
         self._probes = self._copy_bytes = 0
         self._ticks_since_probe = 0

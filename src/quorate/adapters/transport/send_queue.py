@@ -32,7 +32,7 @@ class PeerQueue:
         self._queued_bytes = 0
         self._draining = False
         self._unheard_bytes = 0
-        self.shed = 0
+        self.shed = 0  # the number of dropped messages
 
     def send(self, payload: bytes) -> None:
         self._unheard_bytes += len(payload)

@@ -31,7 +31,7 @@ _OTHER = ["delete", "query"]
 
 
 def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[str, str]:
-    """Return the options for a node in a network without hubs. It also dials every node that it learns of by gossip."""
+    """Return the options for a node in a network without hubs (relays). It also dials nodes it learns of by gossip."""
     rules = peer_rules(KeyNames.of(settings.network), settings.node, settings.members)
     return _options(
         settings, {"mode": "peer", "access_control": rules} | _DROPPING_QUEUES | _endpoints(settings, learned)
@@ -39,7 +39,7 @@ def peer_options(settings: MeshSettings, learned: Iterable[str] = ()) -> dict[st
 
 
 def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Iterable[NodeId] = ()) -> dict[str, str]:
-    """Return the options for a hub. It dials every other hub, and relays for all nodes except the `banned` ones."""
+    """Return the options for a hub, a node that relays for all others except the `banned`. It dials every other hub."""
     own = {
         "mode": "router",
         "scouting/delay": 0,
@@ -52,7 +52,7 @@ def hub_options(settings: MeshSettings, learned: Iterable[str] = (), banned: Ite
 
 
 def spoke_options(settings: MeshSettings, hub: str) -> dict[str, str]:
-    """Return the options for a spoke's link to one hub. The session fails to open if the hub does not respond."""
+    """Return the options with which a node that is not a hub links to one. Opening fails if it does not respond."""
     own = {
         "mode": "client",
         "listen/endpoints": [],

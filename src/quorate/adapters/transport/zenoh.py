@@ -1,9 +1,9 @@
 """Implements `Transport` over Zenoh with mutual TLS.
 
-Each peer and channel has a reliable `Stream`. `Routes` delivers its frames, directly or through hubs, and authenticates
-their sender. While a peer is reachable, its messages arrive once and in order, even if a session is reopened or a hub
-dies. Messages may be lost only if more than 32 MiB are queued for one peer, or 256 MiB for all, or if the peer is
-downgraded to a release before 0.6.0.
+Each peer and channel has a reliable `Stream`. `Routes` delivers its frames, directly or through hubs (relays), and
+authenticates their sender. While a peer is reachable, its messages arrive once and in order, even if a session is
+reopened or a hub dies. Messages may be lost only if more than 32 MiB are queued for one peer, or 256 MiB for all, or if
+the peer is downgraded to a release before 0.6.0.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Wraps one Zenoh session (eclipse-zenoh 1.10) for use from the event loop. Only this module imports the library.
 
 Zenoh runs on its own threads. One reader thread for each channel receives frames, a `Bridge` passes them to the event
-loop, and worker threads do everything that may block (large data, or a peer that has stopped reading).
+loop, and worker threads do everything that may block (large data, or a peer that has stopped reading). A *hub* is a
+router. A node behind hubs has two sessions, its *sides*. A `word` is the text of a liveliness token.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ _SENDER_THREADS = 4
 _LINKS_VALID_S = 3.0
 """How long the list of links is cached. Zenoh reports link changes, but a dead link only after flushing it."""
 _DROPPED_BYTES_MAX = PIECE_BYTES + 1024
-"""Larger frames, which only earlier releases get, are never dropped, or they would never get through a slow link."""
+"""Larger frames go only to peers of earlier releases. They are never dropped, or none would get through a slow link."""
 _FULL_PAUSE_S = 0.005
 _LAST_WORD_S = 0.03
 _LATE_POLL_S = 0.1

@@ -1,4 +1,5 @@
-"""The endpoints of invitations and members. Every node lists the members; only a governor's node changes them."""
+"""The endpoints of invitations and members. Every node lists the members; only a governor's node changes them. A *hub*
+relays for other nodes. `quorate network desk` lets a governor's node admit machines, as the founder's does."""
 
 from __future__ import annotations
 

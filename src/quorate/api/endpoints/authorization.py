@@ -2,7 +2,7 @@
 
 `Endpoint.call` selects the guard by the request's type, so a new endpoint about a job cannot omit the check. Another
 tenant's object gets the same error as a missing one. A product declares its guards in the module of its endpoints, so
-that they are always loaded together.
+that they are always loaded together. `space` is the tenant's id, and `sees` tests whether an account is the tenant's.
 """
 
 from __future__ import annotations
@@ -235,7 +235,7 @@ async def _money(call: TenantCall, request: MoneyOrder) -> Any:
 
 @guards(AccountName)
 async def _account(call: TenantCall, request: AccountName) -> AccountView:
-    """Hide the movements of accounts outside the tenant, since a provider's reveal its buyers' jobs and accounts."""
+    """Hide the movements of accounts outside the tenant. Those of a provider reveal its buyers' jobs and accounts."""
     view: AccountView = await call.run(request)
     return view if call.caller.sees(bytes.fromhex(view.account)) else replace(view, movements=())
 
@@ -256,7 +256,7 @@ async def _grantee(call: TenantCall, request: Grantee) -> Any:
 
 @guards(GrantOrder)
 async def _grant(call: TenantCall, request: GrantOrder) -> Any:
-    """Require that the tenant owns the granted object. Grants never cover this endpoint, so none is passed on."""
+    """Require that the tenant owns the object. No grant opens this endpoint, so a recipient cannot pass one on."""
     grant = request.grant
     require_signers(call, "owner", grant.owner)
     if grant.kind == "function":
@@ -280,7 +280,7 @@ async def _grant(call: TenantCall, request: GrantOrder) -> Any:
 
 @guards(SignedPost)
 async def _post(call: TenantCall, request: SignedPost) -> Any:
-    """Require the tenant's own jobs, and that the caller is the author, so that nobody can submit a viewer's post."""
+    """Require the tenant's own jobs, and the caller as author, or a person with read access could post via others."""
     _require_jobs(call, request.post.jobs)
     if request.post.author != call.caller.account:
         raise NotAllowed(

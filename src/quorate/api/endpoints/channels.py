@@ -1,4 +1,4 @@
-"""The endpoints of payment channels. The handler isolates the channels of different tenants."""
+"""The endpoints of payment channels. The handler isolates tenants. `weight` is a call's cost in the rate limit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of data sets."""
+"""The endpoints of data sets, which are uploaded in *chunks* and read in smaller *blocks*. `space` is a tenant's id."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of disputes and scores."""
+"""The endpoints of disputes and of operators' scores. A `case` here is a dispute's, and not that of a clause."""
 
 from __future__ import annotations
 

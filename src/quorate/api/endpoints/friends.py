@@ -1,4 +1,4 @@
-"""The endpoints with which an operator gives free service and credit."""
+"""The endpoints of *friends*: nodes whose jobs this node runs for free, or on credit up to a limit."""
 
 from __future__ import annotations
 

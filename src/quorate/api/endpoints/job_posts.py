@@ -1,4 +1,4 @@
-"""The endpoints of the shares, comments and copies of a job."""
+"""The endpoints of *posts* on a job: a share gives a person access, a copy names a new job, and a comment is text."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The endpoints of recovery keys. Every node serves them."""
+"""The endpoints of recovery keys, which replace an account's keys. Others hold shares of them. Every node has these."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def account_keys(handler: KeyHandler, caller: Caller, request: KeysName) -
 @KEYS.endpoint("POST", "/v1/keys", Scope.JOBS_SUBMIT, status=204, weight=50)
 async def post_keys(handler: KeyHandler, caller: Caller, request: MoneyOrder) -> None:
     """Submits a signed `hold_shares` or `name_recovery` to the ledger."""
-    if caller.party == ALL_HOLDERS:  # such accounts are cheap, and every node stores key replacements forever
+    if caller.party == ALL_HOLDERS:  # a ticket's account is cheap, and every node stores key replacements forever
         raise NotAllowed(
             "the temporary identity of a ticket or a note cannot have recovery shares",
             field="caller",

@@ -1,4 +1,4 @@
-"""The endpoints that list, follow and count the jobs of a caller."""
+"""The endpoints that list, follow and count a caller's jobs. `_PLACE` is a page's cursor, and `_MARK` an event's."""
 
 from __future__ import annotations
 

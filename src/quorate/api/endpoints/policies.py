@@ -1,4 +1,4 @@
-"""The endpoints for the policies of a node."""
+"""The endpoints for the policies of a node. An *emergency order* raises a policy's quotas until a given time."""
 
 from __future__ import annotations
 

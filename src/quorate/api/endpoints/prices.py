@@ -1,4 +1,4 @@
-"""The endpoints with which an operator sees and sets the price of a provider."""
+"""The endpoints with which an operator sees and sets a provider's *standing* (posted) price and its minimum."""
 
 from __future__ import annotations
 

@@ -211,7 +211,8 @@ class Endpoint(Generic[Q, A]):
 
 
 def _log_subject(item: Any) -> str:
-    """Return the id or name in a request or response, for the log. A token pasted there is too long, and is omitted."""
+    """Return the first `_NAMING` field of a request or response, for the log. A pasted token is too long, and
+    omitted."""
     for field in _NAMING:
         if named := getattr(item, field, None):
             first, more = (named[0], len(named) - 1) if isinstance(named, tuple) else (named, 0)

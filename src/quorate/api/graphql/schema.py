@@ -1,7 +1,7 @@
 """Generates the GraphQL schema text from the API description, with the same names and types as the REST API's JSON.
 
 A read-only endpoint is a query, a stream is a subscription, and every other endpoint is a mutation. Endpoints that
-carry raw bytes are available only through REST.
+carry raw bytes are available only through REST. The description calls endpoints `verbs`, and a type tag `noun`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ PLAIN = {"boolean": "Boolean", "bytes": "Hex", "text": "String", "word": "String
 
 
 def root_of(endpoint: dict[str, Any]) -> str | None:
-    """Return the name of the root type that has this endpoint as a field, or None if the endpoint is REST-only."""
+    """Return the root type with this endpoint, or None if it is REST-only. `takes` and `gives` describe its bodies."""
     bodies = {body["as"] for body in (endpoint["takes"], endpoint["gives"]) if body}
     if "bytes" in bodies:
         return None

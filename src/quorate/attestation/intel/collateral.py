@@ -1,7 +1,7 @@
 """Checks a chip against Intel's current *collateral*, which is given in the JSON format that `dcap-qvl` writes.
 
 Collateral consists of two revocation lists, the firmware levels of the chip model (TCB info, version 3), and the
-identity of the quoting enclave (version 2).
+identity of the *quoting* enclave (version 2), which signs reports. `domain` is the report of a TDX enclave, or None.
 """
 
 from __future__ import annotations

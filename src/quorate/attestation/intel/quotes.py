@@ -44,11 +44,11 @@ class SgxReport:
 
 @dataclass(frozen=True)
 class TdxReport:
-    """The report of a TDX trust domain.
+    """The report of a TDX trust domain, which is a protected virtual machine.
 
-    `registers` holds MRTD and the four RTMRs. `helper` is the digest of the service domains that may read this domain.
-    `versions` holds the security versions at the domain's start. Newer reports also have `current_versions`, because
-    the host can replace the TDX module while the domain runs.
+    `registers` holds the measurements: MRTD and the four RTMRs. `helper` is the digest of the service domains that may
+    read this domain. `versions` holds the security versions at the domain's start. Newer reports also have
+    `current_versions`, because the host can replace the TDX module while the domain runs.
     """
 
     versions: bytes

@@ -1,4 +1,5 @@
-"""Verifies an Intel TDX or SGX quote. Intel's collateral is required, since only it shows if a chip is revoked."""
+"""Verifies an Intel TDX or SGX *quote* (a signed report). Intel's *collateral* (its signed lists of revocations and
+firmware levels) is required, since only it shows if a chip is revoked. A *domain* is a TDX enclave."""
 
 from __future__ import annotations
 

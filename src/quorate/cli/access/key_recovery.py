@@ -151,6 +151,7 @@ def _request(account: str, path: Path, output: OutputOptions) -> int:
 def _finish(files: tuple[Path, ...], holders: list[NodeId], needed: int | None, output: OutputOptions) -> int:
     given = [_read(path, GivenShare, "share", "quorate key give") for path in files]
     foreground.on_interruption("interrupted; the ledger may already have the new keys: run the same command again")
+    # the pseudonym that keeps this device's previous identity
     account, plan, aside = _run(lambda steps: steps.recover(given, holders, needed))
     if output.json:
         render.say_json({"did": did_of(account), "aside": aside, **_plain(plan)})

@@ -1,4 +1,4 @@
-"""`quorate key`: manages the user's keys, vaults and pseudonyms."""
+"""`quorate key`: manages the user's keys, vaults and pseudonyms. A `door` is the API address of a tenant's node."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identitie
 from quorate.home.config import home_folder
 
 EXAMPLE = "quorate key new clinic\nquorate run sales.py --file sales.csv --as clinic"
+# what can still link a pseudonym to its owner
 LINKS = (
     "No key or name links it to your other identities. But every job names its node, so it hides you only among that "
     "node's users. The node sees where you call from, and providers see what you run."

@@ -1,4 +1,4 @@
-"""`quorate tenant`: commands that manage tenants, which are groups of users who share jobs and quotas at a node."""
+"""`quorate tenant`: manages groups of users who share jobs and quotas. A tenant's *pool* account funds new people."""
 
 from __future__ import annotations
 

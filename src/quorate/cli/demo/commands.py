@@ -190,7 +190,7 @@ def _build_draft(runtime: str, narrator: Narrator) -> Draft:
 
     narrator.step(f"$ quorate run {SCRIPT} --file {TABLE}" + ("" if runtime == RUNTIME else f" --runtime {runtime}"))
     with contextlib.chdir(example(FOLDER, SCRIPT).parent):
-        # The example may be installed in a hidden directory under ~, which a bundle must not have as working directory.
+        # With `is_uploaded`, the job ignores the example's real path, which may be hidden and so unfit for a bundle.
         return builder_of(RunRequest(program=SCRIPT, files=[TABLE], runtime=runtime, is_uploaded=True)).build()
 
 

@@ -36,7 +36,7 @@ OPERATORS = ("acme", "blue", "cobalt", "dune")
 RUN = "run reverse.wasm --input word.txt --fuel 1e8"
 WORD = "tekram"
 REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
-LEDGER_AWAY_S = 20
+LEDGER_AWAY_S = 20  # how long the sequencer stays suspended
 PAUSE_S = 0.5
 
 

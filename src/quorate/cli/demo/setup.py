@@ -14,7 +14,7 @@ from quorate import errors
 from quorate.cli.terminal import foreground, render
 
 FOLDER_BYTES_MAX = 60
-"""The longest usable path of the system's temporary directory, given that a socket's path has at most 107 bytes."""
+"""The longest usable path of the temporary directory. It leaves room for a socket's path, which may have 107 bytes."""
 
 
 class Narrator:

@@ -220,6 +220,7 @@ def native_facts() -> dict[str, Any]:
 
     store = NativeStore()
     add = "quorate runtime add native"
+    # `lack` says why it cannot run; `is_own` asks only about the user's own runs.
     problem = machine.lack(is_own=True) or ("" if store.has_root() else f"not installed; fix: {add}")
     with JailSupervisors(is_own=True) as supervisors:
         problem = problem or foreground.run(lambda: self_test(store, supervisors))
@@ -481,8 +482,6 @@ def _find_machine_error(found: dict[str, Any]) -> errors.UnsupportedMachine | No
 
 
 class FeatureState(StrEnum):
-    """How much of a feature works."""
-
     WORKS = "works"
     PARTIAL = "partial"
     ABSENT = "absent"
@@ -492,11 +491,11 @@ class FeatureKind(StrEnum):
     """How far a feature can be implemented without special hardware, for example in full or only as a simulation."""
 
     REAL = "real"
-    SMALL = "small"
-    CHECKED = "checked"
+    SMALL = "small"  # real at a small scale
+    CHECKED = "checked"  # the checking half is real, and the producing half is simulated
     SIMULATED = "simulated"
-    REFUSED = "refused"
-    DOCUMENT = "document"
+    REFUSED = "refused"  # a request for it is refused, with the reason
+    DOCUMENT = "document"  # a document or a process
 
 
 class Feature(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

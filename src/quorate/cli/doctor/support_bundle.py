@@ -43,7 +43,7 @@ _SUSPECT = re.compile(
 def bundle_of(home: Path, found: dict[str, Any]) -> bytes:
     """Return the support report as JSON: versions, the doctor's findings (`found`), and the data of each process."""
     folders = sorted(path.parent for path in home.glob("*/config.json"))
-    # The user chooses a bucket's key, so no pattern would match it. It has to be removed by its exact value.
+    # The user chooses the key of an S3 bucket, so no pattern would match it. It is removed by its exact value.
     known = [line.strip() for folder in folders for line in _read_tail(folder / BUCKET_KEY) if line.strip()]
 
     def clean(item: Any) -> Any:

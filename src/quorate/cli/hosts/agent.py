@@ -35,7 +35,7 @@ from quorate.files.replacement import open_replacement
 VARIABLE = "QUORATE_RUNS"
 WAIT_S = 10
 POLL_S = 0.03
-SILENT_S = 180
+SILENT_S = 180  # a driver on another login node counts as lost if it has not touched `alive` for this long
 CANCEL_S = 120
 
 
@@ -65,7 +65,8 @@ class HostedRun:
     def begin(self, listing: bytes) -> Listing:
         """Begin an upload: delete the files that are not in `listing`, and return those that must be sent."""
         self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        # An agent may outlive its connection, so only the newest may upload. Writing in place needs no free space.
+        # This process may outlive its connection, so only the one whose token is in `sender`, the newest, may upload.
+        # The file is overwritten in place, which works even on a full disk.
         with open(os.open(self.folder / "sender", os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             file.write(self._token)
         self._require_upload_access()
@@ -136,7 +137,8 @@ class HostedRun:
         """Store the list of results when the run ends, so that a result that is deleted later is noticed."""
         sent = msgspec.msgpack.decode((self.folder / "sent").read_bytes(), type=Listing)
         files = self._scan()
-        paths = {os.path.relpath(place, self._tree.resolve()) for place in saved}  # may equal the uploaded files
+        # A saved result counts even if it equals an uploaded file.
+        paths = {os.path.relpath(place, self._tree.resolve()) for place in saved}
         results = messages.list_changed(files, sent.files) | {path: files[path] for path in files.keys() & paths}
         self._write("results", msgspec.msgpack.encode(Listing(results)))
 

@@ -1,4 +1,4 @@
-"""The connection to the agent that manages a run on its host. Each command logs in once, so 2FA prompts only once."""
+"""Connects to `agent.py`, which manages a run on its host. Each command logs in once, so 2FA prompts only once."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Connection:
         return self._session.request("cancel", {"has_slurm": ticket.has_slurm, "clusters": ticket.clusters}, Status)
 
     def cancel_replaced(self, earlier: Ticket, later: Ticket) -> None:
-        """Cancel an earlier command's jobs. If its cluster was another, perhaps misspelt, only warn on failure."""
+        """Cancel an earlier run's Slurm jobs. Only warn of a failure on another cluster, which may be misspelt."""
         try:
             self.cancel(earlier)
         except WorldError as error:
@@ -94,7 +94,8 @@ class Connection:
 
 @contextlib.contextmanager
 def connect(ticket: Ticket, *, is_quiet: bool) -> Iterator[Connection]:
-    """Connect to the run's agent, installing this release on the host if needed. May raise QuorateError."""
+    """Connect to the agent of the run that `ticket` records, installing this release on the host if needed. The request
+    `hand_over` starts the agent, or reports that the release is missing. May raise QuorateError."""
     try:
         if not ticket.host:
             with open_local_session([sys.executable, "-P", "-m", AGENT, ticket.id]) as session:

@@ -1,4 +1,4 @@
-"""Implements `status`, `logs`, `result` and `cancel` for a detached run (--on or --slurm)."""
+"""Implements `status`, `logs`, `result` and `cancel` for a detached run (--on or --slurm), which a *ticket* records."""
 
 from __future__ import annotations
 

@@ -40,9 +40,9 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     options: tuple[dict[str, object], dict[str, object]]
     slurm: Options | None
     is_json: bool
-    typed: tuple[str, ...] = ()
+    typed: tuple[str, ...] = ()  # the command line as the user typed it
     clock_ms: int | None = None
-    own_files: bytes = b""
+    own_files: bytes = b""  # the project's record of which files are saved results
 
 
 class Listing(msgspec.Struct, frozen=True):

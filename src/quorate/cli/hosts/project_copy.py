@@ -27,7 +27,7 @@ class HostFiles:
         self.folders = [PROJECT, MADE]
         self.folder = PROJECT
         self.links: dict[str, str] = {}
-        self.sieve = Sieve()
+        self.sieve = Sieve()  # leaves out keys and the directories of tools, and records them
         self._top: Path | None = None
         self._named: set[Path] = set()
 
@@ -80,7 +80,7 @@ class HostFiles:
                     raise UnsentFiles(f"the host would not get {name}, but needs it {purpose}", field=option, fix=fix)
 
     def list_neighbours(self) -> Iterator[str]:
-        """Yield the relative paths of the entries in the two directories above the project's root."""
+        """Yield the entries of the two directories above the project, to tell if the run misses one of them."""
         for folder in self._top.parents[:2] if self._top else ():
             above = os.path.relpath(folder)
             with contextlib.suppress(OSError):

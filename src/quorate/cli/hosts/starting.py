@@ -1,4 +1,5 @@
-"""Starts `run` or `rerun` on a host, or attaches to the run if the same command has already started it."""
+"""Starts `run` or `rerun` on a host, or attaches to the run if the same command has already started it. The *order* is
+the command that is sent to the host, and the *ticket* is the local record of the run."""
 
 from __future__ import annotations
 
@@ -67,7 +68,7 @@ def start_run(
     )
     files.require_sent(glob.glob(wanted.each or "", recursive=True), "each", "for an element")
     decisions = read_decisions(wanted.withhold, wanted.disclose) if wanted.bundle else Decisions()
-    lasting = [_make_relative(name, top) for name in decisions.withheld]
+    lasting = [_make_relative(name, top) for name in decisions.withheld]  # what all bundles of the project withhold
     searched = [*wanted.withhold, *filter(os.path.lexists, lasting)] if wanted.bundle else []
     files.require_sent(searched, "withhold", "to search the bundle for its rows")
     hosted = {"lasting": lasting, "private_outputs": decisions.private_outputs}

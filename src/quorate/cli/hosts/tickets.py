@@ -30,7 +30,7 @@ class Ticket(msgspec.Struct, kw_only=True):
     id: str
     host: str
     directory: str
-    key: str = ""
+    key: str = ""  # the digest of the command and its files
     sent: dict[str, FileEntry] = {}
     places: dict[str, str] = {}
     bundle: str = ""
@@ -43,7 +43,7 @@ class Ticket(msgspec.Struct, kw_only=True):
     has_slurm: bool = False
     clusters: str = ""
     is_json: bool = False
-    is_collected: bool = True
+    is_collected: bool = True  # false while the run's results are still to be saved here
 
     @property
     def title(self) -> str:
@@ -54,7 +54,6 @@ class Ticket(msgspec.Struct, kw_only=True):
         return bool(self.bundle and not self.bundle_id)
 
     def read_bundle_time(self) -> int:
-        """Return the modification time of the file at `bundle`, or 0 if there is none."""
         return os.stat(self.bundle).st_mtime_ns if os.path.exists(self.bundle) else 0
 
     def write_command(self, command: str) -> str:

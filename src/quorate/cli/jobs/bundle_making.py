@@ -74,7 +74,7 @@ class _PrintingRunner(LocalRunner):
         if draft.module != self._announced:
             announce(draft, self._output)
         self._announced = draft.module
-        if draft.origin and TEXLIVE in (draft.origin.packages or ()):  # TeX's output changes when it is rerun
+        if draft.origin and TEXLIVE in (draft.origin.packages or ()):  # TeX runs repeatedly, with changing output
             self.live.wait_for_end()
 
     def follow(self, work: Callable[[Watch], Coroutine[Any, Any, _Done]]) -> _Done:
@@ -123,6 +123,7 @@ def run_steps(
     options = options if options.away else forced_here(options)
     request = request_of(options, words, "project")
     runner = _PrintingRunner(options, where, output)
+    # set only on the remote host of `--on`
     hosted = result_options if isinstance(result_options, HostedResultOptions) else None
     choices = choices._replace(
         unsent=hosted.unsent if hosted else (),
@@ -179,7 +180,7 @@ def _run_at_providers(project: Project, options: JobOptions, where: Destination,
     if withheld := (*decisions.withheld, *decisions.private_outputs):  # any other file may derive from these
         message = f"{SAVED_COMMAND_FILE} withholds {some(withheld)}, so the project cannot go to providers"
         raise errors.PolicyRefused(message, field="away", fix="omit --away")
-    refuse_withheld([os.curdir, options.input or os.curdir], "away")  # an enclosing project may withhold them
+    refuse_withheld([os.curdir, options.input or os.curdir], "away")  # an enclosing project may withhold these
     allowance = RunAllowance(options.budget, options.file, options.dir)
 
     def submit(run: ProjectRun) -> int:

@@ -1,4 +1,5 @@
-"""Defines and registers the job commands. `quorate status` and `quorate compute status` are the same command."""
+"""Defines and registers the job commands. `quorate status` and `quorate compute status` are the same command. Here a
+*ticket* is the local record of a run that was started with --on or --slurm."""
 
 from __future__ import annotations
 
@@ -281,6 +282,7 @@ def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Outpu
     async def work(client: Client) -> int:
         view = await job_named(client, job, privacy)
         found = await client.explain(view.job)
+        # the receipt's trust assumptions
         trust = correct_engine(await client.receipt(view.job)) if view.has_result else ()
         if output.json:
             render.say_json(asdict(found) | {"trust": trust})

@@ -74,7 +74,8 @@ def _ensure_source(path: Path) -> bool:
 
 
 def for_evm_tools(found: EvmReceipt) -> dict[str, Any]:
-    """Return the receipt as data for JSON. Bytes begin with 0x, and `receipt` uses the contract's field names."""
+    """Return the receipt as JSON data, with the contract's field names and 0x bytes. `era` counts changes of
+    signers."""
     plain: dict[str, Any] = {"trust": TRUST, "network": _hex(found.network), "era": len(found.handovers)}
     plain["job"] = _hex(found.job)
     if statement := found.statement:

@@ -1,4 +1,6 @@
-"""Prints the human-readable output of `quorate explain` and `quorate quote`."""
+"""Prints the human-readable output of `quorate explain` and `quorate quote`. In a quote, `session` is set only for a
+job on secret shares, `ways` are the ways to buy the job, and `surety_micro` is the job's bond beyond the network's. The
+*roster* lists the eligible providers, and a *neighbourhood* is a group of related operators."""
 
 from __future__ import annotations
 

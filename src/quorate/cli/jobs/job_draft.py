@@ -1,7 +1,8 @@
 """Converts the arguments and options of `run`, `submit` and `quote` into a draft of a job.
 
 `mode_choice.py` has already rejected the options that the mode does not support. Invalid values are rejected here or by
-the builder, before anything is sealed or sent, with an error that names the option.
+the builder, before anything is sealed or sent, with an error that names the option. `--one-in N` repeats one job in N
+as a check. A privacy tier that `wraps_keys` encrypts the job, and one with `step_ms` also pads it.
 """
 
 from __future__ import annotations
@@ -113,7 +114,7 @@ def with_options(builder: Builder, options: JobOptions, request: RunRequest) -> 
             fix="omit --profile",
         )
     draft = dataclasses.replace(_in_profile(builder.build(), options.profile), name=Path(request.program).name)
-    # rerun or spot is chosen later, from the offers
+    # Leaving `profile` open lets `Client.fit` choose between a rerun and a spot check later, from the offers.
     if draft.program.function and options.one_in and not options.proof:
         return dataclasses.replace(draft, left_open=draft.left_open | {"profile"})
     return draft
@@ -158,7 +159,6 @@ def tier_asked(options: JobOptions) -> Tier:
 
 
 def terms_on_shares(options: JobOptions) -> dict[str, Any]:
-    """Return the options that apply to a job on secret shares, as keyword arguments."""
     return {
         "operators": operators_of(options.operators),
         "budget_micro": budget_of(options.budget),
@@ -279,7 +279,6 @@ def limits_of(options: JobOptions) -> AskedLimits:
 
 
 def resources_of(options: JobOptions) -> dict[str, int]:
-    """Return the machine requirements that the user has given, by field name."""
     return require_amounts(
         cpu_cores=("cpu-cores", options.cores or options.cpu_cores, 1),
         storage_bytes=("storage-mib", options.storage_mib, MIB),

@@ -56,6 +56,7 @@ def _has_tier(view: JobView, tier: Tier | None) -> bool:
 
 
 def is_joint(view: JobView) -> bool:
+    """Return whether the job's members compute together, each on its own secret share."""
     return _tier(view.privacy).is_joint
 
 
@@ -105,8 +106,7 @@ def client_of_job(job: str | None) -> Client | None:
 
 
 def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> int:
-    """Run `work` with the client that is allowed to query this job. An anonymous job has its own identity and
-    client."""
+    """Run `work` with the client that may query this job. An anonymous job has its own identity and client."""
     from quorate.client.client import aconnect
 
     async def inside() -> int:
@@ -119,7 +119,7 @@ def with_sender(job: str | None, work: Callable[[Client], Awaitable[int]]) -> in
 async def member_names(client: Client, ids: Iterable[str]) -> dict[str, str]:
     """Map the first 8 characters of each id to the member's name and operator. Users have no names and are omitted."""
     wanted = set(filter(None, ids))
-    try:  # avoid `client.members`, which exchanges keys with every unknown node
+    try:  # `client.members` would exchange keys with every unknown node, so ask for the contacts first
         members = await client.api.ask(admission.contacts, None) if wanted else []
     except OtherVersion:
         members = list(await client.members())

@@ -67,8 +67,6 @@ class _PrintedStream:
 
 
 class LiveLog:
-    """Prints the live text of the given `streams` through the callback `say`."""
-
     def __init__(self, streams: Iterable[StreamName], say: Callable[[str], None]) -> None:
         self._streams = {name: _PrintedStream() for name in streams}
         self._say = say
@@ -95,8 +93,7 @@ class LiveLog:
             self._say(sanitize_output(data))
 
     def rest(self, name: StreamName, agreed: bytes) -> bytes:
-        """Return the unprinted part of the agreed stream. If the live text differed, warn and return the whole
-        stream."""
+        """Return the unprinted part of the agreed stream. If the live text differed, warn and return all of it."""
         stream = self._streams.get(name)
         if stream is None or not stream.pieces:
             return agreed

@@ -1,4 +1,4 @@
-"""`quorate logs`: prints what a program wrote to standard error, or its live log while it runs."""
+"""`quorate logs`: prints a program's standard error or live log. A *ticket* records a run with --on or --slurm."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Chooses the mode of `run`, `submit` or `quote`, and refuses the options that the mode does not honour."""
+"""Chooses the *mode* of `run`, `submit` or `quote`, which is the kind of work that it does, and refuses the options
+that the mode does not honour. The mode `AWAY` sends a project run to providers."""
 
 from __future__ import annotations
 
@@ -54,7 +55,7 @@ def choose_run_mode(
 
 def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, typed: Mapping[str, Any]) -> Choice:
     """Return the mode for one job, with the `further` modes. Raise a UserError for an option that they refuse."""
-    if further:  # a mistake should not wait for the network, which the choice of a model asks
+    if further:  # check first, so that a wrong option fails before choosing a model contacts the network
         require_honoured(further, typed)
     tier = tier_asked(options)
     if runner := products.job_runner(tier):
@@ -69,7 +70,6 @@ def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, ty
 
 
 def forced_here(options: JobOptions) -> JobOptions:
-    """Return the options for a run on this machine."""
     return dataclasses.replace(options, proof=OWN.method)
 
 
@@ -104,7 +104,7 @@ def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunRe
 def _is_on_own_server(typed: Mapping[str, Any]) -> bool:
     """Return whether this machine is a joined provider, not a small board, and the job needs nothing of a network.
 
-    Such a node takes no jobs from its owner, so the command runs the program itself.
+    Such a node takes no jobs from its owner, so the command runs the program itself, unless the node uses Ray.
     """
     if not has_no_user(home_path()) or any(Mode.HERE not in SCOPES[name].modes for name in typed):
         return False

@@ -31,7 +31,7 @@ async def followed_legs(
 ) -> JobView:
     """Follow a preemptible job across providers. Return the view of its last leg (its run at one provider).
 
-    With a `key`, each leg gets an idempotency key too, so repeating the command pays for no leg twice.
+    If the job has an idempotency `key`, each leg gets one too, so repeating the command pays for no leg twice.
     """
     keys = (key and f"{job} leg {number}" for number in count(2))
 

@@ -129,7 +129,6 @@ def _refuse_unsavable(options: JobOptions, *, reads_input: bool) -> None:
 
 
 def _apply(options: _Options, command: SavedCommand) -> _Options:
-    """Return the options with their values replaced by those of the saved command."""
     values = {
         field.name: getattr(command, field.name) for field in dataclasses.fields(options) if field.name in DEFAULTS
     }

@@ -1,4 +1,5 @@
-"""Requests the quote of a draft from the node, either to print it or to reject a job before it is sent."""
+"""Requests the quote of a draft from the node, either to print it or to reject a job before it is sent. To *fit* a
+draft is to choose its open limits and proof method from the offers. `lanes` are the ways to run a native script."""
 
 from __future__ import annotations
 

@@ -90,7 +90,6 @@ def require_no_terminal(media_type: str) -> None:
 
 
 async def _fetch_result(client: Client, view: JobView) -> Result:
-    """Return the result of a job. If it has ended without one, raise its error with its price."""
     try:
         return await client.result(view.job)
     except errors.JobError as error:
@@ -146,7 +145,7 @@ async def write_result(
         facts |= _shown_proof(found.proved, output)
     plaintext = stdout_of(parts)
     # Save the files before printing, because a reader such as `head` may close the pipe and end this command.
-    notes = record.notes()  # before saving, or saved files would be reported as missing inputs
+    notes = record.notes()  # take them before saving, or saved files would look like missing inputs
     saved = await save_with_progress(files_of(parts), partial(where.save_files, record, parts), json=output.json)
     if where.stdout is not None:
         write_whole(where.stdout, plaintext, secret=True)
@@ -217,7 +216,7 @@ def ended(
 
 
 def _trust_as_data(found: Result, view: JobView) -> dict[str, Any]:
-    """Return JSON fields: whether this client checked the result, who refuted it, what was simulated, and any split."""
+    """Return JSON fields: if this client checked the result, who refuted it, simulated parts, and a model's split."""
     facts: dict[str, Any] = {}
     if isinstance(found, ModelResult) or method_named(view.proof).is_checked_by_owner:
         facts |= {"checked": found.is_checked, "doubted": found.is_doubted}

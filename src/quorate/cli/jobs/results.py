@@ -1,4 +1,4 @@
-"""The commands that fetch what a job produced: `quorate result` and `receipt`."""
+"""`quorate result` and `receipt`: fetch what a job produced. A *ticket* records a run with --on or --slurm."""
 
 from __future__ import annotations
 

@@ -180,8 +180,8 @@ def _run_program(
 def _review(draft: Draft, options: JobOptions, where: Destination, record: RunRecord, parts: Sequence[Element]) -> None:
     """Raise RunAgain if the run lacked files, or if a WASI command failed without the files that its arguments name.
 
-    Such files are not sent on the first attempt, because an argument may name the output of an earlier run. Sending
-    that file would change the program's random numbers, so repeating a command would give a different result.
+    Such files are not sent at first, because an argument may name the output of an earlier run. The program's random
+    numbers depend on its files, so sending that output would make a repeated command give a different result.
     """
     from quorate.cli.jobs.named_files import list_module_inputs
     from quorate.client.drafting.unsent_files import RunAgain

@@ -121,7 +121,7 @@ def run_without_node(
     announce(ready, output)
     work = partial(arun_here, ready, None, place=place, destination=where.folder)
     if (kind_of(ready.program).is_module or is_revised(ready.variants[0].program)) and not output.json:
-        work = partial(work, note=partial(render.note_field, "note"))  # these may take long to prepare
+        work = partial(work, note=partial(render.note_field, "note"))  # a module or image may be slow to prepare
     with contextlib.closing(run_with_live_output(work, live, output)) as ran:
         run = LocalRun(ready, ran, elapsed_ms=int(1000 * (time.monotonic() - began)))
         if (limit := _find_runtime_limit(run)) and draft.request and can_move_to_native(draft):
@@ -136,7 +136,8 @@ def run_without_node(
 
 
 def _find_runtime_limit(run: LocalRun) -> str:
-    """Return the resource that a WebAssembly run exhausted, or "" if there is none or the user set that limit."""
+    """Return the resource that a WebAssembly run exhausted, or "" if there is none or the user set that limit. Only a
+    script that may also run natively has `lanes`, and `left_open` names the limits that the user did not set."""
     draft = run.draft
     if not draft.lanes or not draft.origin or draft.origin.is_native:
         return ""

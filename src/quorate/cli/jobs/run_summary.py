@@ -209,6 +209,7 @@ def _data_sets(draft: Draft) -> str:
     if not draft.local_files:
         return named
     size = render.file_size(sum(file.size_bytes for file in draft.local_files))
+    # `is_revised` holds for a container of the newer kind, whose image may be large.
     names = "the image" if is_revised(draft.program) else _some([file.path for file in draft.local_files])
     return f"{named}, with {names} ({size}, sent once as a data set)"
 

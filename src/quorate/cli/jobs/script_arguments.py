@@ -2,7 +2,7 @@
 
 Options before the script's name go to Quorate, and those after `--` to the script. An option in between goes to Quorate
 if Quorate defines it, and otherwise to the script. If both define it, the user must disambiguate. For backward
-compatibility, an option in between always goes to the script if its scope has `is_before_program`.
+compatibility, Quorate takes the options in `BEFORE_PROGRAM` only before the name; later, they go to the script.
 """
 
 from __future__ import annotations
@@ -52,8 +52,7 @@ class Command(NamedTuple):
     behind: list[str] | None
 
     def words(self, theirs: Sequence[Phrase] = (), program: Sequence[str] = ()) -> list[str]:
-        """Return the command with the script's arguments after `--`, including the Quorate options listed in
-        `theirs`."""
+        """Return the command with the script's arguments, and the Quorate options in `theirs`, after `--`."""
         ours = [item for item in self.between if item.option and item not in theirs]
         rest = [*_words([item for item in self.between if item not in ours]), *(self.behind or ())]
         if program:

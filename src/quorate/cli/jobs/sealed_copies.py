@@ -14,7 +14,8 @@ from quorate.model.outcome import Delivered
 
 
 async def sealed_copies(job: str) -> list[dict[str, Any]]:
-    """Return the member, digest and size of each copy. Raise NotFinished, or the JobError that ended the job."""
+    """Return the member, digest and size of each copy. Raise NotFinished, or the JobError that ended the job. The
+    directory `FIRST_JOBS` has the jobs that release 0.1.0 stored."""
     if (folder := home_folder() / FIRST_JOBS).is_dir():
         from quorate.legacy.archive import JobArchive
         from quorate.legacy.job_rows import outcome_of

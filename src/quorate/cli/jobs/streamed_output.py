@@ -80,7 +80,7 @@ class OutputStreamer:
         self._log = _Stream(render.write_log)
 
         self._lock = threading.Lock()
-        self._earlier = False
+        self._earlier = False  # whether a pipe has already received output from an earlier run
         self._held: list[Tail] = []
         self._hold = None if sys.stdout.isatty() else threading.Timer(HOLD_S, self.release)
 

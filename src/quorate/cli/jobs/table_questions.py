@@ -33,7 +33,7 @@ def ask_for_options(error: BadTable, given: Sequence[str]) -> list[str] | None:
     flags = [choice.as_options().for_command_line() for choice in error.choices]
     question = f"{error.field}: {error.message}"
     answers = []
-    lines = len(question + _MORE) // _LINE_LETTERS + 2  # with the prompt
+    lines = len(question + _MORE) // _LINE_LETTERS + 2  # the question's lines and one for the prompt
     for choice, typed in zip(error.choices, flags, strict=True):
         answer = f"{choice.meaning} ({typed if len(typed) <= 40 else typed[:37] + '...'})"
         lines += len(f"  1  {answer}") // _LINE_LETTERS + 1

@@ -1,4 +1,4 @@
-"""`quorate network invite | invitations | revoke | members | remove`."""
+"""`quorate network invite | invitations | revoke | members | remove`: admits and removes the network's machines."""
 
 from __future__ import annotations
 
@@ -101,6 +101,7 @@ def invite(
         )
     operator = EACH_MACHINE if separate_operators else operator
     foreground.on_interruption("interrupted; nobody has seen this invitation, so nobody can use it")
+    # `lacking` counts the governors who must still approve it.
     made = foreground.ask(admission.invite, InvitationOrder(operator, neighbourhood, role or "", machines, minutes))
     if output.json:
         render.say_json(made)
@@ -324,7 +325,6 @@ def summarize_offer(provider: ProviderView) -> OfferSummary:
 
 
 def format_offer_cells(offer: OfferSummary | None) -> tuple[str, str, str]:
-    """Return the table cells under `OFFER_TITLES`."""
     if offer is None:
         return "-", "-", "-"
     memory = "?" if offer.memory_bytes is None else f"{offer.memory_bytes // MIB:,} MiB"
@@ -332,7 +332,7 @@ def format_offer_cells(offer: OfferSummary | None) -> tuple[str, str, str]:
 
 
 def note_problems(members: Iterable[MemberRelease]) -> None:
-    """Print one line for each problem that some of `members` report. The table already shows who is drained."""
+    """Print a line for each problem that `members` report, except `not_serving`, which the table already shows."""
     names: dict[str, list[str]] = {}
     for member in members:
         for code in member.problems:

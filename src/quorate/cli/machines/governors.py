@@ -116,6 +116,7 @@ def pay(amount: Amount, /, *, to: str, output: OutputOptions = PLAIN) -> int:
 
 
 def warn_without_admission_endpoint(view: GovernorsView) -> None:
+    """Warn if no governor publishes an address at which new machines can ask to join the network."""
     if not any(one.address for one in view.governors):
         render.note_field("warning", NO_ENDPOINT)
 

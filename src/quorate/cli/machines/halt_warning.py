@@ -1,4 +1,4 @@
-"""Explains a halted ledger: when stopping this machine would halt it, or when too few founders have started."""
+"""Explains a halted ledger: when stopping this machine would halt it, or when too few founding validators run."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def predict_halt(home: Path) -> str:
     node, ledger = views
     if "sequencer" not in node.roles:
         return describe_halt(ledger, node.node)
-    has_others = node.peers >= len(running)
+    has_others = node.peers >= len(running)  # a peer besides this machine's other processes
     return f"this machine runs the sequencer, so {CONSEQUENCE} until it starts again" if has_others else ""
 
 

@@ -20,9 +20,9 @@ from quorate.model.program import NATIVE
 if TYPE_CHECKING:
     from quorate.node.deployment.user_unit import UnitReport
 
-AUTO = "auto"
+AUTO = "auto"  # install the native runtime, or FALLBACK if that is unavailable
 FALLBACK = "python"
-OFFERED_WITHIN_S = 20.0
+OFFERED_WITHIN_S = 20.0  # how long to wait for the running node to offer a new runtime
 POLL_S = 0.2
 
 
@@ -81,7 +81,7 @@ def add_runtimes(home: Path, names: tuple[str, ...]) -> list[RuntimeReport]:
 
     if not names:
         return []
-    os.environ.update(build_environment(home))  # use the node's package index, and obey its QUORATE_NATIVE
+    os.environ.update(build_environment(home))  # use the node's saved settings, such as its package index
     if names != (AUTO,):
         return [_add_runtime(home, name) for name in names]
     native = _add_runtime(home, NATIVE)

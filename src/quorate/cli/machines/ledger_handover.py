@@ -1,4 +1,4 @@
-"""`quorate ledger hand-over`: moves the ordering of the ledger from a single sequencer to validators."""
+"""`quorate ledger hand-over`: replaces the sequencer with validators if governors approve and its operator consents."""
 
 from __future__ import annotations
 

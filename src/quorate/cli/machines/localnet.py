@@ -210,7 +210,7 @@ def _print_started(net: LocalNet, home: Path, took_ms: float, nodes: int | None,
         if profile := profile_named(load_config(home / name / "config.json").device_profile):
             render.note(f"{name} has the profile {profile.described}")
     render.note(f"home {home}")
-    unchecked = "" if providers > 2 else " --proof trust"
+    unchecked = "" if providers > 2 else " --proof trust"  # too few providers for the default vote
     render.note(f"next: quorate run script.py --file data.csv{unchecked}")
 
 
@@ -343,7 +343,8 @@ def down(*, purge: bool = False, yes: bool = False, output: OutputOptions = PLAI
 
     home = home_of_any_format()
     require_local(home, "quorate node stop")
-    # Programs of release 0.2.0 remove a localnet with --json, whatever it holds. Its ledger goes with it.
+    # Scripts written for release 0.2.0 purge a localnet with --json and expect no question, even if notes or tickets
+    # are lost. That is acceptable because the ledger on which they could be spent is deleted too.
     losses = confirm_home_purge(home, yes=yes, as_json=output.json, unattended_ok=output.json) if purge else []
     foreground.on_interruption("interrupted; run quorate localnet down again")
     farewell = f"removed the network under {home}" if purge else "kept its keys and stores (--purge removes them)"
@@ -366,6 +367,7 @@ def stop_deployment(home: Path, farewell: str, losses: list[str], *, purge: bool
 
 
 def _format_warm_process(process: dict[str, int]) -> str:
+    """Describe a warm process: one that keeps the command's code loaded, so that the command starts faster."""
     memory = render.size(process["memory_kib"] << 10)
     return f"warm     pid {process['pid']} ({memory}) keeps quorate compute loaded; it ends when idle"
 

@@ -21,7 +21,7 @@ from quorate.home.config import home_folder, load_config
 from quorate.market.amount_formatting import in_credits
 from quorate.model.payments.money import AccountView
 
-LEAVING_LINES = 3
+LEAVING_LINES = 3  # how many pending withdrawals of stake ("leaving") get a line each; the rest are summed
 Amount = Annotated[
     int,
     Parameter(help="The amount in micro-credits, such as 5000 or 5,000. One credit is 1,000,000 micro-credits."),

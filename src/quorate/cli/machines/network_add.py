@@ -152,7 +152,8 @@ def _check_arguments(hosts: tuple[str, ...], operator: str, runtimes: str) -> No
 
 
 def _require_sole_governor() -> None:
-    """Raise PolicyRefused if organisations share the network, because one of them would get a vote for each machine."""
+    """Raise PolicyRefused if there are several governors: without --operator, each machine would be its own operator,
+    and the organisation that adds them would get several votes in one job."""
     governors = foreground.ask(governance.governors, None).governors
     if len(governors) > 1:
         message = "this network has several governors, and without --operator each machine would get its own vote"
@@ -303,7 +304,7 @@ def _await_approval(made: NewInvitation, name: str) -> None:
 
 
 def _require_work(joined: JoinedNode) -> None:
-    """Raise WorldError if the machine is a member, but cannot run the scripts for which it was added."""
+    """Raise WorldError if the machine is a member, but cannot run scripts. A drained or recovering node is accepted."""
     for problem in joined.problems:
         if describe_problem_code(problem.code).stops_work and problem.code != "not_serving":
             message = f"it has joined, but does not work: {quote_remote(problem.cause)}"

@@ -117,7 +117,7 @@ def found(*cards: Path, threshold: int | None = None, output: OutputOptions = PL
 def _describe_providers(providers: list[str]) -> str:
     """Return a line that lists the founders that run jobs and states whether they are enough for a vote."""
     listed = f"providers: {', '.join(providers) or 'none'}"
-    if len(providers) > OPERATORS_MIN:  # A node does not vote on its owner's jobs, so one extra is needed.
+    if len(providers) > OPERATORS_MIN:  # Providers do not vote on their own jobs, so one extra is needed.
         return f"{listed}; jobs can be voted on"
     fix = "invite more after the start, or create the cards with --provider"
     return f"{listed}; a vote needs {OPERATORS_MIN} besides the machine that submits the job, so {fix}"

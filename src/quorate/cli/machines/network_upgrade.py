@@ -59,6 +59,7 @@ def upgrade(
             f"this release does not support protocol {to}", field="to", limit=f"at most {NEWEST}", fix=fix
         )
     foreground.on_interruption("interrupted; quorate network members shows which protocol is in force")
+    # `skipped` names the members that were absent
     done = foreground.ask(upgrades.upgrade_network, UpgradeOrder(to, skip_absent), wait_ms=60_000)
     if output.json:
         render.say_json(done)

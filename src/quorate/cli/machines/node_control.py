@@ -168,7 +168,8 @@ def _require_node_home() -> Path:
 
 
 def print_node(home: Path, view: NodeView | None, output: OutputOptions, **more_json: object) -> None:
-
+    """Print the node's status. In it, "door" is the URL of its API over TCP, "copies" is the backlog of blobs for its
+    S3 bucket, and "missing" counts the offers that the ledger lists but this node has not received."""
     from quorate.node.deployment import control
 
     config = load_config(home / "node" / "config.json")

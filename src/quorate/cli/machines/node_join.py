@@ -84,8 +84,8 @@ class JoinOptions(ListenerOptions, CapOptions):
     """Promised uptime in percent of all hours, such as 99. Missing it costs score and stake (default: no promise)."""
 
     def has_own_workers(self) -> bool:
-        """Return whether the node runs its owner's jobs. By default a requester does, if it has a jail and is no small
-        device."""
+        """Return whether the node runs its owner's jobs. By default a requester does, if this machine can start a jail,
+        its device class may run WebAssembly, and it has no device profile (`--profile`)."""
         from quorate.execute.machine_report import machine_report
 
         if self.role == "both" and self.runs_jobs is not None:

@@ -125,7 +125,7 @@ def backup(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
     """
     from quorate.node.deployment.backup import write_backup
 
-    made = write_backup(home_folder(), file)
+    made = write_backup(home_folder(), file)  # `kept_apart` names the files that the backup omits
     if output.json:
         render.say_json({"file": str(file), **made._asdict()})
         return 0

@@ -44,7 +44,7 @@ def migrate(*, output: OutputOptions = PLAIN) -> int:
     home = home_of_any_format()
     on_interruption("interrupted; nothing is lost: run quorate node migrate again")
     done, now = control.migrate_home(home, carry), format_of(home)
-    carried: list[str] = []
+    carried: list[str] = []  # the notes on converting a home of release 0.1.0, whose format is FIRST
     if done and done.was == FIRST:
         from quorate.legacy.home import REPORT
 

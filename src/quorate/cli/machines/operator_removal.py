@@ -45,7 +45,8 @@ def remove_operator(operator: str, *, keep_invitation: bool, output: OutputOptio
 
 
 def _fetch_members(operator: str) -> list[MemberView]:
-    """Return the present and former members of `operator`. Raise NotAMember if it never had any."""
+    """Return the present and former members of `operator`. Raise NotAMember if it never had any. The node that created
+    the network has no operator, and counts under the name FOUNDER."""
     members = [one for one in foreground.ask(admission.members, None) if (one.operator or FOUNDER) == operator]
     if not members:
         fix = "use an operator from quorate network members"

@@ -1,4 +1,5 @@
-"""Commands for replacing a lost server: `quorate network recovery-file`, `network recover` and `ledger continue`."""
+"""Commands for replacing a lost server: `quorate network recovery-file`, `network recover` and `ledger continue`. The
+server is the sequencer's machine. Its *keepers* are the members that store encrypted copies of its ledger."""
 
 from __future__ import annotations
 
@@ -89,7 +90,7 @@ def recover(
     deadline = time.monotonic() + control.START_TIMEOUT_S
     view = control.await_service(home, render.note)
     while time.monotonic() < deadline and not (view.ledger_copies.startswith(COPIED) and view.service == "serving"):
-        if view.ledger_copies:  # The ledger is running. Copying a large one is slow, so wait only briefly.
+        if view.ledger_copies:  # The ledger is running, but its copy for the keepers may be slow, so wait briefly.
             deadline = min(deadline, time.monotonic() + COPY_WAIT_S)
         time.sleep(0.2)
         view = control.node_view(home) or view

@@ -19,7 +19,7 @@ def assess_voting_here(members: list[MemberView]) -> VotingCapacity:
 def request_voting() -> VotingCapacity | None:
     """Count the votes among the node's known members. Return None on error, since this is only for a warning."""
     try:
-        # Use `contacts`, because `members` would make each newcomer exchange keys with every member.
+        # The `members` endpoint would exchange keys with every member; `contacts` lists them without doing so.
         return assess_voting_here(foreground.ask(admission.contacts, None))
     except errors.QuorateError:
         return None

@@ -1,4 +1,5 @@
-"""`quorate dispute`: requests that a jury of other providers reruns a settled job and judges its result."""
+"""`quorate dispute`: requests that a jury of other providers reruns a settled job and judges its result. If the job is
+a call of a contract and is refuted, the contract gets a new *panel*: the providers that run its calls."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`quorate function`: manages the functions and models that this machine's providers sell."""
+"""`quorate function`: manages the functions and models that this machine's providers sell. A model `is_added` if it is
+not from the catalogue. A function is *exact* if it gives the same bytes on every machine."""
 
 from __future__ import annotations
 
@@ -223,7 +224,8 @@ def remove(name: str, /, *, purge: bool = False, yes: bool = False, output: Outp
             yes=yes,
             as_json=output.json,
         )
-    if model and name not in _store().changed_ns():  # An uninstalled package's function may have the name of a task.
+    # `name` may be both a task and a function still for sale; then remove the function.
+    if model and name not in _store().changed_ns():
         name = model.name
     if removed := _store().remove(name):
         _wait_for_offers(name, None)
@@ -324,8 +326,8 @@ def _poll_offers(name: str) -> Iterator[list[FunctionView | None]]:
 
 
 def _wait_for_offers(name: str, function: FunctionOffer | None, load_s: float = 0) -> None:
-    """Wait until the offers are updated, since `quorate run` may follow. Allow `load_s` per provider, as they share
-    cores."""
+    """Wait until the offers are updated, since `quorate run` may follow. `load_s` is how long the function took to load
+    here. The timeout grows by twice that for each provider, because they all load it on the same cores."""
     began_s, wanted = time.monotonic(), function and (function.build.hex(), function.prices)
     for sales in _poll_offers(name):
         behind = sum((sale and (sale.build, sale.prices)) != wanted for sale in sales)

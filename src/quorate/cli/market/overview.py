@@ -57,7 +57,7 @@ def market(*, only: Only = EVERYTHING, by: MarketOrder = "near", output: OutputO
     """
 
     async def work(client: Client) -> int:
-        # The mesh looks up a region by its digest, so each letter case needs a separate query.
+        # Nodes find offers by the digest of the region's name, so each letter case needs a separate query.
         for region in dict.fromkeys((only.region, only.region.upper(), only.region.lower())):
             found = await client.market(only.kind, only.function, only.privacy, region, by=by, pays_micro=only.pays)
             if found.offers:

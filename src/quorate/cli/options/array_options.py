@@ -1,4 +1,4 @@
-"""Parses `--seeds` and `--each`."""
+"""Parses `--seeds` and `--each`. Files in ELEMENTS_FOLDER are results of such runs, so `--each` skips them."""
 
 from __future__ import annotations
 

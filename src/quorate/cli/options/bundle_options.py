@@ -65,10 +65,10 @@ class RunResultOptions(ResultOptions):
 class HostedResultOptions(RunResultOptions):
     """The same options on the host of `--on`. The user's machine will ask for consent, and sign the bundle."""
 
-    unsent: tuple[str, ...] = ()
+    unsent: tuple[str, ...] = ()  # the files that were not copied to the host
     lasting: tuple[str, ...] = ()
     """The paths that the project withholds from all its bundles, besides its `private_outputs`."""
-    private_outputs: tuple[str, ...] = ()
+    private_outputs: tuple[str, ...] = ()  # the outputs that the project keeps out of its bundles
     saved: list[Path] = field(default_factory=list)
     """The run appends the paths of the results that it saves."""
 

@@ -17,8 +17,6 @@ HELP_ALL = "--help-all"
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class OutputOptions:
-    """The options that every command has."""
-
     json: Annotated[bool, Parameter(group=EVERYWHERE)] = False
     """Print one JSON document on standard output, even for errors."""
 

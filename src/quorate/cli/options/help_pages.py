@@ -1,4 +1,5 @@
-"""Builds the examples and exit codes of a command. `cli/help_layout.py` places them on its help pages."""
+"""Builds the examples and exit codes of a command. `cli/help_layout.py` places them on its help pages. The tuples group
+the errors that commands share: of program files, options, payment, the network, ended jobs and job lookup."""
 
 from __future__ import annotations
 

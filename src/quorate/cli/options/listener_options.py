@@ -1,5 +1,4 @@
-"""The `--door` options, which serve a node's HTTP API over TCP. Every command that creates or starts a node has
-them."""
+"""The `--door` options, which serve a node's HTTP API over TCP, for every command that creates or starts a node."""
 
 from __future__ import annotations
 

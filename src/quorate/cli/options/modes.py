@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 
 class Mode(Flag):
-    """What a command does. It has exactly one of the modes before HERE, and may have further ones from there on."""
+    """What a command does. It has exactly one of the modes from JOB to AWAY, and may add HERE, SUBMIT or QUOTE."""
 
     NONE = 0
     JOB = auto()
@@ -31,7 +31,8 @@ class Mode(Flag):
 
 
 class ModeText(NamedTuple):
-    """`condition` completes both a refusal and the title of the mode's help page. `fix` is that of most refusals."""
+    """`condition` ends both a refusal and the title of the mode's help page. `fix` is the default advice in a
+    refusal."""
 
     condition: str
     example: str
@@ -110,11 +111,11 @@ class Scope:
     Attributes:
         modes: The modes that honour the option. A command is refused if it has any other mode.
         only: For a mode that accepts only some values, the test of the value.
-        ignored: The modes in which a release accepted the option without effect. They go on, and print a note.
-        invalid: The modes in which a release refused the option with the exit code of InvalidField.
-        is_before_program: Whether the option is a script's if it follows the script's name. Every new one must be.
+        ignored: The modes in which an earlier release accepted the option without effect. They only print a note.
+        invalid: The modes in which the refusal is an InvalidField, to keep the exit code of an earlier release.
+        is_before_program: Whether it is passed to the script if typed after its name. New options must set this.
         needs: What the user of an ordinary job must add to use the option.
-        fixes: Better advice than the usual one of these modes.
+        fixes: For some modes, advice that replaces the mode's default `fix` in a refusal.
         excludes: The options that cannot be used together with this one.
         requires: An option without which this one has no meaning.
     """

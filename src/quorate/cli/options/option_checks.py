@@ -1,4 +1,4 @@
-"""Checks the options of `run`, `submit` and `quote` against the scopes that they declare."""
+"""Checks the options of `run`, `submit` and `quote` against their *scopes*: the modes in which each may be used."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def list_typed(*groups: JobOptions | RunResultOptions, key: str = "") -> dict[st
 
 
 def list_honoured(mode: Mode) -> list[str]:
-    """Return the options that the mode honours, as they are typed. HERE alone stands for an ordinary job there."""
+    """Return the options that the mode honours, as they are typed. HERE alone means a plain job run with --here."""
     modes = mode | Mode.JOB if mode is Mode.HERE else mode
     return [spell_option(name) for name, scope in SCOPES.items() if modes in scope.modes]
 

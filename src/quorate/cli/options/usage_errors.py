@@ -20,7 +20,7 @@ def usage_line(error: CycloptsError) -> str:
     """Format a cyclopts error as one line, with a pointer to the help."""
     command = " ".join(("quorate", *(error.command_chain or ())))
     if isinstance(error, UnknownCommandError) and not error.command_chain and error.app and error.unused_tokens:
-        # cyclopts' own message would load every command, and then suggest only those of the root app's class.
+        # cyclopts' own message would load every command, and suggest only those that are `RootApp` instances.
         typed = error.unused_tokens[0]
         suggestion = "".join(f'. Did you mean "{name}"?' for name in difflib.get_close_matches(typed, error.app, n=1))
         return f'Unknown command "{" ".join(typed.split())}"{suggestion}; fix: see quorate --help'

@@ -30,7 +30,7 @@ MAKE = (
 COMMIT = 'quorate proof commit ada --secrets figures.txt --key bank.key \\\n    --about "Ada Byron, 2026"'
 IN_PS = "--secret is visible in ps and in your shell history; --secrets FILE and --secrets - are not"
 LONG_ROWS = 16_384
-"""From this number of rows on, proving is slow enough to print a progress note."""
+"""A proof's size is the number of rows in its execution trace. From this many on, print a progress note."""
 
 SecretWords: TypeAlias = Annotated[
     tuple[str, ...],
@@ -143,7 +143,7 @@ def _choose_paths(
     path = out or Path(f"{program.stem}.proof")
     bytecode = path.parent / f"{program.stem}.mhb" if planned.program.is_built else None
     if planned.program.translation and not planned.program.translation.is_whole:
-        bytecode = path.with_suffix(".mhb")  # A partial translation depends on the arguments, so it is per proof.
+        bytecode = path.with_suffix(".mhb")  # Bytecode translated only for these arguments is named after its proof.
     require_place(path)
     if path.exists() and (not path.is_file() or os.path.samestat(path.stat(), os.fstat(1))):
         raise errors.InvalidField(

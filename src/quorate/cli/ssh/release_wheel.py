@@ -119,7 +119,7 @@ def _pin_dependencies() -> dict[str, str]:
 
 def pack_python(prefix: bytes) -> bytes:
     """Return the native runtime's Python as a gzipped tar archive, for a machine that will unpack it at `prefix`."""
-    from quorate.execute.native.root_layout import unpack_pinned  # Rarely needed, so imported late.
+    from quorate.execute.native.root_layout import unpack_pinned
     from quorate.execute.native.store import NativeStore
 
     files = NativeStore().files

@@ -152,7 +152,7 @@ class SshSession:
         source = Path(installer.__file__).read_bytes()
         place = Path(self._directory or "~/.local/share", "quorate-releases", f"python-{root_digest().hex()[:12]}")
         reply = self._exchange(b"%d %s\n%s" % (len(source), bytes(place), source), "login", LOGIN_S, shows_messages)
-        if found := re.fullmatch(rb"python-at ([^\0]{1,255})", reply):  # Conda packages limit the prefix length.
+        if found := re.fullmatch(rb"python-at ([^\0]{1,255})", reply):  # 255: conda's limit for an install path
             render.note(f"{self.host}: sending Python {PYTHON_VERSION}, because it has none that fits")
             archive = pack_python(found[1])
             self._exchange(b"%d\n%s" % (len(archive), archive), "python", STEP_S, False)

@@ -1,4 +1,5 @@
-"""Prints a summary of a new bundle, so that its author can see what it discloses to readers."""
+"""Prints a summary of a new bundle, so that its author can see what it discloses to readers. The *opening* is a private
+file of salts for the withheld files. A directory that begins with "/_" is a placeholder, not a real name."""
 
 from __future__ import annotations
 

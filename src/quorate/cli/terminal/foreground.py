@@ -34,7 +34,6 @@ def follow(job: str) -> None:
 
 
 def get_interruption_message() -> str:
-    """Return the message for an interruption of the command."""
     return _farewell
 
 
@@ -78,7 +77,7 @@ def run(work: Callable[[], Awaitable[T]]) -> T:
     import signal
 
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT, signal.SIGTERM, signal.SIGHUP})
-    results: list[T] = []  # Python 3.11 would call repr() on a task's result, which may hold whole files.
+    results: list[T] = []  # Not the task's result: Python 3.11 would call a slow repr() on large results.
 
     async def interruptible() -> None:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)

@@ -32,7 +32,7 @@ FILLED_MAX = 100
 """The maximum width of wrapped text, in columns."""
 PLAIN_WIDTH = 200
 """Columns to use without a terminal, so that nothing is cut off in a file."""
-NOTE_NAMES = 8
+NOTE_NAMES = 8  # the width of the column of labels in front of notes
 WORD_MAX = 16
 CELL_FRAME = 2
 """The columns of padding around a cell. Tables may break words that are longer than `WORD_MAX`."""

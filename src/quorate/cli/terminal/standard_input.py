@@ -17,7 +17,7 @@ from pathlib import Path
 from quorate.cli.terminal import render
 from quorate.files.saved_text import read_bytes
 
-PATIENCE_S = 1.0
+PATIENCE_S = 1.0  # how long to wait for data before looking for a process that writes to the pipe
 
 
 def is_redirected(descriptor: int = 0) -> bool:

@@ -1,4 +1,5 @@
-"""Verifies a bundle for `quorate verify`, and prints the report."""
+"""Verifies a bundle for `quorate verify`, and prints the report. `pinned_by` says where the trusted network id came
+from. A receipt's ledger history is "unpinned" if the local node cannot confirm it; one such result is kept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,6 @@
-"""`quorate verify`: detects a file's kind (bundle, receipt, proof, case or enclave report) and checks it offline."""
+"""`quorate verify`: detects a file's kind (bundle, receipt, proof, case or enclave report) and checks it offline. The
+*pinned* network is the one that the user trusts. The *history fields* say whether the local node confirms the ledger
+history in a receipt. An *answer* is the response of a service."""
 
 from __future__ import annotations
 

@@ -22,7 +22,8 @@ PATIENCE_S = 10.0
 
 
 def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:
-    """Run the command from `connection`, then exit. If it is rejected, just exit; the front then runs it itself."""
+    """Run the command from `connection`, then exit. If it is rejected, just exit; the front then runs it itself.
+    `server`, if given, leads to the process that keeps the workers of `run --here` alive between commands."""
     try:
         signal.signal(signal.SIGCHLD, signal.SIG_DFL)
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})

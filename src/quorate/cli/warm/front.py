@@ -67,7 +67,7 @@ def hand_over(given: list[str]) -> int | None:
 def _may_be_warm(words: list[str]) -> bool:
     names = [word for word in words if not word.startswith("-")]
     if any(word.partition("=")[0] in ("--on", "--slurm") or word.startswith("on-") for word in words):
-        return False  # ssh needs the terminal for its prompts.
+        return False  # ssh needs the terminal for its prompts. The id of a run on a host begins with "on-".
     return bool(words) and words[0] in (*GROUPS, SHARES, RERUN, PUBLISH, *JOB_COMMANDS) and names[:2] != OWN_CODE
 
 

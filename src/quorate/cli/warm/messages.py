@@ -19,7 +19,7 @@ NUMBER_BYTES_MAX = 16
 
 
 class HandedCommand:
-    """A command with its process context. `numbers` are the front's inherited file descriptor numbers."""
+    """A command with its context: the front's inherited descriptors (`numbers`), and a fingerprint of its Python."""
 
     def __init__(
         self, interpreter: bytes, umask: int, numbers: list[int], arguments: list[str], variables: dict[bytes, bytes]

@@ -47,7 +47,7 @@ def _changed_ns(path: str | Path) -> int:
 
 
 def serve(listener: socket.socket, path: Path, bound_ns: int, idle_s: int) -> None:
-    """Load the code, and fork for each connection until one of the exit conditions holds."""
+    """Load the code, and fork for each connection until an exit condition holds. `bound_ns` is the socket's ctime."""
     gc.set_threshold(50_000, 20, 20)
     chores = (preload_shares() if path.name == socket_name(WITH_NUMPY) else []) + preload()
     server = _fork_pool_server(listener) if path.name == socket_name(WITH_WORKERS) else None
@@ -98,7 +98,7 @@ def main() -> None:
     bound_ns, listener = _changed_ns(path), socket.socket(fileno=0)
     _reset_signals()
     try:
-        # The name differs if the launching command's Python has options that this one lacks.
+        # The socket is named after a fingerprint of the launching command's Python; exit if this one's differs.
         if bound_ns and path.name in map(socket_name, (PLAIN, WITH_NUMPY, WITH_WORKERS)):
             serve(listener, path, bound_ns, idle_s)
     finally:

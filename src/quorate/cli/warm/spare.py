@@ -22,7 +22,7 @@ from quorate.execute.linux_calls import pidfd_open
 from quorate.model.units import KIB, MIB
 
 QUIET_S = 0.1
-"""The idle time before copying starts. Faster successive commands gain nothing, as each needs only some pages."""
+"""Idle time before copying. Commands that come sooner would gain nothing: each writes to only some of the pages."""
 _STEP_BYTES = MIB
 _MADV_POPULATE_WRITE = 23
 _WRITABLE_MAPPING = re.compile(rb"(?ms)^([0-9a-f]+)-([0-9a-f]+) rw-p .*?^Anonymous: +(\d+) kB")
@@ -42,7 +42,7 @@ class SpareFork:
         theirs.close()
 
     def hand_over(self, listener: socket.socket) -> None:
-        """Pass the next connection to the fork. If the fork was killed, the client runs its command itself."""
+        """Pass the next connection to the fork. If the fork was killed, the user's process runs the command itself."""
         with self._channel, listener.accept()[0] as connection, contextlib.suppress(ConnectionError):
             socket.send_fds(self._channel, [b"front"], [connection.fileno()])
 

@@ -99,8 +99,7 @@ class DrawVerifier:
         return sign_bodies(self.identity, self.network, named, draw_salts(self._draw, len(bodies)))
 
     def evidence(self, answer: Draws) -> DrawEvidence:
-        """Index the evidence in `answer`. Only its validator handovers are verified here; a bad one raises
-        PeerError."""
+        """Index the evidence in `answer`. Verify only its changes of validators, and raise PeerError for a bad one."""
         with self._lock:
             for handover in answer.handovers[self._validators.newest.era :]:
                 self._validators.add(handover)
@@ -241,8 +240,7 @@ class DrawVerifier:
         return offer
 
     def _verify_offer(self, entry: RosterEntry, offers: dict[Digest, Signed]) -> Offer:
-        """Return the offer of a roster entry, after checking that its member signed it. The job plays no part in
-        this."""
+        """Return the offer of a roster entry, after checking that its member signed it. No job terms are checked."""
         signed, name = offers.get(Digest(entry.offer)), entry.provider.hex()[:8]
         if signed is None or signed.noun != "offer" or signed.signer != entry.provider:
             raise BadSignature(
@@ -282,8 +280,8 @@ class DrawVerifier:
 
 
 def _members(roster: Roster, terms: Agreement, agreement: Digest, opened: Funding) -> tuple[RosterEntry, ...]:
-    """Return the roster entries of the members who get the key. Refuse more rounds or reserves than the roster allows,
-    because more members could then read the input."""
+    """Return the roster entries of the members who get the key. Refuse more rounds or reserves (substitutes for
+    members) than the roster allows, because more providers could then read the input."""
     size = method_of(terms.proof).places
     providers = [entry.provider for entry in roster.entries]
     if providers != sorted(set(providers)):

@@ -94,6 +94,7 @@ class EvidenceCheck(msgspec.Struct, frozen=True):
         return {name: text for name, text in facts.items() if text}
 
     def breaks(self) -> list[str]:
+        """Describe the known attacks on this family of hardware."""
         known = breaks_of(self.measured.family) if self.measured else ()
         return [f"{one.name}: {one.what} ({one.source})" for one in known]
 

@@ -138,8 +138,7 @@ def _check_startup_files(environment: Path) -> Iterator[FileDifference]:
 
 
 def _excludes_system_packages(settings: bytes) -> bool:
-    """Return whether `pyvenv.cfg` disables system packages. Python obeys the last setting, and enables them by
-    default."""
+    """Return whether `pyvenv.cfg` disables system packages. They are on by default, and the last setting wins."""
     lines = (line.lower().partition("=") for line in re.split("[\r\n]", settings.decode(errors="replace")))
     values = {value.strip() for key, _, value in lines if key.strip() == "include-system-site-packages"}
     return values == {"false"} and len(settings) <= _SMALL_BYTES_MAX

@@ -130,7 +130,7 @@ class DataSets:
         return keys, AddedData(**view, sent_bytes=sent, replaced=is_new and bool(before), left_out=source.left_out)
 
     async def _make_keys(self, source: DataSource, before: DataKeys | None, progress: DataProgress | None) -> DataKeys:
-        """Return the set's key and chunk digests. The files are read once, or twice if changed at the same size."""
+        """Return the set's key and chunk digests. Changed files of the same total size are read twice, others once."""
         origin = os.fsencode(Path(source.origin).absolute()).decode(errors="replace")
         if before is not None and before.data.size_bytes == source.size_bytes:
 

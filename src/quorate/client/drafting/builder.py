@@ -119,20 +119,20 @@ class Builder:
         self._workspace: Workspace | None = None
         self._shown_name = ""
         self._entry = ""
-        self._asked: AskedLimits | None = None
+        self._asked: AskedLimits | None = None  # the limits that the user named, if `everyday` was called
         self._without: set[str] = set()
         self._dependencies: dict[Digest, bytes] = {}
         self._input: Given | None = None
         self._called: Called | None = None
-        self._applied: AppliedFunction | None = None
+        self._applied: AppliedFunction | None = None  # the function and arguments from `bytecode`
         self._model: ModelStart | None = None
         self._protections: set[str] = set()
         self._limits: ResourceLimits | None = None
-        self._usual: ResourceLimits | None = None
+        self._usual: ResourceLimits | None = None  # the default limits of a model or a function
         self._tier: Literal["none", "light", "full"] = "none"
         self._proof = RequestedProof()
         self._timeouts: dict[str, int] = {}
-        self._rest: dict[str, Any] = {}
+        self._rest: dict[str, Any] = {}  # further fields of the `Draft`, by name
 
     def call(
         self,
@@ -990,7 +990,8 @@ class Builder:
             return self._applied.limits(self._named_limits(), is_proved=self._proof.is_proved)
         named = self._asked.named if self._asked else {}
         if self._tier == "none":
-            if self._usual and self._limits and self._limits.fuel is None:  # default fuel would last a model 2 s
+            # A model would use up the usual default fuel in 2 s, so derive its fuel from the time limit.
+            if self._usual and self._limits and self._limits.fuel is None:
                 timed = AskedLimits(run_ms=self._limits.run_ms).of_model()
                 return msgspec.structs.replace(self._limits, fuel=timed.fuel).exact(elements)
             generous = self._workspace or self._usual or named.get("run_ms", 0) > model.DEFAULT_LIMITS.run_ms

@@ -1,4 +1,5 @@
-"""Validates the options that specify how a job is bought. An option that does not apply is rejected, never ignored."""
+"""Validates the options that specify how a job is bought. An option that does not apply is rejected, never ignored. A
+*way* is a key of `WAYS`: `NOW` (at posted prices), negotiate, auction, stoppable, reserved or friend."""
 
 from __future__ import annotations
 
@@ -11,9 +12,9 @@ from quorate.model.units import AMOUNT_MAX, HOUR_MS, MicroCredits, Millis
 
 class BuyTerms(TypedDict, total=False):
     price_micro: int | None
-    answer_ms: int | None
-    jobs: int | None
-    from_ms: int | None
+    answer_ms: int | None  # how long providers have to respond or to bid
+    jobs: int | None  # the number of equal jobs that share one auction
+    from_ms: int | None  # the start of a reservation of `machines` machines
     until_ms: int | None
     machines: int | None
 
@@ -52,7 +53,7 @@ def buy_of(way: str, terms: BuyTerms) -> Buy | None:
 
 
 def is_of_one(buy: Buy | None) -> bool:
-    """Return whether this way of buying defaults to one provider, because a quorum could not resume a saved run."""
+    """Return whether this way of buying defaults to one provider, as a quorum cannot resume a stopped, saved run."""
     return buy is not None and WAYS[buy.way].is_of_one
 
 

@@ -44,7 +44,8 @@ class AppliedFunction(NamedTuple):
         return self.contract.applied(self.function)
 
     def limits(self, named: Mapping[str, int], *, is_proved: bool) -> JobLimits:
-        """Return the `named` limits, with defaults for the rest. Fuel never exceeds the program's declared cycles."""
+        """Return the limits that the user set (`named`), plus defaults. Fuel is at most the program's declared
+        cycles."""
         contract = self.contract
         fuel = named.get("fuel") or min(contract.cycles_by_default, CYCLES_MAX if is_proved else contract.max_cycles)
         return JobLimits(
@@ -55,8 +56,9 @@ class AppliedFunction(NamedTuple):
         )
 
     def require_provable(self, fuel: int | None) -> None:
-        """Raise NotProvable or TooLarge if the run cannot be proved. Only a cycle limit that the user (`fuel`) or the
-        program chose is checked, because the compiler's default limit is no indication of a run's length."""
+        """Raise NotProvable or TooLarge if the run cannot be proved. A cycle is one unit of fuel. The cycle limit is
+        checked only if the user (`fuel`) or the program chose it, as the compiler's default says nothing about a
+        run."""
         require_provable(self.loaded.contract, self.function, self.loaded.lines)
         declared = self.contract.max_cycles
         chosen = fuel or (0 if declared == LIMITS["cycles"] else declared)

@@ -1,4 +1,5 @@
-"""Builds a job's program from a saved container image. An image that all providers would reject fails before upload."""
+"""Builds a job's program from a saved container image. An image that all providers would reject fails before upload. A
+*pinned* run has a fixed clock and fixed random numbers. A *large* image is sent as a data set, and not inline."""
 
 from __future__ import annotations
 
@@ -133,7 +134,8 @@ def _describe_hidden_files(paths: Sequence[str]) -> str:
 def _list_choices(
     image: CheckedImage, *, repeatable: bool, is_pinned: bool, in_workdir: bool
 ) -> tuple[tuple[Program, bytes], ...]:
-    """Return the programs that can run the image, best first. Only a small image can also run at release 0.5.0."""
+    """Return the programs that can run the image, best first. The *revised* kind adds a user name, /var/tmp and large
+    images. A small image also gets the older kind, which providers of release 0.5.0 can run."""
     module, digest = image.content, image.digest
     if image.is_large:
         module = msgspec.json.encode(LargeImage(image.digest, image.tree.disk_bytes))
@@ -192,8 +194,8 @@ def _is_sent_program(request: RunRequest, places: Sequence[str], start: str) -> 
 
 
 def _image_folder(image: SavedImage, tree: RootTree, given: Sequence[str], note: Callable[[str], None]) -> str:
-    """Return the image's directory in which the command starts, or "" for the directory of the job's files. A `given`
-    command that refers to nothing in the image's directory starts in the latter, as in release 0.2.0."""
+    """Return the image's directory in which the command starts, or "" for the directory of the job's files. A user's
+    command (`given`) that names nothing in the image's directory starts among the job's files, as in release 0.2.0."""
     words = [word for part in given or image.command for word in part.split() if word[0] != "/" and word.strip("./")]
     named = [word for word in words if tree.has(f"{tree.folder}/{word}") or tree.has(f"{tree.folder}/{word}.py")]
     if tree.folder and (named or not given or tree.folder == f"/{WORK}"):

@@ -63,8 +63,8 @@ def require_parameters(function: FunctionSignature, given: Collection[str]) -> N
 def called(
     head: ContractHead, function: str, arguments: tuple[Argument, ...], deposit_micro: int, cycles: int
 ) -> Called:
-    """Build a call on the contract's current `head`. If `cycles` is 0, use the contract's declared limit, capped at the
-    default. Raises UnknownFunction, WrongArguments or InvalidField."""
+    """Build a call on `head`, the contract's current state on the ledger. If `cycles` is 0, use the contract's declared
+    limit, capped at the default. Raises UnknownFunction, WrongArguments or InvalidField."""
     assert head.head is not None
     contract = head.head.deployment.contract
     signature = function_named(contract.functions, function)
@@ -82,7 +82,7 @@ def called(
             field="arguments",
             limit=f"{ARGUMENT_BYTES_MAX} bytes",
         )
-    # Bytecode has no tier. It may run as long as a program of tier full.
+    # Only WebAssembly has a `wasm_tier` (a class of limits). Bytecode gets the time of the tier "full".
     _, _, run_ms = TIER_LIMITS.get(contract.wasm_tier, TIER_LIMITS["full"])
     return Called(
         program=contract.called(function),
@@ -131,7 +131,7 @@ def _check_kinds(function: FunctionSignature, arguments: tuple[Argument, ...]) -
 
 
 def check_initial_state(contract: Contract, state: bytes) -> ContractState:
-    """Decode a contract's initial state. Raises MalformedBytes, TooLarge, or InvalidField if it declares another."""
+    """Decode the initial state. Raises MalformedBytes, TooLarge, or InvalidField if `contract` declares another."""
     if len(state) > CONTRACT_STATE_MAX:
         raise TooLarge(
             f"the contract's initial state has {len(state)} bytes, which is too large",

@@ -59,8 +59,8 @@ class AskedLimits(NamedLimits, frozen=True, kw_only=True):
     """The limits that a user set, with the defaults that follow from them."""
 
     def filled(self, elements: int) -> ResourceLimits:
-        """Return the user's limits, with defaults for the others. Raising time or fuel also raises the other's
-        default."""
+        """Return the user's limits, with defaults for the others. The `elements` runs of an array job share the default
+        fuel and output. Raising time or fuel also raises the other's default."""
         ResourceLimits(**self.named)  # validates the values
         usual = {
             "memory_bytes": MEMORY_BYTES,
@@ -124,7 +124,8 @@ def least_demanding(draft: Draft) -> Draft:
 
 
 async def quote_variants(draft: Draft, quote: Callable[[Draft], Awaitable[Quote]]) -> list[tuple[Draft, Quote]]:
-    """Get a quote for each variant. Stop early if every provider offers the first, as `best_offered` then picks it."""
+    """Get a quote for each variant (the same job on another build of its runtime). Stop after the first if every
+    provider offers it, as `best_offered` then picks it."""
     quotes: list[tuple[Draft, Quote]] = []
     for variant in draft.variants:
         quotes.append((variant, await quote(least_demanding(variant))))
@@ -198,8 +199,8 @@ def usual_quorum(operators: int, what: str, fix: str) -> Proof:
 
 
 def _is_pair_left(offers: Sequence[OfferLine], removed: Sequence[str]) -> bool:
-    """Return whether only two operators remain because one or two providers no longer run the released engine. Two
-    colluders cannot cause this by declaring their own engine, as the excluded providers then run the released one."""
+    """Return whether only two operators remain because one or two providers left the released WebAssembly engine. Two
+    colluders cannot force this by declaring their own engine: providers excluded for the released one do not count."""
     left = sum(line.startswith("rule engine ") and f" it runs {RELEASED_ENGINE}," not in line for line in removed)
     return 0 < left <= _operators(offers) == PAIR.replicas
 

@@ -133,7 +133,7 @@ def _read_response(url: str, response: http.client.HTTPResponse, bytes_max: int)
     if location:
         location = urljoin(url, quote(location, safe="%/:=&?~#+!$,;'@()*[]", encoding="latin-1")).partition("#")[0]
     elif response.status != http.HTTPStatus.OK:
-        # The script's own request might have succeeded, so it must not see this failure and carry on.
+        # Fail the fetch. The script's own request might have succeeded, so it must not be given this error.
         raise StatusError(response.status, response.getheader("Retry-After", ""))
     body = b"" if location else _read_body(response, bytes_max)
     if len(body) > bytes_max:

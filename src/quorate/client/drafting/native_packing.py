@@ -1,4 +1,5 @@
-"""Packs a job's steps for the native runtime: locks their packages, and builds the program and its settings."""
+"""Packs a job's steps for the native runtime: locks their packages, and builds the program and its settings. A step of
+kind "function" belongs to a `map`, which can resume after an interruption only if its jobs are unchanged."""
 
 from __future__ import annotations
 
@@ -61,7 +62,7 @@ _EXTRA_PROGRAMS = frozenset({*PACKAGE_OF_PROGRAM, *COMPILER_PROGRAMS, *PROGRAMS_
 _COMPILING_MODULES = frozenset({"brian2", "cmdstanpy", "pyximport", "pythran"})
 """Python libraries that need a compiler at run time."""
 _FIRST_WITH_OTHER_SOURCES = 4
-"""The first edition whose providers can download the files of a lock that `has_newer_sources`."""
+"""The first edition that can download from the sources added after release 0.5.0, such as Bioconda and Debian."""
 
 
 class NativeJob:
@@ -77,8 +78,8 @@ class NativeJob:
         self._modules = modules
 
     def pack(self, surroundings: JobSurroundings, makers: Sequence[str], note: Callable[[str], None]) -> Packing:
-        """Return the job's packing, with one program for each processor vendor in `makers`. Raises a UserError, or a
-        WorldError if a package index fails."""
+        """Return the programs and files that the runtime adds to the job, with one program for each processor vendor in
+        `makers`. Raises a UserError, or a WorldError if a package index fails."""
         require_runnable(self._steps, self._request.environment)
         needs, shell_text = self._find_needs()
         if needs.own_package is None:

@@ -34,8 +34,7 @@ def raise_to_offers(draft: Draft, offers: Sequence[OfferLine], caps: JobLimits) 
 
 
 def raise_limits(draft: Draft, caps: JobLimits, memory_bytes: int, storage_bytes: int) -> Draft:
-    """Raise the memory and output limits to these amounts, unless the user set them, within the job's and the network's
-    caps."""
+    """Raise the memory and output limits that the user did not set to these amounts, within the network's `caps`."""
     if not kind_of(draft.program).allows_large(draft.program):
         return draft
     offered = {"memory_bytes": min(memory_bytes, caps.memory_bytes)}

@@ -34,13 +34,13 @@ def unprovable(what: str, fix: str = "choose --proof quorum") -> NotProvable:
 
 
 class RequestedProof(NamedTuple):
-    """The proof options that the user set. In the methods, `rest` holds the draft's other fields."""
+    """The user's proof options. A spot check reruns one job in `one_in`. `rest` holds the draft's other fields."""
 
     method: ProofMethod | None = None
     replicas: int | None = None
     threshold: int = 0
     one_in: int | None = None
-    place: Literal["", "here", "away"] = ""
+    place: Literal["", "here", "away"] = ""  # on the user's own node, or at providers
 
     @property
     def is_proved(self) -> bool:
@@ -60,7 +60,8 @@ class RequestedProof(NamedTuple):
         return self._replace(one_in=self.one_in or one_in)
 
     def decided(self, program: Program, rest: dict[str, Any], *, is_everyday: bool) -> tuple[Proof, tuple[str, ...]]:
-        """Return the proof, and the settings that `Client.fit` may still change. May update `rest["model"].one_in`."""
+        """Return the proof, and the settings that `Client.fit` may still change. May update `rest["model"].one_in`.
+        `is_everyday` selects the defaults of `quorate run`, where the proof is a quorum."""
         # Whether providers can vote on a sold function is only known from their offers.
         is_unsure = is_everyday and bool(program.function) and self.replicas is None
         name = self.method if is_unsure else self._method_for(program)

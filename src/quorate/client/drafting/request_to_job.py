@@ -231,7 +231,7 @@ def _read_given_files(
     request: RunRequest, runnable: Runnable, data: GivenData, found: Sequence[FoundFile]
 ) -> tuple[tuple[RunFile, ...], GivenData]:
     """Return the user's files for the job's input, and `data` extended with a script's large files."""
-    if runnable.steps and not request.is_uploaded:  # uploaded files are deleted before the job is submitted
+    if runnable.steps and not request.is_uploaded:  # files from a web form are deleted before the job is submitted
         found, large = split_large(request, found, runnable.files)
         require_native(request, large, has_runtime_choice=runnable.has_runtime_choice)
         data = data.with_files(large)
@@ -242,7 +242,9 @@ def _read_given_files(
 def _build_workspace(
     request: RunRequest, runnable: Runnable, given: Sequence[RunFile], data: GivenData, sieve: Sieve
 ) -> tuple[Workspace, JobFolders, ScriptVariants | None, SeedKind]:
-    """Build the job's workspace. A script gets every directory that `sieve` listed, even an empty one."""
+    """Build the workspace: the job's files and variables. Also return its directories, a script's forms for each
+    runtime (`lanes`), and the seed's kind. A script gets every directory that the file filter `sieve` saw, even an
+    empty one."""
     files = {file.path: file for file in given}
     sieve.tell(request.note)
     for file in runnable.files:
@@ -291,7 +293,8 @@ def _surroundings(
     if large_times and not is_native:
         names = some([file.path for file in data.local_files])
         request.note(ImportantNote(f"large files keep no modification time, so {names} will have the time of the job"))
-    if request.hidden_seed is not None and steps[0].kind != "function":  # a bundle allows a seed only in this part
+    # a bundle allows a seed only in the starter's part for it
+    if request.hidden_seed is not None and steps[0].kind != "function":
         parts = with_seed_part(parts, request.hidden_seed)
     seed_of_calls = request.hidden_seed if steps[0].kind == "function" else None
     return JobSurroundings(job, sorted(empty), variables, parts, seed_of_calls, large_times)

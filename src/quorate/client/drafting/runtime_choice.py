@@ -86,8 +86,8 @@ class RuntimeChoice:
             native = await self._count(self._lanes.native.probes)
             if offered < min(native, enough_operators(self._place.places, native)):
                 return first_edition
-        # Pick the newest edition that as many operators offer as the oldest. The counts ignore memory and cores, and
-        # the only provider that is large enough may be the last to upgrade.
+        # Pick the newest edition that as many operators offer as the oldest. A mere majority is not enough: the counts
+        # ignore memory and cores, and the only provider that is large enough may be the last to upgrade.
         for packing in packings:
             if await self._count(packing.choices) >= offered:
                 break
@@ -212,7 +212,7 @@ class RuntimeChoice:
             raise _needs_native_error(error, native, why_not) from None
 
     async def _count(self, choices: Choices) -> int:
-        """Return the highest operator count among `choices`, stopping at the first choice with enough operators."""
+        """Return the most operators that offer one of `choices`, stopping at the first choice with enough of them."""
         counts = [0]
         for variant in replace(self._draft, choices=choices).variants:
             key = (variant.program.digest, variant.program.entry)
@@ -304,7 +304,6 @@ async def prepare_machine(
 
 
 def _parse_problem(line: str) -> UnsupportedMachine:
-    """Convert an engine's report of why it cannot run into an error."""
     cause, fix = cause_and_fix(line)
     return UnsupportedMachine(cause, fix=fix)
 

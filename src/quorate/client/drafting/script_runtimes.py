@@ -31,7 +31,7 @@ from quorate.scripts.settings.host_settings import JobSurroundings, runs_until_d
 from quorate.scripts.steps.job_step import JobStep
 
 Surroundings = Callable[[RunRequest, bool], JobSurroundings]
-"""A function that returns a job's surroundings. Its second argument is true for the native runtime."""
+"""Returns a job's directories, variables and settings. Its second argument is true for the native runtime."""
 _BUILT_IN_MODULES = ("quorate", "__main__")
 _NEEDS_SYSTEM = ("ctypes", "mmap", "subprocess")
 """Modules that WebAssembly can import, but that barely work there."""
@@ -148,6 +148,7 @@ def _pack_variant(
 
 
 def _native_loss(read: ReadScript) -> str:
+    """Return what the script would lose by running natively, or ""."""
     if _SAVES.search(read.code):
         return "quorate.save cannot keep its work when the job is preempted"
     return "computing does not advance its clock" if runs_until_deadline(read.code) else ""
@@ -175,6 +176,5 @@ def _prefers_native(read: ReadScript) -> bool:
 
 
 def _list_pickled_libraries(files: Iterable[RunFile]) -> list[str]:
-    """Return the libraries that loading the job's pickles would import."""
     pickles = (file.content[:MIB] for file in files if re.match(rb"\x80[\2-\5]", file.content))
     return sorted({name.decode() for content in pickles for name in _PICKLED.findall(content)})

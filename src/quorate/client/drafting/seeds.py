@@ -27,8 +27,9 @@ _ASKS_FOR_SECRETS = re.compile(
 
 
 def with_hidden_seed(request: RunRequest, code: bytes, data: Sequence[DataSet]) -> tuple[RunRequest, SeedKind]:
-    """Give a sealed job a fresh seed if its `code` seems to need secret random numbers. Otherwise derive the seed from
-    its data sets and large files, so that a count does not get the same noise before and after a new row is added."""
+    """Give a sealed job a fresh seed if its `code` seems to need secrets. Otherwise derive it from the data sets and
+    large files: if a noisy count got the same noise before and after a row is added, subtraction would reveal the
+    row."""
     if request.seed is not None or request.public:
         return request, "known"
     if _ASKS_FOR_SECRETS.search(re.sub(rb"#.*", b"", code)):

@@ -1,4 +1,5 @@
-"""Fits a function call to the providers' offers, which state whether the function is exact (deterministic)."""
+"""Fits a call of a function that providers sell to their offers, which state whether it is exact (deterministic). A
+*build* is one version of its code and weights. The *catalogue* lists the models that this release knows."""
 
 from __future__ import annotations
 
@@ -80,7 +81,6 @@ def as_sold(draft: Draft, offers: Sequence[OfferLine], removed: Sequence[str]) -
 
 
 def depends_on_build(draft: Draft) -> bool:
-    """Return whether the draft must go through `with_one_build`."""
     if not draft.program.function:
         return False
     is_open = method_of(draft.proof).is_checked_by_owner and not draft.program.needs_one_build

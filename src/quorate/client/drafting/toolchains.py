@@ -132,6 +132,5 @@ def _run(command: Sequence[str], folder: Path, **environment: str) -> str:
 
 
 def _first_error(printed: str) -> str:
-    """Return the first error with a source location, or else the beginning of the tool's output."""
     first = _ERROR_LINE.search(printed)
     return (first[0] if first else printed)[:ERROR_CHARACTERS_MAX]

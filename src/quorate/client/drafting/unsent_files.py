@@ -1,7 +1,8 @@
 """Reruns a script with the files, packages or downloads that it looked for but did not find, or rejects its result.
 
-With the user's consent, the responses to its plain GET requests become files of the job. The module `downloads` of the
-job's startup code documents those files, and serves the script's requests from them.
+`request.readers` says who can read sent files, and is empty for a local run. Providers may lie about what a run lacked,
+so a name that the user's code does not mention is *hearsay*. With consent, responses to plain GET requests become files
+of the job. The module `downloads` of the job's startup code documents those files, and serves requests from them.
 """
 
 from __future__ import annotations
@@ -126,8 +127,8 @@ def send_unsent(
 
 
 def _follow_opened(request: RunRequest, script: str, unsent: Sequence[Unsent], own_words: str) -> None:
-    """Raise RunAgain if the run used other packages of the activated environment than the job had. Only an observed run
-    becomes a lock or a bundle, so only such a run is repeated to remove an unused package."""
+    """Raise RunAgain if the run used other packages of the activated environment than the job had. Only a run whose
+    reads are observed becomes a lock or a bundle, so only such a run is repeated to remove an unused package."""
     lacked = [one.source for one in unsent if one.tool == "package" and not request.opened.get(one.source)]
     if lacked and _may_send_modules(request, script, lacked, own_words):
         more = replace(request, opened={**request.opened, **dict.fromkeys(lacked, True)})

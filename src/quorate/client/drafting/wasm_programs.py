@@ -29,14 +29,13 @@ ARGUMENT_BYTES_MAX = 32 << 10
 
 @lru_cache(maxsize=2)
 def _engine(guard: GuardLimits) -> WasmtimeEngine:
-    # Imported here, because a client that submits nothing does not need it.
     from quorate.execute.wasm.wasmtime_engine import WasmtimeEngine
 
     return WasmtimeEngine(guard)
 
 
 def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outline:
-    """Validate a module as a provider does, without compiling it, and return its outline. Errors name field `name`."""
+    """Validate a module without compiling it, and return its outline. `name` is the field of any error."""
     try:
         return _engine(guard).validate(module)
     except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as error:
@@ -47,7 +46,8 @@ def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outlin
 
 
 def linked(program: Program, outline: Outline, dependencies: Mapping[Digest, bytes]) -> Program:
-    """Return the program with its dependencies. Raises a UserError if they cannot be linked."""
+    """Return the program with its dependencies. It needs version 2 of the WebAssembly engine (`SECOND_ENGINE`) if any
+    of its modules does. Raises a UserError if they cannot be linked."""
     outlines = {digest: outline_of(code, "dependency") for digest, code in dependencies.items()}
     link_order(program.digest, outline, outlines)
     if outlines:
@@ -74,7 +74,6 @@ def program_of(module: bytes, outline: Outline, entry: str, tier: Literal["none"
 
 
 def is_command(module: bytes) -> bool:
-    """Return whether the module is a WASI command. Raises the errors of `outline_of`."""
     return _profile(outline_of(module, "program")) == "command"
 
 

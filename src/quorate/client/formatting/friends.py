@@ -1,4 +1,4 @@
-"""Formats a friend's credit terms and debts for display."""
+"""Formats the credit terms and debts of a friend: a node whose jobs this provider runs for free or on credit."""
 
 from __future__ import annotations
 

@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
-PLACES = 6
+PLACES = 6  # digits shown of a float
 
 
 def plain_value(value: Any) -> Any:

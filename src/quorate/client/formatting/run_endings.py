@@ -21,7 +21,7 @@ E = TypeVar("E", bound=errors.QuorateError)
 
 MORE, MORE_MEMORY = 10, 2
 """The factors by which the advice raises a limit that was too low: in general, and for memory."""
-REMARK, REASON_MAX = "quorate: ", 240
+REMARK, REASON_MAX = "quorate: ", 240  # the prefix of the runtime's own log lines; the longest reason shown
 _MISSING_LIBRARY = re.compile(rb"fatal error: ([!-~]{1,80}): No such file|cannot find (-l\w{1,80})")
 _ERROR_OF_PYTHON_2_CODE = re.compile(
     r"name '(xrange|unicode|basestring|raw_input|execfile|long|reduce)' is not|'dict' .* '(iter[a-z]+|has_key)'"
@@ -130,7 +130,7 @@ def _from_log(ended: str, log: bytes, is_native: bool) -> tuple[str, str]:
 
     line = printable(log.decode(errors="replace").rstrip().rpartition("\n")[2])
     last = line[:REASON_MAX]
-    # no shim records pandoc's downloads
+    # The run's record lacks pandoc's downloads, so they are found in the log.
     if fetched := re.search(rb"\nCould not fetch (https?://[!-~]{1,150})\nHttpException", log):
         message = f"{ended}: pandoc needs {fetched[1].decode()}, but a job has no network"
         return message, "save that file in the project, and name it in the document; a citation style goes into `csl:`"
@@ -214,7 +214,6 @@ def out_of_stack() -> errors.JobFailed:
 
 
 def more_time(view: RunTerms) -> str:
-    """Return the advice for a program that exceeded its time limit."""
     if view.run_ms_max >= DAY_MS:
         return AT_THE_CAP if view.job else NO_MORE_HERE
     return "pass " + _time_option(min(MORE * view.run_ms_max, DAY_MS))

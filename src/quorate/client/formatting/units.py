@@ -32,7 +32,6 @@ def duration(milliseconds: float) -> str:
 
 
 def money(micro: int) -> str:
-    """Return an amount of micro-credits as credits, with the unit."""
     return in_credits(micro)
 
 

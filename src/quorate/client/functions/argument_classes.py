@@ -1,5 +1,5 @@
-"""Finds the dataclasses, named tuples and enums that a job function may take and return. A result can use only these
-classes: a class name that a provider sends is never imported or looked up elsewhere."""
+"""Finds the classes that `travels` accepts, which a job function may take and return: dataclasses, named tuples, enums.
+A result can use only these: a class name that a provider sends is never imported or looked up elsewhere."""
 
 from __future__ import annotations
 

@@ -183,8 +183,9 @@ class FunctionCalls(Generic[R]):
             self._wait()
 
     def _wait(self, timeout_s: float | None = None) -> None:
-        """Wait for all calls and save their files. If no job gave a result, raise the first job's error. The journal is
-        removed last, so that an interrupted map can find its jobs again until the user has all values and files."""
+        """Wait for all calls and save their files. If no job gave a result, raise the first job's error. `finish` comes
+        last, as it deletes the list of jobs on disk, from which an interrupted map can still get its values and
+        files."""
         began_s = time.monotonic()
         while self._step(timeout_s, began_s):
             pass

@@ -36,8 +36,8 @@ CALL_HEADER_BYTES = 64
 
 
 class PackedCalls(NamedTuple):
-    """The serialized calls of the function `name`. `builder_of` reads the code, and the files that it or a call
-    names."""
+    """The serialized calls of the function `name`. `builder_of` reads the code, and the files that it or a call names.
+    `is_awaited` is true for `map`, which waits for the values, and false for `submit_map`."""
 
     name: str
     inputs: Sequence[bytes]
@@ -104,8 +104,7 @@ class CallDrafts:
             raise UnsentFiles(message, field=self._name, fix="start it again with all that it reads in files= or dirs=")
 
     def empty(self, compute: Quorate | None, calls: int, chunks: int, budget_micro: int | None) -> EmptyDraft:
-        """Return a draft without the calls. Use one element per call if the providers or the budget do not allow
-        chunks."""
+        """Return a draft without the calls. It has an element per call if providers or budget do not allow chunks."""
         limits = self.options.limits
         if chunks and ((larger := _for_chunk(limits, -(-calls // chunks))).fuel or 0) <= LIMITS_MAX.fuel:
             with contextlib.suppress(AboveCap):

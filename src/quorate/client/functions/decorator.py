@@ -289,8 +289,7 @@ class JobFunction(Generic[P, R]):
     def _pack_call(
         self, classes: OwnClasses, arguments: Sequence[object], keywords: Mapping[str, object], place: int | None = None
     ) -> bytes:
-        """Serialize a call. The input seeds the random numbers, so the index `place` makes equal calls of a map
-        differ."""
+        """Serialize a call. As the input seeds the random numbers, the index `place` makes equal calls differ."""
         field = self._name if place is None else f"{self._name}, call {place}"
         try:
             if not place:  # all calls of a map have the same form

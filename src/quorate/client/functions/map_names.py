@@ -1,8 +1,8 @@
-"""Names the journal and the parts of a `map`, so that an unfinished map finds its jobs again, even after an upgrade.
+"""Names the journal and the parts (jobs) of a `map`, so that an unfinished map finds them again, even after an upgrade.
 
-A name is a digest of the user's code and data, without Quorate's own code. In release 0.3.0 it also covered the starter
-(the job's startup script), the package `quorate` inside jobs, and all options. `release_0_3_0.json.xz` stores these, so
-that the old names can still be computed. That file must never change.
+A name is a digest of the user's code and data, without Quorate's own code. In release 0.3.0 ("released" below) it also
+covered the starter (the job's startup script), the package `quorate` inside jobs, and all options.
+`release_0_3_0.json.xz` stores these, so that the old names can still be computed. That file must never change.
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ def _without_own_code(workspace: Workspace) -> Workspace:
             settings = starter_settings(file.content)
             kept = [(name, settings[name]) for name in _RELEASED_SETTINGS if name not in _SETTINGS_OF_THE_RELEASE]
             files.append(RunFile(STARTER, ascii(kept).encode()))
-        elif file.path == SETTINGS_FILE:  # the seed may be random; a user's seed is in the journal's name
+        elif file.path == SETTINGS_FILE:  # it may be random; a seed that the user set counts as an option
             unseeded = msgspec.structs.replace(decode(file.content, RunSettings), seed=bytes(32))
             files.append(RunFile(SETTINGS_FILE, encode(unseeded)))
         elif not file.path.startswith(GUEST_PACKAGE):

@@ -1,8 +1,8 @@
 """Runs the calls of a `map` in parts. A part is one job, whose array elements are calls or chunks (groups of calls).
 
-The cost of a call is unknown in advance, so a part has one chunk for each slot of a provider, the fewest that keep it
-busy. Each cohort gets two parts: one runs while the other is sent or voted on. The providers of a local network share
-their cores, so they may need fewer chunks.
+The cost of a call is unknown in advance, so a part has as many chunks as a provider has slots (simultaneous runs), the
+fewest that keep it busy. Each cohort gets two parts: one runs while the other is sent or voted on. The providers of a
+local network share their cores, so they may need fewer chunks. A journal on disk lets an interrupted map resume.
 """
 
 from __future__ import annotations

@@ -5,11 +5,11 @@ from __future__ import annotations
 import sys
 import time
 
-TERMINAL_S, LOG_S = 1.0, 10.0
+TERMINAL_S, LOG_S = 1.0, 10.0  # seconds between updates, on a terminal and elsewhere
 
 
 class MapProgress:
-    """Updates one line on a terminal. Elsewhere it prints a line periodically, and only if the map has parts."""
+    """Updates one line on a terminal. Elsewhere it prints a line periodically, if the map has several jobs (parts)."""
 
     def __init__(self, name: str, calls: int, *, has_parts: bool, unit: str = "calls") -> None:
         self._unit = unit

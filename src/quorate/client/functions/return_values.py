@@ -19,7 +19,8 @@ _MORE_MEMORY = "increase memory_mib=, or work in parts"
 MORE_OUTPUT_HERE = (
     "write less, or make a single call with memory_mib=8192: above 4096, its files may fill the free disk space"
 )
-"""A function gets the native edition that supports large results only with such a limit, or with a large input."""
+"""The limit must be that high because only then, or with a large input, a function gets an edition for large
+results."""
 _LIMITS = {
     "out_of_fuel": ("ran out of fuel", "increase fuel= or hours="),
     "wall_clock": ("ran out of time", "increase hours="),
@@ -122,5 +123,4 @@ def _make_error_class(family: type[Exception]) -> type[FunctionFailed]:
 
 
 def _sanitize(text: str) -> str:
-    """Replace terminal control characters and surrogates with U+FFFD."""
     return _CONTROL.sub("\ufffd", text)

@@ -93,7 +93,7 @@ class _CannotRecreate(Exception):
 
 class _Cutter:
     def __init__(self, function: Any, origin: FunctionSource, described: list[str]) -> None:
-        self._described = described
+        self._described = described  # the instances that are sent as their attributes
         self._function = function
         self._origin = origin
         self._tree = ast.parse(origin.text)
@@ -194,6 +194,7 @@ class _Cutter:
         return f"import {module} as _module_of_an_argument\n" if module else ""
 
     def _settings(self) -> Iterator[int]:
+        """Yield the lines that configure a library which the function uses, such as by a seed. They are not sent."""
         for node in self._tree.body:
             match node:
                 case ast.Assign([ast.Attribute() | ast.Subscript() as target]):
@@ -298,7 +299,6 @@ def _unwrapped(value: object) -> object:
 
 
 def _enclosed(value: object) -> dict[str, object]:
-    """Return the closure variables of a function, by name."""
     function, found = _unwrapped(value), {}
     if inspect.isfunction(function):
         for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):

@@ -36,7 +36,7 @@ class JobHook(Protocol):
         """Save what `finish` will need, before the job is sent."""
 
     def save_draw(self, job: JobId, drawn: Drawn) -> None:
-        """Record a verified draw. If this raises, no key is wrapped."""
+        """Record a verified draw. If this raises, the drawn members do not get the job's input key."""
 
     async def finish(self, outcome: Outcome, keys: JobKeys, fetch: FetchBlob) -> Result:
         """Decrypt the result. This may run in another process than the one that submitted the job."""

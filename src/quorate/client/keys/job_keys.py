@@ -82,10 +82,11 @@ class KeyFinder:
         return job in self._proved
 
     async def can_wrap(self, job: JobId) -> bool:
-        """Return whether this client can wrap the job's input key by itself.
+        """Return whether this client can, by itself, wrap (encrypt) the job's input key for the drawn members.
 
-        Secret shares are wrapped only on the machine that created them, because only it can detect a second draw. A job
-        with several data owners needs all their keys, and would fail with only the proposer's.
+        Secret shares are wrapped only on the machine that created them, as only it can detect a second draw, which
+        could give a member two shares. A job with several data owners needs the keys of all, and not only its
+        proposer's.
         """
         try:
             keys = await self.of(job)

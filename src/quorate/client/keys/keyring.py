@@ -125,8 +125,8 @@ def pseudonym_keyring(home: Path, purpose: str) -> Keyring:
 
 
 class DataKeys(msgspec.Struct, frozen=True):
-    """A data set with its key. `fingerprint` identifies the only content that the key may seal; `source` is its
-    path."""
+    """A data set with its key and its `source` path. `fingerprint` identifies the only content that the key may
+    seal."""
 
     data: DataSet
     fingerprint: Hash
@@ -324,8 +324,8 @@ class Keyring:
         return self._read_record("models", job, KeptModel)
 
     def save_places(self, job: JobId, kept: KeptPlaces) -> None:
-        """Save the members that were drawn for a job. Raises PolicyRefused for a different second draw, because a
-        member could then get a second share."""
+        """Save the members that were drawn for a job on secret shares. Raises PolicyRefused for a different second
+        draw, because a member could then get a second share."""
         try:
             write_secret(self._folder / "places" / job.hex(), msgspec.msgpack.encode(kept))
         except PolicyRefused:

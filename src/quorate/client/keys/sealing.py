@@ -1,7 +1,7 @@
-"""Seals a draft into a job, and wraps the input key for the members of a verified draw.
+"""Seals a draft into a job, and wraps (encrypts) the input key for the members of a verified draw.
 
-These are protocol messages 2 and 4 (R2, R3). The job's privacy tier does the encryption. `seal` takes its random bytes
-from its argument `draw`, and neither sends nor saves anything.
+These are messages 2 and 4 of docs/spec/protocol.md (rules R2, R3). The job's privacy tier does the encryption. `seal`
+takes its random bytes from its argument `draw`, and neither sends nor saves anything.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ def _add_module_keys(made: SealedJob, modules: Sequence[SealedModule]) -> Sealed
 
 
 def quoted_core(draft: Draft, parties: Parties, now_ms: Millis, sealed_modules: int = 0) -> JobCore:
-    """Return the job's core with zeros for keys, nonce and ciphertexts. That suffices for a quote."""
+    """Return the job's core (its terms) with zeros for keys, nonce and ciphertexts. That suffices for a quote."""
     blobs = (Digest(bytes(DIGEST_BYTES)),) * sealed_modules
     return _core(draft, parties, now_ms, draft.tier.owner.blank_keys, bytes(KEY_BYTES), blobs)
 

@@ -1,4 +1,5 @@
-"""Runs a draft on this machine, with the same task and jail as a provider. Nothing is sent, voted on or paid."""
+"""Runs a draft on this machine, with the same task and jail as a provider. Nothing is sent, voted on or paid.
+`draft.lanes` has a script's forms for both runtimes. A `Glimpse` is a running guest's output so far."""
 
 from __future__ import annotations
 
@@ -272,8 +273,7 @@ def _with_data_sets(guest: Guest, home: str | None, stack: AsyncExitStack) -> Gu
 
 
 def _close_after_error(folder: LocalResultFolder | None, error_type: object, *_: object) -> None:
-    """Remove the result directory after an error, whose traceback would keep it alive. The engine has stopped by
-    now."""
+    """Remove the result directory after an error, whose traceback would keep it alive. The engine has stopped."""
     if folder and error_type:
         folder.close()
 
@@ -323,7 +323,7 @@ async def watched(running: Awaitable[Execution], glimpse: Callable[[], Glimpse |
 
 
 def core_here(draft: Draft) -> JobCore:
-    """Return the core of a job that belongs to no network."""
+    """Return the terms (core) of a job that belongs to no network."""
     return quoted_core(draft, _NOBODY, Millis(now_ms()))
 
 

@@ -1,4 +1,5 @@
-"""Limits the reruns of a script whose missing files are discovered one run at a time."""
+"""Limits the reruns of a script whose missing files are discovered one run at a time. A run is paid if
+`request.readers`, which says who can read the job's files, is not empty."""
 
 from __future__ import annotations
 

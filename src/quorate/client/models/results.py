@@ -44,8 +44,7 @@ class ModelResult(Result):
         self.check_line = "not checked"
 
     def value(self) -> dict[str, Any]:
-        """Return the model's outputs as numpy arrays, by name. Raises JobFailed, WrongResult or an error of
-        `decrypt`."""
+        """Return the outputs as numpy arrays, by name. Raises JobFailed, WrongResult or an error of `decrypt`."""
         output = self.decrypt()
         if not self.ok:
             raise JobFailed(
@@ -81,7 +80,7 @@ async def model_result(
     if not result.ok or not (kept.tensors or kept.passed):
         return result
     if kept.tensors:
-        # This download reveals the check to the node, so a failure must raise, or the node could disable the check.
+        # The download reveals the check. If a failure were ignored, the node could avoid it by withholding the model.
         model = await _fetch_model(kept, fetch, keys)
         try:
             own = await _run_again(kept, model)

@@ -1,7 +1,7 @@
-"""The client's files for jobs on split models. No file is ever overwritten.
+"""The client's files for split models, of which a provider runs only some layers. No file is ever overwritten.
 
 client/budgets/<model>/<n>   the privacy budget (epsilon) that the first n jobs on this model have spent together
-client/tails/<digest>        the tail, or last layers, of a model
+client/tails/<digest>        the tail, or last layers, of a model, which the client runs
 client/splits/<job>          the tail that finishes this job, and that tail's other inputs
 inversions/<cut>/<samples>   how well a test could reconstruct the sample inputs from the activations at this cut
 """
@@ -23,7 +23,7 @@ from quorate.files.keys import read_secret, write_secret
 from quorate.model.job_parts.model_split import epsilon_text
 from quorate.model.units import MIB, Count, Digest, Hash, JobId
 
-BUDGET_MILLI = 1_000_000
+BUDGET_MILLI = 1_000_000  # the differential privacy budget of each model, in thousandths of epsilon
 JOBS_MAX = 1000
 """The limit of jobs per model. The privacy parameter delta adds up too, and reaches 1 in 100 after this many."""
 TAIL_BYTES_MAX = 2048 * MIB
@@ -79,8 +79,8 @@ class OwnSplits:
         return Spent(before.jobs + 1, before.epsilon_milli + epsilon_milli)
 
     def spend(self, model: Digest, epsilon_milli: int) -> None:
-        """Charge a job to the budget. Only one process can create the next file, so concurrent jobs cannot
-        overspend."""
+        """Charge a job to the budget. Only one process can create the next file, so concurrent jobs cannot exceed
+        it."""
         while True:
             after = self.affordable(model, epsilon_milli)
             path = self._budgets / model.hex() / str(after.jobs)

@@ -1,5 +1,5 @@
-"""The result of a split job. The client runs the tail (the last layers) on the provider's output, in a jailed
-worker."""
+"""The result of a split model. A provider ran the `middle` layers, and the client runs the tail (the last layers) on
+their output, in a jailed worker."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ from quorate.model.network_membership import ID_DIGITS_MIN
 from quorate.model.payments.channel import ChannelView, OpenChannel
 from quorate.model.units import DIGEST_BYTES, Millis, NodeId
 
-NAMED_MAX = 8
+NAMED_MAX = 8  # the most providers that an error message lists
 
 
 class Channels:

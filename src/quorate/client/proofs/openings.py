@@ -1,5 +1,5 @@
-"""Openings: hidden values with the salt of their commitment. Anyone who has one can read them and use them in
-proofs."""
+"""Openings: hidden values with the salt of their commitment. Anyone who has one can read them and use them in proofs.
+`shipped()` is this release's proof system, and `earlier()` returns those of earlier releases."""
 
 from __future__ import annotations
 

@@ -37,8 +37,8 @@ class ProvableProgram(NamedTuple):
     translation: ModuleTranslation | None = None
 
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
-        """Return the program for a call whose `hidden` parameters must stay secret. Only a large module changes. Raises
-        NotProvable or ProofTooLong if a module's run cannot be proved, and WrongArguments."""
+        """Return the program for a call whose `hidden` parameters must stay secret. It differs only for a large module,
+        which is translated for the public arguments. Raises NotProvable, ProofTooLong or WrongArguments."""
         if self.translation is None:
             return self
         numbers = cast("Sequence[int]", arguments)

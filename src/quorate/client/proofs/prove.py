@@ -1,4 +1,4 @@
-"""Runs a function on this machine, and proves how it ended."""
+"""Runs a function on this machine, and proves how it ended, with this release's proof system (`shipped()`)."""
 
 from __future__ import annotations
 
@@ -68,9 +68,7 @@ class MadeProof(msgspec.Struct, frozen=True):
 
     @property
     def notes(self) -> list[str]:
-        """Sentences about the limits of what this proof shows. Always show them together with `line`, which states what
-        was proved.
-        """
+        """Sentences about the limits of what this proof shows. Always show them together with `line`."""
         return statements.list_caveats(self.statement)
 
     def __repr__(self) -> str:

@@ -36,7 +36,7 @@ from quorate.verify.stark.system import FILE_BYTES_MAX, ProofSystem, find_releas
 if TYPE_CHECKING:
     from quorate.client.proofs.endorsements import ProofEndorsement
 
-_NEIGHBOURS_MAX = 256
+_NEIGHBOURS_MAX = 256  # the most files beside a proof that are searched for its program
 _LIMITS_OF_THE_MACHINE = (Trap.CALL_DEPTH, Trap.STACK_OVERFLOW, Trap.OUT_OF_CYCLES)
 
 
@@ -248,8 +248,8 @@ class _ProofChecker:
             raise BadProof(error.message, field="function") from None
         if program.has_other_functions and self.expected.function is None:
             self.chosen.append("the function")
-        # Only code from `translate_plain` can reach these traps. Released versions made such proofs, so they stay
-        # valid.
+        # These traps are limits of the bytecode, not of WebAssembly. Only a module that `translate_plain` (the simple
+        # translation) accepts can reach them. Released versions made such proofs, so they stay valid.
         if program.translation is not None and self.statement.trap in _LIMITS_OF_THE_MACHINE:
             self.notes.append("this trap is a limit of proofs; in another engine the module may end otherwise")
         if program.translation is not None and (self.statement.trap, self.statement.code) == (Trap.ABORTED, 1):

@@ -21,7 +21,8 @@ Recorded = Mapping[str, Collection[str]]
 
 
 def require_sound_run(recorded: Recorded, origin: Origin | None) -> None:
-    """Raise BadScript if the run overwrote a file named by the time, or drew secret numbers from a derived seed."""
+    """Raise BadScript if the run overwrote a file named by the time (a job's simulated clock can repeat a name), or
+    drew secret numbers from a seed that is derived from its files, which others could compute."""
     if origin is None:
         return
     if (names := _overwritten(recorded)) and not origin.skips_missing:

@@ -40,7 +40,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     skips_missing: bool = False
     seed: str = ""
     seed_kind: SeedKind = "known"
-    is_trial: bool = False
+    is_trial: bool = False  # a local run that predicts a job, so it lacks a bundle's seed and runtime
     is_project: bool = False
     packages: Mapping[str, str] | None = None
     """The versions of the packages of a native script. None for any other program."""
@@ -51,8 +51,8 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
     seen_modules: tuple[str, ...] = ()
     """The modules that the sources import by name. Drafting has already chosen and reported their packages."""
     lookups: Mapping[str, tuple[str, ...]] = {}
-    """For each package of the activated environment that is sent only on demand, the lookups that show a need for
-    it."""
+    """For each package of the activated environment that is sent only on demand, the searches by a run (such as "name
+    NAME" or "program NAME") that show a need for it."""
     unchecked_imports: tuple[str, ...] = ()
     """The modules that the steps always import. Set if the job copies a whole environment, which may lack them."""
 
@@ -65,8 +65,7 @@ class Origin(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Unsent(NamedTuple):
-    """Something that a run lacked. For a file or directory, `path` is its path in the job and `source` its path
-    here."""
+    """Something that a run lacked. For a file or directory, `path` is its path in the job, and `source` is local."""
 
     path: str
     source: str

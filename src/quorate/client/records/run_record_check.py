@@ -65,7 +65,7 @@ class RunRecord:
         self._sent = set(origin.sent) if origin else set()
         self._made = {path for part in parts for path in part.files}
         self._sieve = Sieve()
-        # If the directory is gone, it was most likely renamed and is the current one.
+        # If the directory in which the job was drafted is gone, assume that it was renamed and is the current one.
         self._folder = os.fsdecode(origin.folder) if origin and os.path.isdir(origin.folder) else os.getcwd()
         for record in {part.record: None for part in parts}:
             words = os.fsdecode(record).split("\0", 2 * TEXTS_MAX)[:-1]
@@ -155,7 +155,7 @@ class RunRecord:
         return sorted({*self._of("r_probes")}.intersection(spare).difference(self._of("r_packages")))
 
     def _list_sought_packages(self) -> set[str]:
-        """Return the packages in the draft's `lookups` that the run looked up."""
+        """Return the packages of the user's environment that are sent only on demand, and that the run looked for."""
         texts = self._of("sought_packages")
         lookups = {f"name {normalised(text[5:])}" if text.startswith("name ") else text for text in texts}
         lookups.update(f"program {os.path.basename(path)}" for path in self._list_programs())
@@ -339,8 +339,7 @@ class RunRecord:
         return "yes" if origin.script and not origin.script_folder else "unknown"
 
     def is_expected(self, path: str) -> bool:
-        """Return whether the script's own code, not just the providers, names this file outside the current
-        directory."""
+        """Return whether the script's code, not just the providers, names this file outside the current directory."""
         is_here = self._origin is not None and self._origin.folder and self._folder == os.getcwd()
         patterns = self._origin.writes if self._origin and is_here and not self._origin.script_folder else ()
         return any(fnmatchcase(path, pattern) for pattern in patterns)
@@ -376,7 +375,7 @@ class RunRecord:
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
-        """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
+        """Return whether the run needs a path that a record entry of this `kind` matched. Only make records "files"."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
         return kind in ("missing", "folders") or self._would_be_sent(root, inner)
@@ -420,7 +419,6 @@ def _is_database(path: str, content: FileContent) -> bool:
 
 
 def _is_cached_code(path: str) -> bool:
-    """Return whether the path is in `__pycache__`, whose files Python rebuilds from their sources."""
     return "__pycache__" in Path(path).parts
 
 

@@ -22,7 +22,8 @@ async def keys_at(api: ApiClient, account: NodeId) -> AccountKeys:
 
 
 def check_keys_of(account: NodeId, bundle: KeyBundle, proof: KeysProof | None, genesis: Genesis) -> None:
-    """Raise a PeerError unless `bundle` is the account's original keys, or the ledger recorded it as a replacement."""
+    """Raise a PeerError unless `bundle` (a set of public keys) is the account's original one, whose digest is the
+    account's id, or the ledger recorded it as a replacement."""
     if node_id(bundle) == account:
         return
     event = (

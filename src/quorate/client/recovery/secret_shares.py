@@ -1,5 +1,5 @@
-"""Splits a recovery key's secret into shares for other people ("holders"), and joins them (docs/spec/keys.md). No
-I/O."""
+"""Splits a recovery key's secret into shares for other people ("holders"), and joins them, without I/O. A *plan* on the
+ledger has the encrypted shares and vaults, and the number of shares needed (docs/spec/keys.md)."""
 
 from __future__ import annotations
 

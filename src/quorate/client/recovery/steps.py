@@ -62,8 +62,8 @@ class Recovered(NamedTuple):
 
 
 class KeyRecovery:
-    """Runs the recovery steps for one keyring. `warnings` collects what a later recovery will not be able to
-    restore."""
+    """Runs the recovery steps for one keyring. A *plan* is the ledger's record of the holders, their encrypted shares,
+    and the encrypted vaults. `warnings` collects what a later recovery will not be able to restore."""
 
     def __init__(self, genesis: Genesis, keyring: Keyring, api: ApiClient, draw: RandomBytes) -> None:
         self._genesis = genesis
@@ -175,8 +175,7 @@ class KeyRecovery:
         return Recovered(identity.node_id, _plan_in(found), mark[2 * DIGEST_BYTES :].decode(errors="replace"))
 
     async def _fetch_keys(self, account: NodeId, tries: Sequence[Keyring]) -> AccountKeys:
-        """Fetch the account's keys. If an earlier try replaced the sign-in keys, sign in with each try's keys in
-        turn."""
+        """Fetch the account's keys. An earlier try may have replaced them, so sign in with each try's keys in turn."""
         for one in tries:
             with contextlib.suppress(errors.WrongKey, errors.NotSignedIn):
                 return await keys_at(self._api, account)
@@ -215,7 +214,8 @@ class KeyRecovery:
 
     def _vaults_to_share(self, new: Keyring, *, is_chosen: bool) -> list[Vault]:
         """Return the vaults for the next plan. Vaults that are newer than the old plan go only to holders that the user
-        chose, now or in this device's last plan. An old vault in a plan proves nothing, because a thief has it too."""
+        chose (`is_chosen`), now or in this device's last plan. Other holders may be a thief's, even if their plan
+        contains the user's old vaults, because the thief has those too."""
         fresh, *old = new.vaults()
         known = {vault.to_bytes() for vault in old}
         later = [vault for vault in self._keyring.vaults() if vault.to_bytes() not in known]

@@ -1,8 +1,8 @@
-"""Decrypts and checks the result of a finished job on the client's machine (protocol message 10, R1).
+"""Decrypts and checks the result of a finished job on the client's machine (docs/spec/protocol.md, message 10, R1).
 
 Each agreeing member delivers its own sealed copy. The client decrypts a copy with the job's result key, and compares
 its tag (a keyed digest that needs the input key) with the tag that the members voted on. If a copy is bad, the client
-tries the next. A public result is compared with its plain digest.
+tries the next. A public result is compared with its plain digest. A *leg* is a stopped job that a later one resumed.
 """
 
 from __future__ import annotations
@@ -114,9 +114,7 @@ class Result:
 
     @property
     def simulated(self) -> tuple[str, ...]:
-        """The names of the simulated enclaves (without hardware protection) that ran the job, such as `sim-enclave`.
-        Empty for other jobs.
-        """
+        """The names of the simulated enclaves (without hardware protection) that ran the job, such as `sim-enclave`."""
         families = {found.attestation.family for found in self.outcome.evidence}
         return tuple(sorted(family for family in families if family.startswith(SIMULATED)))
 

@@ -51,7 +51,8 @@ class RunDifference(NamedTuple):
 
 
 def run_differences(one: Element, other: Element) -> Iterator[RunDifference]:
-    """Yield the differences between two runs. If they ran a chunk of function calls, compare each call first."""
+    """Yield the differences between two runs. If they ran a chunk (a group of function calls, whose outcomes are in the
+    file `ENDS`), compare each call first."""
     if ENDS in one.files and ENDS in other.files:
         try:
             chunks = [runs_of_chunk(each, b"", sys.maxsize) for each in (one, other)]

@@ -196,7 +196,8 @@ def _plan_save(
     free = next(
         one for one in places if not os.path.lexists(one) or rules.is_own(one) or _has_content(one, files[path])
     )
-    # An existing duplicate is still updated. Large files are saved too: a project step is skipped only if they exist.
+    # Skip an equivalent file, unless a duplicate of it exists, which must be updated, or the file is large: a later run
+    # can skip a project's step only if the step's large files exist.
     if path in rules.equivalent and out is None and not free.exists() and isinstance(files[path], bytes):
         return SavedFile(path, place, "equivalent")
     return SavedFile(path, free, "beside", is_guarded=given == "no")

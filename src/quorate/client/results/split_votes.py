@@ -101,7 +101,7 @@ def _differences(one: _VotedRuns, other: _VotedRuns) -> Iterator[RunDifference]:
 
 
 def _fixes(cause: LikelyCause, core: JobCore) -> Iterator[str | Options | Fix]:
-    """Yield the fixes for a cause, without options that the job has already or cannot have."""
+    """Yield the fixes for a cause, except options that the job has or cannot have. `MAKERS` are processor vendors."""
     yield CURES[cause]
     if cause in ("order", "digits", "binary", "unknown") and core.resources.cpu_cores > 1:
         yield Options(cores=1)

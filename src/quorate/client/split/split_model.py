@@ -1,4 +1,5 @@
-"""Cuts a model into three parts, tests what the cut reveals, and builds the jobs that run the middle part."""
+"""Cuts a model into head, middle and tail, tests what the cut reveals, and builds the jobs that run the middle. A
+*bottleneck* is a first cut so narrow that noise can be added to its few values."""
 
 from __future__ import annotations
 
@@ -50,7 +51,7 @@ from quorate.privacy.tiers import tier_called
 if TYPE_CHECKING:
     from quorate.client.products import ProgramOptions
 
-ORDER_S = 1800.0
+ORDER_S = 1800.0  # the time limit for one request to the worker
 COPIES = 12
 """The approximate number of copies of the weights that a worker holds while it cuts and tests a model."""
 TEST_VERSION = b"1"
@@ -222,8 +223,7 @@ class Split:
         return max(known.values(), key=lambda one: (bool(one.samples), one.percent, one.samples))
 
     def kept_percent(self) -> int:
-        """Return how much of the model's output survives the noise that protects the input, as a percentage of its
-        variance.
+        """Return the percentage of the output's variance that survives the noise which protects the input.
 
         Without an `epsilon`, this is measured for the least noise that defeats the inversion test, a simulated attempt
         to recover the input.

@@ -1,4 +1,5 @@
-"""Messages about a split model. None may claim that the input is private because a test recovered little of it."""
+"""Messages about a split model, of which a provider runs only the middle layers. A test attack tries to recover the
+input from what the provider gets. No message may call the input private because that test recovered little."""
 
 from __future__ import annotations
 
@@ -6,7 +7,7 @@ from quorate.client.models.split_files import BUDGET_MILLI
 from quorate.execute.models.split.worker_messages import Recovery
 from quorate.model.job_parts.model_split import RECOVERED_PERCENT_MAX, WEAK_EPSILON_MILLI, SplitTerms, epsilon_text
 
-WORDS_OF = {True: "the words", False: "the input's variance"}
+WORDS_OF = {True: "the words", False: "the input's variance"}  # what the attack recovers, by whether the input is text
 
 
 def found_line(found: Recovery, what: str = "the input") -> str:

@@ -22,8 +22,8 @@ BALANCE_TIMEOUT_S = 5
 def may_shrink(draft: Draft) -> bool:
     """Return whether the money held for the job may be reduced to fit the user's balance.
 
-    Padded jobs are excluded because they must all look alike. Jobs on a friend's machine or a reserved machine are
-    excluded because the balance does not pay for them.
+    It may not if the user set a budget (the hold is "named"). Padded jobs (`step_ms`) must all look alike. Jobs on a
+    friend's machine or a reserved machine are excluded because the balance does not pay for them.
     """
     is_paid_now = not draft.is_here and (draft.buy is None or draft.buy.way not in ("friend", "reserved"))
     return draft.hold != "named" and "fuel" in draft.left_open and not draft.tier.step_ms and is_paid_now

@@ -1,4 +1,5 @@
-"""Submits the jury's job for a disputed result, and recomputes the scores of operators from the ledger's feed."""
+"""Submits the jury's job for a disputed result, and recomputes the scores of operators from the ledger's feed. The
+*pledge* is the accuser's deposit, refunded only if the jury refutes the result. A *surety* is a job's extra bond."""
 
 from __future__ import annotations
 
@@ -52,7 +53,7 @@ async def submit_jury(
         fix = f"set a budget of {cost_max + pledge} (micro-credits)"
         raise UnaffordableJob(message, field="budget", limit=in_credits(budget_micro), fix=fix)
     now_ms = wall_clock.now_ms()
-    # A juror may raise its price before the escrow opens.
+    # Allow twice the cost, because a juror may raise its price before the escrow opens.
     jury_micro = min(budget_micro - pledge, 2 * cost_max) + (pledge if case.dispute.surety_micro else 0)
     copy = jury_job(case, parties, genesis, jury_micro, now_ms, draw(KEY_BYTES))
     body = encode(copy)

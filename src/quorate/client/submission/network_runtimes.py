@@ -1,6 +1,7 @@
 """Asks the network whether a job should run in WebAssembly or natively, for `drafting/runtime_choice.py`.
 
-It counts offers with quotes for placeholder programs, so the node never sees the job as packed for the other runtime.
+`draft.lanes` has a script's forms for both runtimes. Offers are counted with quotes for placeholder programs
+(`probes`), so the node never sees the job as packed for the runtime that is not chosen.
 """
 
 from __future__ import annotations

@@ -168,9 +168,9 @@ class SpotChecks:
     async def _compare_function(
         self, draft: Draft, view: JobView, given: Sequence[Element], sold: FunctionOffer
     ) -> _Finding:
-        """Compare a function's result with a run of the build in the offer `sold`. Other builds may differ.
+        """Compare a function's result with a run of the same build (code and weights) as in the offer `sold`.
 
-        This machine is tried first, because the function may be able to confirm a result in one pass.
+        This machine is tried first, because some functions can verify a given result without computing it again.
         """
         from quorate.client.local.local_run import check_here
 

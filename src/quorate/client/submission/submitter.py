@@ -341,7 +341,8 @@ class Submitter:
         billed_bytes = sent_bytes if draft.program.function else 0
         shown = draft.module if draft.tier.is_joint else b""
         quote = await self._api.ask(endpoints.quote, QuoteRequest(core, shown, billed_bytes, colluders_per_mille))
-        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules))  # overrides the node's value
+        # overrides the node's value
+        return msgspec.structs.replace(quote, seals_program=bool(core.sealed_modules))
 
     async def within_quota(self, draft: Draft) -> Draft:
         """Lower the default budget to at most a quarter of what the user's tenant may spend in a day."""
@@ -381,7 +382,8 @@ class Submitter:
             return None
         assume_data_set(draft)  # fails before any file is read if the job cannot have a data set
         sets = DataSets(self._draw_verifier.identity, self._keyring, self._api, self.draw)
-        content = draft.program.digest if is_revised(draft.program) else b""  # the digest identifies the image
+        # for a container, the digest identifies the image
+        content = draft.program.digest if is_revised(draft.program) else b""
         return await AutomaticData(sets, self._keyring).upload(draft.local_files, self.upload_progress, content)
 
     async def _require_members(self, draft: Draft) -> None:
@@ -664,8 +666,8 @@ class Submitter:
 
 
 class ClientParts(NamedTuple):
-    """The parts of a client, for code that signs or submits jobs itself: a contract's proposer, an agent or a
-    witness."""
+    """The parts of a client, for code that signs or submits jobs itself: a contract's proposer, an agent or a witness.
+    `courier` sends requests to the node, and `draw` returns random bytes."""
 
     draw_verifier: DrawVerifier
     keyring: Keyring
@@ -675,7 +677,6 @@ class ClientParts(NamedTuple):
 
 
 def _needs_wraps(draft: Draft) -> bool:
-    """Return whether the job waits for wrapped keys after its draw."""
     return draft.tier.wraps_keys and not draft.is_here
 
 
@@ -685,7 +686,8 @@ def _draw_wait_ms(draft: Draft) -> int:
 
 
 def _may_shrink_quorum(draft: Draft) -> bool:
-    """Return whether the client itself chose four replicas, and a replacement job would spend nothing twice."""
+    """Return whether the client itself chose four replicas, and a replacement job would spend nothing twice, as a
+    second job on a split model would spend its privacy budget again."""
     return draft.seeks_quorum and draft.proof == QUORUM and not (draft.call or draft.split or draft.tier.is_joint)
 
 

@@ -133,8 +133,8 @@ class Access:
         """Create an invitation with which one person can join a tenant.
 
         A new person's credits come from the tenant's pool account. If it has too little and you own the node, you first
-        transfer the difference. A manager gets an error instead, because somebody else's node could name any amount and
-        any account.
+        transfer the difference. Anyone else gets an error instead, because a node that is not yours could make you send
+        any amount to any account.
 
         Args:
             tenant: The name of the tenant.

@@ -180,7 +180,7 @@ def copy_of(original: OriginalJob, changes: CopyChanges, note: Callable[[str], N
         )
     draft = replace(_draft_unchanged(original), budget_micro=MicroCredits(budget_micro))
     if draft.timeouts.transfer_ms >= TRANSFER_MS and not keeps_waiting_members(draft.timeouts):
-        draft = draft.with_slot_wait(extends_expiry=True)  # the original has the default of an earlier release
+        draft = draft.with_slot_wait(extends_expiry=True)  # the original's wait for a free provider is an old default
     if original.run_input is None:
         if changes.files or (changes.arguments and draft.private):
             raise InvalidField(

@@ -272,7 +272,7 @@ def _share_info(job: Job, recipient: NodeId, public: bytes) -> bytes:
 
 
 def _comment_key(keys: JobKeys, author: NodeId, nonce: bytes) -> bytes:
-    """Derive the key of a comment from the result seed, because providers know the job's other secrets.
+    """Derive a comment's key from the seed of the job's result key, because providers know the job's other secrets.
 
     The key depends on the author, so nobody can sign another person's encrypted comment as their own.
     """

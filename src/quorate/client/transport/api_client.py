@@ -1,4 +1,4 @@
-"""Sends requests to the node's API, and turns its error responses back into exceptions.
+"""Sends requests to the node's API (its "door"), and turns its error responses back into exceptions.
 
 Every request is idempotent, so it is retried once if the connection breaks. A tenant's client signs in whenever it has
 no session, and waits when the node rate-limits it.

@@ -1,4 +1,4 @@
-"""A persistent HTTP/1.1 connection to the node over a Unix socket, TCP or TLS, built on the package h11."""
+"""A persistent HTTP/1.1 connection to the node's API (its "door") over a Unix socket, TCP or TLS, built on h11."""
 
 from __future__ import annotations
 

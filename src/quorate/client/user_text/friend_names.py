@@ -1,4 +1,4 @@
-"""Checks the name of a friend's node, before it becomes part of a path."""
+"""Checks the name of a friend (a node that may run jobs here for free or on credit), before it is used in a path."""
 
 import re
 

@@ -70,7 +70,8 @@ def whole_number(text: str, name: str, note: Callable[[str], object] | None = No
 def real_number(text: str, name: str) -> float:
     """Parse a finite number in the unit of the option `name`."""
     if unit_of(name) != "percent":
-        # "3,600" seconds is clearly an hour. But an epsilon of "1,099" may mean 1.099, and 1099 would protect nothing.
+        # For seconds and ms, "3,600" is clearly 3600. Elsewhere "1,099" is refused, because it may mean 1.099: as a
+        # privacy parameter (epsilon), 1099 would protect nothing.
         is_fine = unit_of(name) in ("ms", "seconds")
         _refuse_ambiguous(text, name, r"\.000" if is_fine else r"\.000|,\d{3}")
     try:

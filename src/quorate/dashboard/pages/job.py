@@ -154,7 +154,7 @@ async def dispute(request: PageRequest) -> Page:
 
 
 async def give_key(request: PageRequest) -> Page:
-    with contextlib.suppress(errors.WorldError):  # Waiting for a job sends its key first.
+    with contextlib.suppress(errors.WorldError):  # Waiting sends the job's input key to its providers.
         await request.client.wait_settled(request.text("job"), timeout_s=0)
     if (await request.client.status(request.text("job"))).needs_wraps:
         raise errors.MissingKey(

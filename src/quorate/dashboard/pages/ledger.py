@@ -1,4 +1,4 @@
-"""The page of the user's money, and of the ledger's sequencer or validators."""
+"""The page of the user's money, and of the ledger's sequencer or validators. A `Care` is an item needing attention."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pages of providers and of their prices."""
+"""The pages of providers and of their prices. A `Care` is an item that needs the user's attention."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The start page: the health of the network, and the controls of the user's node."""
+"""The start page: the network's health, the controls of the user's node, and items that need attention (`Care`)."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 Hiding all later files from the solver does not work: old files have no date, and old versions were often rebuilt later
 against system libraries that are still available. The date therefore selects versions, and any build of a selected
-version is accepted.
+version is accepted. A `Search` holds the solver's current solution, and *grants* a request if it still has one then.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ ROUNDS_MAX = 4
 MIGRATION_S = 183 * 24 * 3600
 """conda-forge takes up to about half a year to build its packages for a new version of an interpreter."""
 _END_OF_OLDEST_R_S = int(datetime(2020, 6, 1, tzinfo=UTC).timestamp())
-"""Builds up to this time always count as old enough. Otherwise older projects would build all packages from source."""
+"""Builds up to this time always count as old enough. Otherwise a project from before then would find no package for its
+date, and would build all of them from source."""
 _YEAR_OF_R = {"3.3": 2016, "3.4": 2017, "3.5": 2018, "3.6": 2019, "4.0": 2020, "4.1": 2021, "4.2": 2022, "4.3": 2023}
-"""The year of each R release, which comes in spring. The channel's files for these have no date, or a much later
-one."""
+"""The year of each R release, which comes in spring. The channel's files for these have no date, or a later one."""
 
 
 def release_times(builds: Sequence[Build], *, by_minor: bool = False) -> dict[str, int]:

@@ -63,8 +63,7 @@ class InterpreterNeeds:
         return []
 
     def warn_of_versions(self, versions: Mapping[str, str]) -> Iterable[str]:
-        """Return warnings for the job's packages, built or not, whose versions differ from the user's installed
-        ones."""
+        """Return warnings for the job's packages, built or not, whose versions differ from those installed here."""
         return ()
 
     def warn_of_lock(self, versions: Mapping[str, str], requirements: Sequence[Requirement]) -> Iterable[str]:

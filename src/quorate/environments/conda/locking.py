@@ -107,7 +107,8 @@ def _lock_once(
 class _CondaJob:
     """Collects the conda requirements of one job, and reports on the solver's answer.
 
-    `requirements` has one entry for each package, in the order in which the job names them.
+    `requirements` has one entry for each package, in the order in which the job names them. An *export* is an
+    environment file that conda wrote, and so lists all indirect dependencies too.
     """
 
     def __init__(self, project: CondaProject, needs: CondaNeeds, options: VersionOptions) -> None:
@@ -262,7 +263,8 @@ class _CondaJob:
             message = f"{some(unusable)} are left out, because a job runs on Linux and compiles with gcc"
             self.warnings.append(f"{source}: {message}")
         self._has_compilers |= bool(compilers) and not is_export  # an export has them because R depends on them
-        # R does not depend on these names, so the user installed them. PyTensor computes differently with a compiler.
+        # These three are not dependencies of R, so the user chose to install them. The job gets them too, because
+        # libraries such as PyTensor compute differently with a compiler.
         self._has_compilers |= environment.is_installed and not {"gcc", "gxx", "gfortran"}.isdisjoint(compilers)
         unusable += [] if self._has_compilers else compilers
         # conda runs pip last, so a version under `pip:` replaces the one that conda has installed.

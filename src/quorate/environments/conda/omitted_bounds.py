@@ -1,4 +1,6 @@
-"""Makes a solution satisfy the version bounds that conda-forge's index omits, by reading them from the packages."""
+"""Makes a solution satisfy the version bounds that conda-forge's index omits, by reading them from the packages. A
+`Search` holds the solver's current solution. Its `grant_all` adds requests if they all fit, and says whether they
+did."""
 
 from __future__ import annotations
 

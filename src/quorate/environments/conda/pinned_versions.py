@@ -1,4 +1,5 @@
-"""Satisfies a project's pinned versions, or with `--nearest-versions` replaces each unavailable one by the nearest."""
+"""Satisfies a project's pinned versions, or with `--nearest-versions` replaces each unavailable one by the nearest. A
+`Search` holds the solver's current solution. To *grant* a request is to add it there, if a solution still exists."""
 
 from __future__ import annotations
 

@@ -23,8 +23,7 @@ class NamedChannels(msgspec.Struct, frozen=True):
 
 
 class UnusableChannel(UnmetPin):
-    """A package cannot be taken from the channel that conda would use. `--nearest-versions` uses conda-forge
-    instead."""
+    """A package is unavailable from the channel that conda would use. `--nearest-versions` uses conda-forge."""
 
     def __init__(self, cause: str, source: str, fix: str) -> None:
         super().__init__(cause, field=source, fix=Fix(f"{fix}, or add ", NEAREST, " to use only conda-forge"))

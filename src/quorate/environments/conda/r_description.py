@@ -34,10 +34,9 @@ class SourceRequest(msgspec.Struct, frozen=True):
 
     A CRAN package without a `version` is also searched on Bioconductor, whose release is `release`. `is_binding`
     forbids using conda-forge's package of that name instead. `obstacle` explains why the source is unavailable.
-
-    `addresses` maps the repository or file URLs in the project's lock file to their names for messages. `recorded` is
-    such a name, or empty if they seem to be CRAN mirrors. `is_installed` means that the request comes from the user's R
-    library, and may be dropped if it cannot be met.
+    `addresses` maps the repository or file URLs in the project's lock file to their names for messages. `recorded`
+    names the repository that the lock file records, or is empty if that seems to be a CRAN mirror. `is_installed` means
+    that the request comes from the user's R library, and may be dropped if it cannot be met.
     """
 
     package: str

@@ -101,7 +101,7 @@ class SourceFinder:
             yield from addresses
         yield place
         yield bioconductor
-        yield from addresses  # a likely mirror comes last, because other people can only use CRAN itself
+        yield from addresses  # a URL that seems to mirror CRAN comes last, as others can only use CRAN itself
 
     async def _pin_first(self, source: SourceRequest) -> FoundSource:
         """Return the source from the first place that has it. If none has, raise the error of the first place."""
@@ -184,8 +184,7 @@ class SourceFinder:
         return _split_version(found.depends.get("R", "")) <= self._r_version
 
     async def _read_index(self, origin: SourceOrigin, top: str) -> dict[str, str]:
-        """Return the newest version of each package in a repository. If a package has several entries, use the
-        first."""
+        """Return the newest version of each package in a repository. Of several entries, the first one counts."""
         if top not in self._indexes:
             content = await self._read(origin, f"{top}src/contrib/PACKAGES.gz")
             text = b""

@@ -1,4 +1,4 @@
-"""Filters the locked R versions that go to the solver, and defines the error for installed ones that it rejects."""
+"""Handles the R package versions that a project has pinned or that the user has installed, for the conda solver."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ class UnmetInstalled(MissingPackage):
 
 
 def without_unused_pins(question: Question) -> Question:
-    """Return the solver's input without the constraints on R packages.
+    """Return the solver's input without the constraints (pins that install nothing) on `buildable` R packages.
 
-    Given a version that conda-forge lacks, the solver would reject all packages that depend on it. But only that
-    package has to be built, and only if the job needs it.
+    Those can be built from source. If conda-forge lacked a pinned version, the solver would reject all packages that
+    depend on it, although only that one package has to be built, and only if the job needs it.
     """
     unused = {one.name for one in question.requirements if one.need == "constraint"}.intersection(question.buildable)
     return replace(

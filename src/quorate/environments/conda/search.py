@@ -1,5 +1,4 @@
-"""Builds a solution step by step. A request (`SolverRequest`) is accepted, or "granted", if it fits all earlier
-ones."""
+"""Builds a set of conda packages step by step. A request is accepted ("granted") if it fits all earlier ones."""
 
 from __future__ import annotations
 
@@ -29,7 +28,7 @@ class SolverRequest(NamedTuple):
 
 
 class Search:
-    """A solution that grows as requests are accepted.
+    """A solution that grows as requests are accepted. The `fixed` builds are used as given.
 
     `solution` has the builds that satisfy all requests so far, and `roots` the packages that were requested directly.
     """
@@ -46,7 +45,7 @@ class Search:
     def grant_all(self, wants: Sequence[SolverRequest], unbounded: str = "") -> bool:
         """Accept the best specification of every request, or change nothing and return False.
 
-        Any upper bound that a date has put on the package `unbounded` is removed.
+        The package `unbounded` loses any upper bound from earlier requests, which kept it at the version of a date.
         """
         if not all(want.specs for want in wants):
             return False

@@ -1,4 +1,8 @@
-"""Chooses conda packages. In order of priority, it follows pins, a notebook's R, the date and optional packages."""
+"""Chooses conda packages. The priorities are: pinned versions, the R that saved a notebook, the versions of the
+requested date (`--as-of`), and last the optional packages.
+
+A requirement with an `if_missing` message is one that the code names. `question.nearest` is `--nearest-versions`.
+"""
 
 from __future__ import annotations
 
@@ -43,7 +47,7 @@ _PACKAGE_WITH_HEADERS = {
 }
 _PYTHONS_WITH_CRYPT = ("2.7", "3.6", "3.7", "3.8")
 """Their `Python.h` includes `crypt.h`, which the C library no longer has."""
-_R_WITH_C23 = (4, 5)
+_R_WITH_C23 = (4, 5)  # the first R that compiles its packages as C23
 
 
 def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
@@ -62,7 +66,7 @@ def solve_question(question: Question, note: Callable[[str], None]) -> Answer:
         answer = _solve_with(open_channels(named, note), question)
         require_installable((*answer.packages, *answer.tools), named.source)
         return answer
-    except (UnusableChannel, WorldError):  # earlier releases ran such a command without bioconda
+    except (UnusableChannel, WorldError):  # fall back, as earlier releases used only conda-forge
         if not question.nearest:
             raise
     answer = _solve_with(CondaForge(note), question)
@@ -171,6 +175,7 @@ class _Solver:
         )
 
     def _list_too_late(self, included: Sequence[Requirement]) -> Iterator[str]:
+        """Yield the unpinned R packages that conda-forge added only long after the requested date."""
         question = self._question
         if R_BASE in question.times_s and question.buildable and not question.nearest:
             names = {*question.buildable} - {*question.accepts_later}
@@ -197,8 +202,8 @@ class _Solver:
     def _lacks_system_packages(self) -> bool:
         """Return whether conda-forge lacks a build of a system package that the project declares.
 
-        If an export lists both conda-forge and Anaconda's channels, this is the only sign that it had Anaconda's
-        builds.
+        If an exported environment lists both conda-forge and Anaconda's channels, only this shows that its builds came
+        from Anaconda.
         """
         pins = (one for one in self._requirements if is_system_package(one.name) and one.need == "declared")
         return not all(map(self._channel.has_build, pins))

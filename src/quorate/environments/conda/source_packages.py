@@ -1,8 +1,9 @@
 """Completes a conda solution with R packages that are built from source.
 
-conda-forge's build is used if it has the required version. Any other package is built from a source archive, which may
-name further dependencies, so the solver runs again until no new ones appear. An unavailable package is left out,
-together with its dependents. A pinned version is passed to the solver only once a solution includes its package.
+conda-forge's build is used if it has the required version, unless the requested source `is_binding`. Any other package
+is built from a source archive, which may name further dependencies, so the solver runs again until no new ones appear.
+An unavailable package is left out, together with its dependents. A pinned version is passed to the solver only once a
+solution includes its package.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from quorate.model.locks.environment_lock import CondaPackage
 from quorate.model.locks.source_lock import BUILDS_MAX, ORIGIN_TITLES, PackageBuild, select_for_build
 
 DOWNLOADS_AT_ONCE = 6
-CAUSES_MAX = 2
+CAUSES_MAX = 2  # the most causes that one warning quotes
 _BH = "r-bh"
 
 
@@ -52,13 +53,12 @@ class WithSources(NamedTuple):
 
 
 class _NeedsLater(Exception):
-    """Sources from the requested date failed for packages that conda-forge has in later versions. Args: names,
-    cause."""
+    """Raised with (names, cause) if sources from the `--as-of` date fail, but conda-forge has later versions."""
 
 
 class SourcePackages:
-    """Finds and builds the R packages that a solution lacks. `wishes` has their sources by conda name, needed or
-    not."""
+    """Finds and builds the R packages that a solution lacks. `wishes` says, by conda name, where to get the source of
+    each package that may be needed."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class SourcePackages:
         self._day = format_day(question.times_s[R_BASE]) if R_BASE in question.times_s else ""
         self._stated_sources = wishes
         self._sources = dict(wishes)
-        self._too_late: set[str] = set()
+        self._too_late: set[str] = set()  # packages that conda-forge added long after the `--as-of` date
         self._asked = without_unused_pins(question)
         self._buildable = set(self._asked.buildable)
         self._requirements = {one.name: one for one in self._asked.requirements}
@@ -151,8 +151,8 @@ class SourcePackages:
         self._buildable.add(name)
 
     def _compare_repositories(self) -> None:
-        """Compare the project's recorded repositories with CRAN. conda-forge's builds can only replace CRAN's
-        packages."""
+        """Compare the packages in the project's recorded repositories with CRAN's. conda-forge builds from CRAN, so its
+        build can replace a package only if the two are the same."""
         groups: dict[tuple[str, bool], list[str]] = {}
         for name in sorted(self._buildable - self._compared):
             source = self._sources[name]
@@ -229,12 +229,12 @@ class SourcePackages:
             version = known.version if known and known.version else one.version
             self._requirements[one.name] = replace(known, version=version) if known else one
             self._sources.setdefault(one.name, SourceRequest(package))
-            if self._requirements[one.name].need != "required":  # an optional package could be dropped
+            if self._requirements[one.name].need != "required":  # the solver could drop an optional one
                 self._requirements[one.name] = replace(self._requirements[one.name], need="declared")
 
     def _keep_pinned_boost(self, answer: Answer) -> None:
-        """Build the pinned BH (Boost) from source, as old C++ fails with a newer one. It has only headers, so it
-        fits."""
+        """Build the pinned BH (Boost) from source, as old C++ fails with a newer one. BH has only headers, so it cannot
+        conflict with conda-forge's compiled packages."""
         is_changed = any(one.pin.name == _BH for one in answer.changed_pins)
         if is_changed and _BH in self._buildable and any("BH" in found.depends for found in self._found.values()):
             self._sources[_BH] = replace(self._sources[_BH], is_binding=True)
@@ -333,7 +333,7 @@ class SourcePackages:
             names = [self._requirements.get(name, Requirement(name)).shown for name in errors]
             causes = "; ".join([*dict.fromkeys(error.message for error in errors.values())][:CAUSES_MAX])
             message = f"left out, so the job fails if it loads them: {some(names)}; {causes}; fix: {fix}"
-            # The error may quote a log, a path or a mirror, so the published form of the warning has only the names.
+            # The error may quote a log, a path or a mirror, so the text that a bundle records has only the names.
             yield VersionNote(message, f"R packages are left out: {some(names)}", tuple(names[5:]))
         from_git = (found for _, found in sorted(self._found.items()) if "/" in found.archive.reference)
         if partial_sources := [found.archive.package for found in from_git if found.has_submodules]:
@@ -360,7 +360,7 @@ class SourcePackages:
                         "; if that is a mirror of CRAN, add its address to QUORATE_PUBLIC_PACKAGES"
                     )
         for (used, _), names in groups.items():
-            # The published form of the warning omits the cause, which may contain an internal URL.
+            # The text that a bundle records omits the cause, which may contain an internal URL.
             public = f"{used} replaces the repository that is recorded for {some(names)}"
             yield VersionNote(f"{public}: {causes[names[0]]}", public, tuple(names[5:]))
 

@@ -111,7 +111,7 @@ def is_export(requirements: Sequence[Requirement]) -> bool:
 def without_system_packages(requirements: Sequence[Requirement]) -> tuple[list[Requirement], list[str]]:
     """Drop the system packages from an exported environment, and return the other requirements and a warning.
 
-    Those packages belong to other builds, and conda-forge's builds for Linux cannot link against them.
+    They were built for Anaconda or for another system, so conda-forge's builds for Linux cannot link against them.
     """
     dropped = [one for one in requirements if one.need == "declared" and is_system_package(one.name)]
     kept = [one for one in requirements if one not in dropped]

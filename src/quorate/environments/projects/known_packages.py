@@ -73,7 +73,7 @@ LESS_USED = {module: normalised(module) for module in _FOR_RESEARCH.split()} | {
     "skopt": "scikit-optimize",
     "slugify": "python-slugify",
 }
-"""Packages that are used for an import only if neither the project nor the user's Pythons have one for it."""
+"""Less common packages, by module. One is chosen only if neither the project nor the user's Pythons have the module."""
 EDITIONS = {
     "cv2": ("opencv-contrib-python-headless",),
     "onnxruntime": ("onnxruntime-gpu",),
@@ -147,7 +147,7 @@ _ON_DEMAND = (
     (WITH_PANDAS, r"\.zst\b", "zstandard"),
     (WITH_PANDAS, r"calamine", "python_calamine"),
 )
-"""Rows of (libraries, pattern, modules): if a script imports a library and matches, the modules get imported too."""
+"""Rows of (libraries, pattern, modules): a library loads the modules if the script's code matches the pattern."""
 _ENGINE = re.compile(r"""(?:(?:engine|backend|flavor) ?= ?["']|["'](?=html5lib))(\w+)["']""")
 
 

@@ -73,7 +73,8 @@ class LockFile(NamedTuple):
     indexes: Mapping[str, str] = {}
 
     def entries_for(self, holds: Callable[[str], bool]) -> dict[str, LockEntry]:
-        """Return the entries whose markers hold, by package. PDM's extra entries for each set of extras are merged."""
+        """Return the entries whose markers hold, by package. PDM repeats a package per set of extras; these are
+        merged."""
         holding = [entry for entry in self.entries if holds(entry.marker)]
         by_name: dict[str, list[LockEntry]] = {}
         for entry in holding:
@@ -286,7 +287,7 @@ def _need_in_line(line: str, extra: str) -> LockedNeed:
 
 
 def _without_groups(marker: str, default_groups: Iterable[str]) -> str:
-    """Replace a marker's tests for groups and extras with their outcome for an installer without options."""
+    """Replace a marker's tests for groups and extras with `os_name` tests that are true only for `default_groups`."""
 
     def decide(found: re.Match[str]) -> str:
         is_chosen = found[3] == "dependency_groups" and found[1] in default_groups

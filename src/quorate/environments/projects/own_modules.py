@@ -16,7 +16,7 @@ _SEARCHED_NAMES_MAX = 2000
 
 def is_own_module(module: str, project: Path) -> bool:
     """Return whether the module is so clearly the user's own that no package should be installed for it."""
-    # Far from the script, a directory with a library's name more often holds examples for that library.
+    # Require __init__.py: far from the script, a directory named like a library often holds only examples for it.
     return bool(advice_on_own(module, [project], distant_pattern="__init__.py"))
 
 
@@ -43,7 +43,7 @@ def advice_on_own(module: str, near: Iterable[Path] = (), *, distant_pattern: st
 
 
 def _folders_below(starts: list[Path]) -> Iterator[Path]:
-    """Yield each start and a limited number of directories below it, breadth first, but only one level for the last."""
+    """Yield each start and some directories below it, breadth first. The last start is searched only one level deep."""
     for start in dict.fromkeys(starts):
         queue = deque([start])
         for _ in range(_SEARCHED_FOLDERS_MAX):

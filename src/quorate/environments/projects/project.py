@@ -39,7 +39,7 @@ COMPILED = frozenset(
     {"contourpy", "kiwisolver", "lxml", "markupsafe", "matplotlib", "numpy", "pandas", "pillow", "pyyaml", "regex"}
     | {"scikit-learn", "scipy", "statsmodels"}
 )
-"""Compiled packages of the larger WebAssembly runtime. Asking pip for pure versions would waste seconds."""
+"""Packages with compiled code that the larger WebAssembly runtime includes. pip is not asked for pure-Python ones."""
 LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
 OWN_NAME = "quorate"
 _NOT_IN_OWN_CHECKOUT = (
@@ -189,10 +189,10 @@ class Project:
         self.hashes: dict[str, str] = {}
         self.options: list[str] = []
         self.uv_table: Any = {}
-        self.line_places: dict[str, str] = {}
+        self.line_places: dict[str, str] = {}  # the first file that has each requirement line
         self.files_read: list[Path] = []
         self.hidden_paths: list[Path] = []
-        """The files of a project in a parent directory that are ignored, although this project requires no package."""
+        """A parent project's files, which `nearest_project` left out although this project requires no package."""
         self.index_names: dict[str, str] = {}
         """The name of each index by its URL. The environment variables for an index's password contain its name."""
         self.own_indexes: dict[str, str] = {}
@@ -206,8 +206,7 @@ class Project:
 
     @cached_property
     def lock_paths(self) -> list[Path]:
-        """The project's lock files. A pylock.NAME.toml counts only if it is the only one; several may serve other
-        uses."""
+        """The project's lock files. A pylock.NAME.toml counts only if there is no other lock file to choose from."""
         paths = [self.folder / name for name in LOCK_FILES if os.path.isfile(self.folder / name)]
         named = [] if paths else sorted(self.folder.glob("pylock.*.toml"))
         return paths or (named if len(named) == 1 else [])

@@ -151,6 +151,7 @@ def read_project_lock(project: Project, path: Path) -> LockFile:
 
 
 def _owner_of(path: Path) -> Path:
+    """Return the project directory of a file. Binder lets a project keep the file in `binder/` or `.binder/`."""
     return path.parent.parent if path.parent.name in BINDER_FOLDERS else path.parent
 
 

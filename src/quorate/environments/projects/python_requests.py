@@ -58,11 +58,11 @@ class PythonRequest(NamedTuple):
         return any(choice.contains(f"{minor}.{patch}") for choice in choices for patch in range(PATCHES_MAX))
 
 
-PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")
+PYTHON_OF_HARNESS = PythonRequest(">=3.9", "a service of edition 3")  # needed by the code that calls a service's app
 
 
 def find_outdated_host(folders: Sequence[Path]) -> list[PythonRequest]:
-    """Return the Python of the nearest Dockerfile or app.yaml, if these name only versions too old for a service.
+    """Return the Python that the nearest Dockerfile or app.yaml names, if all that they name are too old for a service.
 
     A newer version is ignored, because it is no reason to move an app to another runtime.
     """

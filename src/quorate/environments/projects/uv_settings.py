@@ -11,7 +11,7 @@ from pathlib import Path
 
 from quorate.execute.packages.pip_settings import read_pip_options
 
-UV_S = 300
+UV_S = 300  # the time limit for one run of uv
 VARIABLES = {
     "index-url": "UV_INDEX_URL",
     "extra-index-url": "UV_EXTRA_INDEX_URL",

@@ -26,9 +26,9 @@ from quorate.execute.packages.pip_settings import list_certificates, read_pip_op
 from quorate.files.saved_text import read_text
 from quorate.model.units import MIB
 
-BUILDS_FOLDER = "builds-v0"
+BUILDS_FOLDER = "builds-v0"  # uv's build directory, inside its cache
 SETTINGS_BYTES_MAX = 16 * MIB
-_PLACES = frozenset({"index", "index-url", "extra-index-url", "find-links"})
+_PLACES = frozenset({"index", "index-url", "extra-index-url", "find-links"})  # settings that may hold relative paths
 _HARMLESS = frozenset(
     {"no-index", "index-strategy", "keyring-provider", "allow-insecure-host", "native-tls", "system-certs", "offline"}
     | {"http-proxy", "https-proxy", "no-proxy", "resolution", "prerelease", "prerelease-package", "fork-strategy"}

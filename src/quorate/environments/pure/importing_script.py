@@ -14,7 +14,7 @@ class Importer(NamedTuple):
     """A script whose packages are to be chosen.
 
     `folder` is its directory. If that is None, only its `# /// script` block is used, and nothing on this machine.
-    `is_running` means that it runs in this process, like a function. `own` has the user's top-level modules it imports.
+    `is_running` means that its code already runs in this process. `own` has the user's top-level modules it imports.
     """
 
     path: str

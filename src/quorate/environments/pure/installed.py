@@ -128,10 +128,10 @@ def _is_optional(library: str, sources: list[str]) -> bool:
 def with_needs(
     wanting: Package, environment: Environment, runtime: PublishedRuntime, fixed: Mapping[str, Package]
 ) -> dict[str, Package]:
-    """Return the installed direct and indirect dependencies of `wanting` that the runtime lacks.
+    """Return the installed direct and indirect dependencies of the package `wanting` that the runtime lacks.
 
-    A package in `fixed` takes precedence over an installed one. Like Python, this accepts whichever version is
-    installed, and skips a package that is not installed. Raises MissingPackage.
+    A package in `fixed` is already part of the job, and takes precedence over an installed one. Like Python, this
+    accepts whichever version is installed, and skips a package that is not installed. Raises MissingPackage.
     """
     found: dict[str, Package] = {}
     queue = [wanting]

@@ -109,7 +109,7 @@ def applies(requirement: Requirement, runtime: PublishedRuntime, extras: Iterabl
 def also_fit(packages: Iterable[Package], chosen_for: PublishedRuntime, other: PublishedRuntime) -> bool:
     """Return whether packages that were chosen for one runtime also fit the `other`.
 
-    A dependency that `other` includes must fit in that version, because the runtime may have imported it already.
+    If `other` includes a dependency, that version must fit: a job cannot replace what the runtime may have imported.
     """
     for package in packages:
         met = package.needs_in(chosen_for)

@@ -27,7 +27,7 @@ _BENEATH = {"numpy": "contourpy matplotlib pandas scikit-learn scipy statsmodels
 
 
 class OtherPython(UnmetPin):
-    """Only its Python version rules out a WebAssembly runtime. `--runtime` overrides this check."""
+    """Raised if only its version of Python rules out a WebAssembly runtime. `--runtime` overrides this check."""
 
     def __init__(self, message: str, runtime: str) -> None:
         self.way_out = f"accept the Python of WebAssembly with --runtime {runtime}"

@@ -47,7 +47,7 @@ class Supply(NamedTuple):
 
 
 def resolved(wanting: Package, runtime: PublishedRuntime, supply: Supply) -> dict[str, Package]:
-    """Return the packages to send with a job for `wanting`, a script or a project. Raises MissingPackage."""
+    """Return the packages that a job must carry for `wanting`, a script's or project's needs. Raises MissingPackage."""
     provider = _Provider(runtime, supply)
     try:
         result = Resolver(provider, BaseReporter()).resolve(wanting.needs_in(runtime), max_rounds=ROUNDS_MAX)

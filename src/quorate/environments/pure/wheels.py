@@ -38,7 +38,7 @@ from quorate.execute.packages.pip_settings import read_pip_options
 from quorate.files.user_cache import cache_folder
 from quorate.model.runs.workspace import path_problem
 
-PIP_S = 300
+PIP_S = 300  # the time limit for one run of pip
 _LIST = ("index", "versions", "-vv", "--ignore-requires-python")
 COMPILED_S = 3600
 """How long a cached result that a package is compiled counts as up to date."""
@@ -136,7 +136,7 @@ def _check_skipped_indexes(name: str, log: str, *, has_wheel: bool) -> None:
         ):
             continue
         if has_wheel and (is_public_index(index) or (is_only_index and page.endswith(f"/{normalised(name)}/"))):
-            continue  # the wheel is from one of the user's own sources
+            continue  # the wheel came from another source, which the user configured
         if not status:
             what = f"the index at {host_of(page)} cannot be reached, and it may have its own {name}"
             raise WorldError(what, field="dependencies", fix="try again, or remove that index from pip's settings")

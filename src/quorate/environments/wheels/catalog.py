@@ -1,5 +1,6 @@
 """Lists a package's files on the package indexes, and caches the lists. uv reports only the wheels that it would
-install on one Python, but choosing that Python, a source archive or the nearest version needs the whole list."""
+install on one Python, but choosing that Python, a source archive or the nearest version needs the whole list. An index
+"is open" if it seems to need no password, so that its status 403 can mean "not found"."""
 
 from __future__ import annotations
 
@@ -82,8 +83,8 @@ class Catalog:
         self._sources: dict[tuple[str, ...], list[tuple[str, str]]] = {}
         self._asking_uv = threading.Lock()
         self._downloads: dict[str, Downloads] = {}
-        self._doubtful: set[str] = set()
-        self.has_remembered = False
+        self._doubtful: set[str] = set()  # packages that a 403 from an index may have hidden
+        self.has_remembered = False  # whether a cached result of an earlier run was used
 
     def releases(self, name: str, bounds: str, index: str = "") -> list[Release]:
         """Return a package's releases within the bounds, newest first, only from `index` if set. Raises WorldError."""
@@ -261,7 +262,7 @@ class Catalog:
     def _list_unless_forbidden(self, index: str, name: str) -> list[IndexFile]:
         """List a package's files on an index, treating a denial of access as "not found" where uv or pip would.
 
-        If the denial may hide a private package, the name is marked as doubtful, and `check_skipped_by_uv` decides.
+        If it may hide a private package, the name is marked as doubtful. `locking.check_skipped_by_uv` decides later.
         """
         downloads = self.downloads()
         try:

@@ -94,8 +94,8 @@ class SourceCompiler:
             await engine.close()
 
     def _lock_tools(self, source: CompiledSource, conda: CondaLock, numpy: str) -> tuple[Wheel, ...]:
-        """Return the wheels that the build needs, in the versions of the package's release date if possible. Newer
-        versions of setuptools and Cython reject much old code."""
+        """Return the wheels that the build needs, preferably from the package's release date, but not from before this
+        Python was usable. Newer versions of setuptools and Cython reject much old code."""
         usable = f"{USABLE_SINCE[minor_of(conda.python)]}T00:00:00Z"
         for as_of in dict.fromkeys((source.file.uploaded and max(source.file.uploaded, usable), "")):
             question = UvQuestion(

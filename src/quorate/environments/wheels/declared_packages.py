@@ -30,6 +30,7 @@ from quorate.environments.wheels.catalog import BEST_MATCH
 from quorate.environments.wheels.uv import root_python
 from quorate.errors import Fix, InvalidField, MissingPackage
 
+# the values of environment markers in a native job
 _JOB = {
     "implementation_name": "cpython",
     "platform_python_implementation": "CPython",
@@ -54,8 +55,8 @@ class Hashes(NamedTuple):
 class Declarations:
     """A job's declarations for any version of Python: the project's `files`, and the scripts with inline `blocks`.
 
-    Without a `folder`, no local paths or passwords are used. With `nearest`, an invalid line only causes a warning. The
-    `unneeded` packages are not required although they are listed.
+    Without a `folder`, no local paths or passwords are used. With `nearest` (`--nearest-versions`), an invalid line
+    only causes a warning. The `unneeded` packages have no use in a service, and are not required even if listed.
     """
 
     def __init__(
@@ -105,7 +106,7 @@ class DeclaredPackages:
     `block` has the packages of the script blocks and of `--package`, and `required` those that the project always
     installs. `bounds` has the version bounds of each package, and `places` the file with its pin or first bound.
     `addresses` has the URL of each package that comes from no index, `options` the index options, and `entries` the
-    lock entries.
+    lock entries. A package that needs a desktop, such as OpenCV, is listed under its `HEADLESS` variant.
     """
 
     def __init__(self, declarations: Declarations, python: str) -> None:

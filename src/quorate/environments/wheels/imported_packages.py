@@ -46,10 +46,10 @@ class WantedPackages:
     """Collects the packages that a native job needs.
 
     `extras` maps each package to lock to its extras; the script can run without the `optional` ones. The `carried`
-    packages are sent as files. `records` has the metadata directories of the installed copies that are used.
-    `preferred` has the user's installed versions, from the `trusted` environments only. The other `environments` are
+    packages are sent as files. `records` has the metadata directories of the installed copies that are used. Of the
+    user's Python `environments`, the job follows the `trusted` ones, and `preferred` has their versions. The others are
     used only for a module that nothing else provides. `may_have_any` means that conda packages may provide any module.
-    `unopened` are the user's own packages that a run did not open; they are never added.
+    `unopened` are the user's own packages that an earlier run did not open; they are never added.
     """
 
     def __init__(
@@ -85,7 +85,9 @@ class WantedPackages:
             self.add(name)
 
     def add_import(self, module: str, reach: Reach) -> bool:
-        """Add the packages that provide an imported module, and return whether any is known. Raises MissingPackage."""
+        """Add the packages that provide an imported module, and return whether any is known. Raises MissingPackage.
+        `reach` says how surely a failure of the import would stop the run.
+        """
         environment, place = self._place_of(module, reach)
         owners = owners_of(place, environment) if environment and place else []
         owners = [HEADLESS.get(name, name) for name in owners]
@@ -110,7 +112,8 @@ class WantedPackages:
         return bool(names)
 
     def add_required(self) -> None:
-        """Add all packages that the project installs, as a library may use one without the script. Raises UnmetPin."""
+        """Add all packages that the project installs, as a library may use one that no step imports. Raises
+        UnmetPin."""
         for name in self.declared.required:
             self._add_listed(name, is_optional=False)
 
@@ -271,7 +274,7 @@ class WantedPackages:
         if is_small and ".so," not in listed and self._carry_from(name, environment):
             return True
         self.records[name] = record
-        if name not in self.declared.bounds:  # another version may come from another author
+        if name not in self.declared.bounds:  # pin it, as another version may be another author's
             with suppress(ValueError):
                 self.declared.bounds[name] = [Requirement(f"{name}=={_version(record)}")]
             with suppress(msgspec.DecodeError, LookupError, TypeError):

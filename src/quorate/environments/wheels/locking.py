@@ -2,7 +2,8 @@
 
 uv chooses among wheels only, so it never builds. If it finds no solution, the missing package is supplied in another
 way, and uv runs again. A version that the user has specified changes only with `--nearest-versions`. Each `_try_...`
-method may change uv's next input, and returns whether it did.
+method may change uv's next input (the question), and returns whether it did. To "carry" a package is to send the user's
+installed copy as files. A "namesake" is an unrelated package of the same name on another index.
 """
 
 from __future__ import annotations
@@ -101,9 +102,9 @@ class Locking:
         self._namesakes = NamesakeCheck(sources.uv, sources.catalog, wanted.declared.options)
         self._platform = f"Python {minor_of(wanted.declared.python)} on Linux x86-64"
         self._excluded = {"quorate", *wanted.unopened}
-        self._fixed: dict[str, Described] = {}
-        self._offered: list[Described] = []
-        self._repaired: list[Described] = []
+        self._fixed: dict[str, Described] = {}  # packages for which uv gets only this version
+        self._offered: list[Described] = []  # versions built here, which uv may choose
+        self._repaired: list[Described] = []  # corrected metadata for wheels that uv rejects
         self._supplied: dict[tuple[str, Version], FoundWheel] = {}
         self._made_paths: set[str] = set()
         self._remarks: dict[str, str] = {}
@@ -111,7 +112,7 @@ class Locking:
         self._conda_pins: dict[str, str] = {}
         self._replaced: dict[str, str] = {}
         self._follows_pip_pins = True
-        self._own_dates: dict[str, str] = {}
+        self._own_dates: dict[str, str] = {}  # exceptions to `as_of`, by package
         self._overridden: list[str] = []
         self._changed: dict[str, str] = {}
         self._constraints: list[str] = []
@@ -155,7 +156,7 @@ class Locking:
 
     def _check_indexes(self, answer: UvAnswer) -> None:
         uv = self._sources.uv
-        if not uv.new:  # a cached result has already passed this check, which needs the network
+        if not uv.new:  # all results were cached, so they have passed this check, which needs the network
             return
         names = {*answer.packages, *self._wanted.extras, *Refusal(answer.refusal).absent}
         names.update(*(each.packages for each in uv.new.values()))  # includes build tools
@@ -165,6 +166,7 @@ class Locking:
         )
 
     def _has_free_source(self, name: str) -> bool:
+        """Return whether no index, URL or hash ties the package to one source."""
         declared = self._declared
         return not declared.index_of(name) and name not in declared.addresses and name not in declared.hashes
 
@@ -241,7 +243,7 @@ class Locking:
         if not all(_contains(f"=={pin}", conda.distributions.get(name, pin)) for name, pin in self._conda_pins.items()):
             raise MissingPackage(
                 "conda-forge has only other versions of the Python packages than those that the project pins"
-            )  # the index may have a nearer version
+            )  # so the caller tries the index, which may have a nearer version
         others = {
             name
             for name in names
@@ -337,7 +339,7 @@ class Locking:
         limits = {name: declared.limits(name) for name in declared.bounds} | addresses
         preferred = self._wanted.preferred
         if preferred.get("numpy", "").startswith("1.") and Version(declared.python) >= Version("3.13"):
-            # numpy 1 has no wheel for this Python, and the installed libraries may break with numpy 2 undeclared.
+            # numpy 1 has no wheel for this Python, and the installed library versions may not work with numpy 2.
             preferred = {name: version for name, version in preferred.items() if name not in WELL_KNOWN}
         undated = [name for name in (*declared.bounds, *preferred) if declared.pin(name) or name in preferred]
         python = self.conda.python or declared.python

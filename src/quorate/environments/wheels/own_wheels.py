@@ -130,7 +130,7 @@ def find_differing_source(record: Path, found: FoundWheel, catalog: Catalog) -> 
     theirs = dict(_source_digests(path))
     tag = found.wheel.file_name.removesuffix(".whl").rpartition("-")[2].partition(".")[0]
     differing = sorted(inner for inner in own if own[inner] != theirs.get(inner))
-    # A build for another platform has a few generated sources of its own.
+    # A build for another platform has a few generated sources of its own, so up to half of its files may differ.
     if len(differing) > (0 if tag in text_of(record / "WHEEL") else len(own) // 2):
         return differing[0]
     if not differing:

@@ -95,8 +95,7 @@ class PinnedFiles:
         return Fit.SLOWER if name in ONLY_FASTER else Fit.BAD
 
     def fit_strictly(self, name: str) -> Fit:
-        """Return the `fit`, but rate a pure wheel as slower if the release has compiled wheels only for other
-        Pythons."""
+        """Return the `fit`, but SLOWER if this Python gets a pure wheel while others get compiled ones."""
         fit = self.fit(name)
         if fit is not Fit.GOOD or not (release := self.newest(name, "")) or not is_compiled(release):
             return fit
@@ -145,7 +144,8 @@ class PinnedFiles:
     def locked_wheel(self, name: str, file: IndexFile) -> FoundWheel:
         """Return the wheel for a file of an index. Raises InvalidField if its hash is not allowed.
 
-        The file is downloaded if providers will not find it, or if its hash or size is unknown.
+        The file is downloaded if its hash or size is unknown, or if providers will not find it on their own indexes: it
+        is not `is_shared`, or has a local version such as `+cpu`.
         """
         if file.is_shared and file.sha256 and file.size_bytes and "+" not in file.name:
             wheel = Wheel(file.name, bytes.fromhex(file.sha256), file.size_bytes)

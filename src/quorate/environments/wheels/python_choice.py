@@ -129,7 +129,7 @@ def choose_python(
 def _find_python_of_list(declarations: Declarations, catalog: Catalog) -> PythonRequest | None:
     """Return the newest Python that an old list of pins should run on, if that is older than the default.
 
-    Pure wheels state no upper limit, so it is estimated from their dates. That requires all packages to be pinned.
+    Pure wheels state no upper limit, so take the Python of the newest pin's date, plus `DEPRECATION_RELEASES`.
     """
     declared = declarations.for_python(root_python(), is_checked=False)
     files = PinnedFiles(declared, catalog)

@@ -46,7 +46,7 @@ ARCHIVE_ERRORS = (
     zipfile.BadZipFile,
     zlib.error,
 )
-_UNCONFIRMED = "unconfirmed-needs"
+_UNCONFIRMED = "unconfirmed-needs"  # a marker file, for `has_unconfirmed_needs`
 _FOR_BUILD = re.compile(r"setup\.(py|cfg)|pyproject\.toml|.*\.(c|cpp|pyx)")
 _NEEDS_COMPILER = re.compile(rb"ext_modules|cffi_modules|cythonize|rust_extensions|use_2to3\W+True")
 
@@ -164,8 +164,7 @@ def list_needs(metadata: bytes) -> tuple[str, ...]:
 
 
 def read_archive(source: Path | IO[bytes]) -> dict[str, bytes]:
-    """Return the regular files of a zip or tar archive. Raises one of `ARCHIVE_ERRORS` if it is too large or
-    damaged."""
+    """Return the regular files of a zip or tar archive. Raises `ARCHIVE_ERRORS` if it is too large or damaged."""
     files: dict[str, bytes] = {}
     room_bytes = UNPACKED_BYTES_MAX
     for count, (name, size_bytes, read) in enumerate(_members_of(source)):

@@ -40,14 +40,15 @@ from quorate.execute.packages.pip_settings import CERTIFICATE_FIX
 from quorate.files.user_cache import cache_folder
 from quorate.model.locks.wheel_lock import Wheel
 
-NO_RANK = 10**6
+NO_RANK = 10**6  # the `rank_of` a wheel that cannot run
 _COMPILE = (
     *("pip", "compile", "--only-binary=:all:", "--no-python-downloads", "--color=never", "--quiet"),
     *("--python-platform=x86_64-manylinux_2_34", f"--python={sys.executable}"),
 )
+# variables that affect uv's choice
 _CHOOSES = re.compile(r"UV_.*(INDEX|LINKS|CONFIG|NEWER|TORCH|RESOLUTION|PRERELEASE)")
 _ABSENT = re.compile(r"(\S+)\s+was\s+not\s+found")
-_NEWER_FIELDS = ("python", "fixed", "offered", "repaired", "as_of", "own_dates")
+_NEWER_FIELDS = ("python", "fixed", "offered", "repaired", "as_of", "own_dates")  # added after release 0.3.0
 
 
 class Described(msgspec.Struct, frozen=True):
@@ -94,7 +95,7 @@ class FoundWheel(msgspec.Struct, frozen=True):
 
     wheel: Wheel
     path: str = ""
-    changed_ns: int = 0
+    changed_ns: int = 0  # the modification time of `path`
     address: str = ""
     uploaded: str = ""
 
@@ -121,7 +122,7 @@ class Uv:
         self._remembers = remembers
         self._kept = cache_folder() / "locks"
         self._pip_options = pip_options()
-        self.new: dict[Path, UvAnswer] = {}
+        self.new: dict[Path, UvAnswer] = {}  # results that are not cached yet, by cache file
         self.has_remembered = False
 
     def answer(self, question: UvQuestion) -> UvAnswer:
@@ -151,11 +152,8 @@ class Uv:
         return self.new[path]
 
     def keep(self) -> None:
-        """Store the new results in the cache.
-
-        Call this only after locking has succeeded, because a failed resolution is worth caching only as a step to a
-        lock.
-        """
+        """Store the new results in the cache. Call this only after locking has succeeded: a failed resolution is worth
+        caching only if it was a step on the way to a lock."""
         for path, answer in self.new.items():
             store_json(path, answer)
 
@@ -173,8 +171,7 @@ class Uv:
         return self.compares_indexes([] if any(one.startswith("--extra-index-url") for one in options) else options)
 
     def follows_pip(self, index: str, options: list[str]) -> bool:
-        """Return whether this is one of several indexes, and is declared only with pip's options, not in uv's
-        settings."""
+        """Return whether this is one of several indexes, and is declared with pip's options but not in uv's."""
         variables = uv_settings([*self._pip_options, *options])[0]
         of_pip = f"{variables.get('UV_EXTRA_INDEX_URL', '')} {variables.get('UV_INDEX_URL', '')}".split()
         is_named = "UV_EXTRA_INDEX_URL" in variables and any(is_same_index(index, one) for one in of_pip)
@@ -224,11 +221,8 @@ class Uv:
         return settings, sorted(os.stat(place).st_mtime_ns for place in places if os.path.exists(place))
 
     def _key(self, question: UvQuestion) -> str:
-        """Return the cache key of a question.
-
-        Keys from release 0.3.0 stay the same, so that an unfinished `map` gets the same wheels and finds its jobs
-        again.
-        """
+        """Return the cache key of a question. Empty `_NEWER_FIELDS` are left out, so keys from release 0.3.0 stay the
+        same, and an unfinished `map` gets the same wheels and finds its jobs again."""
         fields = {
             name: msgspec.Raw(msgspec.json.encode(value, order="deterministic"))
             for name, value in msgspec.structs.asdict(question).items()
@@ -290,7 +284,7 @@ class Uv:
         tables = []
         for name, index in re.findall(r"(?:([\w.-]+)=)?(\S+)", words):
             codes = [403] if self.follows_pip(index, options) else self.downloads(options).list_ignored_statuses(index)
-            # Even an empty list would replace uv's own exception for PyTorch.
+            # Omit an empty list, which would override uv's built-in rule to ignore status 403 from PyTorch's index.
             tables.append({"url": with_login(index, name), **({"ignore-error-codes": codes} if codes else {})})
         settings["index"] = [*tables, *settings.get("index", ())]
         return any("ignore-error-codes" in table for table in tables)

@@ -1,6 +1,6 @@
-"""The Ray actor that serves one slot of a provider on a cluster machine. Its guest runs in the usual jailed worker.
+"""The Ray actor that runs a provider's tasks on a cluster machine, one at a time, in the usual jailed worker.
 
-The actor never calls the provider. The provider polls for updates until the run ends, and supplies data set blocks.
+The actor never calls the provider. The provider polls `news` until the run ends, and passes data set blocks to it.
 """
 
 from __future__ import annotations

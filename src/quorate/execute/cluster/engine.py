@@ -178,7 +178,8 @@ class RayEngine:
             raise
 
     def _require_as_offered(self, facts: ActorFacts) -> None:
-        """Raise _Lost unless the actor matches the offer. A different fuel count could cost the provider its bond."""
+        """Raise _Lost unless the actor matches the provider's offer. Another engine version could count fuel
+        differently, and a vote that differs could cost the provider its bond."""
         if facts.unfit or replace(facts, runtimes=facts.runtimes & self._facts.runtimes) != self._facts:
             raise _Lost(facts.unfit or "the machines differ in their Quorate, jail layers or runtimes")
 

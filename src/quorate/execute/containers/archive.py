@@ -135,7 +135,8 @@ def read_image(archive: bytes | IO[bytes]) -> SavedImage:
 
 
 def refuse_bomb(image: SavedImage) -> None:
-    """Raise TooLarge if small layers unpack beyond the limit. Finding that while hashing would be ten times slower."""
+    """Raise TooLarge if small layers unpack beyond the limit. Skimming their headers is ten times faster than
+    hashing."""
     if sum(layer.header.size for layer in image.layers) > SKIMMED_BYTES_MAX:
         return
     sizes = (entry.size for _, layer in image.order_layers() for entry, _ in entries(layer))

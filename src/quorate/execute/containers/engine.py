@@ -1,4 +1,5 @@
-"""The engine that runs containers, for a provider that has enabled them and for the local user."""
+"""The engine that runs containers, for a provider that has enabled them and for the local user. A "pinned" run uses the
+determinism shim. A "revised" run (flag `v2`) has a user name and /var/tmp, and may get a large image as a data set."""
 
 from __future__ import annotations
 
@@ -55,7 +56,7 @@ from quorate.model.units import MIB
 
 NEEDS_LINUX = "containers need Linux on x86-64 or aarch64"
 STARTED_S = 1_700_000_000
-IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"
+IN_IMAGE_FOLDER = f"[ -x sh ] && : > written && [ -e /{WORK}/written ]"  # self-test scripts, see `trials`
 IS_REVISED = f"{IN_IMAGE_FOLDER} && : > /var/tmp/written"
 IS_PINNED = f"[ $(date +%s) = {STARTED_S} ] && read -r flags < /proc/self/personality && [ $flags = 00040000 ]"
 
@@ -138,8 +139,7 @@ class OwnContainers(Containers):
         with contextlib.suppress(OSError):
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         is_usable = os.access(folder, os.W_OK) and not forbids_execution(folder) and not is_shared(folder)
-        # The temporary directory may be in memory, so only a small image falls back to it when the cache's disk is
-        # full.
+        # A temporary directory may be in memory, so if the cache's disk is full, only a small image goes there.
         if not (is_usable and (task.workspace.data or measure_free_bytes(folder) > 2 * INLINE_UNPACKED_BYTES_MAX)):
             folder = Path(stack.enter_context(temporary_place())) / "containers"
         super().__init__(folder, slots)

@@ -15,7 +15,7 @@ from quorate.model.units import MIB, Hash
 IN_WORKDIR = "workdir"
 REVISED = "v2"
 START_VARIABLE = "PWD"
-"""A revised run starts in the image's WORKDIR if this variable names it. Offers have no room for another entry flag."""
+"""A revised run starts in the image's WORKDIR if this variable names it. One more flag would not fit in an offer."""
 PINNED_PROCESSOR = "amd64"
 INLINE_BYTES_MAX, INLINE_UNPACKED_BYTES_MAX, INLINE_ENTRIES_MAX = 128 * MIB, 1024 * MIB, 200_000
 """An image within these limits (from release 0.5.0) is sent as the job's program, and a larger one as a data set."""
@@ -38,7 +38,7 @@ class LargeImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ContainerTask(Task, frozen=True, kw_only=True):
     """A container run. `module` is the saved image or a `LargeImage`. The command is `workspace.name` plus `args`."""
 
-    is_pinned: bool = False
+    is_pinned: bool = False  # whether the determinism shim makes the run repeatable
 
     @property
     def is_revised(self) -> bool:

@@ -11,7 +11,7 @@ from quorate.language.opcodes import Op, Trap
 from quorate.model.contracts.contract import FunctionSignature
 
 SECTION: Final = "quorate.contract"
-MODULE: Final = "mehr"
+MODULE: Final = "mehr"  # the name of the module from which a contract imports the host's functions
 MEMORY: Final = "memory"
 ARGUMENTS: Final = "quorate_arguments"
 """The exported constant with the address for bytes arguments."""

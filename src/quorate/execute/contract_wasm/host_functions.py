@@ -29,7 +29,8 @@ from quorate.language.state import KEY_BYTES_MAX
 
 
 class ContractSession:
-    """The host's state for one run. A host call raises Trapped or Unresolved to end the run and discard its changes."""
+    """The host's state for one run. A host call discards the run's changes and ends it by raising Trapped, or
+    Unresolved if it needs state that this node does not have."""
 
     def __init__(self, journal: RunJournal, state_bytes_max: int, memory: GuestMemory, tank: FuelTank) -> None:
         self.journal = journal

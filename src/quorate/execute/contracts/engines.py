@@ -42,7 +42,7 @@ def reference_engine() -> CallEngine:
 
 
 def machine_engine() -> CallEngine:
-    """Return the contract engine that is written in C and compiled to WebAssembly, for use with `Replica`."""
+    """Return the contract engine that is written in C and compiled to WebAssembly."""
     from quorate.execute.contracts.c_interpreter import MachineEngine
 
     machine = MachineEngine()

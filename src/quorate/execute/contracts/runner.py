@@ -31,7 +31,7 @@ from quorate.model.units import Digest
 
 CYCLES_MOST: Final = (1 << 63) - 1
 AHEAD_OF_TIME: Final = "full"
-"""The tier of contracts whose machine code is cached. Each worker compiles contracts of the tier "light" again."""
+"""The `wasm_tier` (size class) whose machine code is cached. Each worker compiles a "light" contract again."""
 
 Calling: TypeAlias = Callable[[Call, ContractState, Context, Digest], CallEnd]
 

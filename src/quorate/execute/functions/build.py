@@ -1,4 +1,4 @@
-"""The digests of a function's files, and a quick way to notice that one has changed."""
+"""Hashes the files of a function that a provider sells, for its *build* digest, and quickly notices changes to them."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""The self-tests of the package `quorate_functions`. They are kept here because any change to that package changes its
-build digest, and providers of different releases could then no longer vote together."""
+"""The self-tests (input, arguments, expected output) of `quorate_functions`. Any change to that package changes its
+digest, and providers with different digests cannot vote together, so the tests are kept outside it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Computes the build digest of a catalogue model. A buyer can do so too, without the model or the native runtime."""
+"""Computes the *build* digest, which identifies the exact version of a model that providers sell. Buyers can too."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from quorate.execute.native.editions import FIRST_EDITION
 
 
 def catalogue_build(model: CatalogueModel) -> bytes:
-    """Return a digest that covers the publisher's files, the wheels, the model's code, and the runtime's edition."""
+    """Return a digest of the model's files, wheels and code, and the runtime's edition. None needs to be installed."""
     entry = FIRST_EDITION.entry()
     return digest("function build", model.target.encode(), conversion_name(model).encode(), entry.encode())

@@ -1,4 +1,5 @@
-"""Installs, repairs and deletes models of the catalogue on this machine."""
+"""Installs, repairs and deletes models on this machine: those of Quorate's catalogue, and those *added* by an operator.
+Installing converts the publisher's files, and keeps this *conversion* in the native runtime's store."""
 
 from __future__ import annotations
 
@@ -48,7 +49,7 @@ class ModelInstaller:
                 asyncio.run(self._install_runtime(held))
             else:
                 self._fetch_and_convert(folder, progress, held)
-            if self._model.is_added or folder:  # under the lock, because several providers may convert it at once
+            if self._model.is_added or folder:  # locked, as several providers may convert it at once
                 answer = recall_model(self._model).answer or compute_answer(self._model.name)
                 record_model(self._model, answer, folder)
 
@@ -117,12 +118,11 @@ class ModelInstaller:
 
 
 def is_outdated(model: CatalogueModel) -> bool:
-    """Return whether the model is installed, but only for another release. Return False if the operator has deleted it,
-    or if the native runtime is turned off on this machine."""
+    """Return whether the model is installed only for another release, and this machine can use the native runtime."""
     store = NativeStore()
     model = recall_model(model)
     try:
-        # A new release may also need a new root file system, and an added model needs its self-test answer recorded.
+        # A new release may also need a new root file system. `answer` is the hash that the self-test must give.
         if converted_folder(model).is_dir() and store.has_root() and model.answer:
             return False
         return bool(model.files and _conversions(store, model)) and not host_requirements.lack()

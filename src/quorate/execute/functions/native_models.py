@@ -1,4 +1,4 @@
-"""Converts and loads the models of the catalogue inside the native sandbox."""
+"""Converts and loads models inside the native sandbox. The *store* is the native runtime's directory on disk."""
 
 from __future__ import annotations
 
@@ -25,6 +25,7 @@ from quorate.model.runs.trap import RunStatus
 SOURCE, MODEL = "/source", "/model"
 DIGEST_FILE = ".digest"
 CONVERT = "import pathlib, pkgutil, sys; pkgutil.resolve_name(sys.argv[1]).convert(*map(pathlib.Path, sys.argv[2:]))"
+# A model that an operator has added, and that is thus not in Quorate's catalogue, is checked before its conversion.
 CHECK = "import pathlib, sys, quorate_models.tied_weights as tied; tied.check_tied_weights(pathlib.Path(sys.argv[2]))"
 
 

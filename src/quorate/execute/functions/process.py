@@ -1,4 +1,4 @@
-"""The process that loads one function (the template), and whose forks handle the calls.
+"""The process that loads one function that a provider sells (the template), and whose forks handle the calls.
 
 The function's `load` is the operator's own code, and runs before the jail is applied. A buyer's input is read only
 inside the jail. In the native sandbox, the command-line arguments are a model's class and directory.
@@ -127,7 +127,7 @@ def _trap(status: RunStatus, remark: str) -> WarmWorkerEnded:
 
 def _is_confirmed(function: Any, order: CallFunction) -> bool:
     if order.expected is not None and _optional_attr(function, "check"):
-        with contextlib.suppress(Exception):  # another provider's bad output must not make this run fail
+        with contextlib.suppress(Exception):  # `expected` comes from another provider, and may be bad
             return function.check(order.data, order.arguments, order.files, order.expected) is True
     return False
 

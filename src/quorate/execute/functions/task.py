@@ -1,4 +1,4 @@
-"""A function's program and task, and the messages between its worker and the worker's parent process."""
+"""The program and task of a function that a provider sells, and the messages between its worker and the parent."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def function_program(name: str) -> Program:
 
 
 class FunctionTask(Task, frozen=True, kw_only=True):
-    """A call of the function named `entry`. If `engine` names a build, a worker with a different build refuses it.
-    `expected` is another provider's output, which the function may verify instead of recomputing it."""
+    """A call of the function named `entry`. If `engine` names a *build* (a digest of the function's files), any other
+    build refuses it. `expected` is another provider's output, which the function may verify instead of recomputing."""
 
     engine: str = ""
     needs_gpu: bool = False
@@ -69,7 +69,7 @@ class CallFunction(Frame, frozen=True):
     files: dict[str, bytes]
     output_bytes: int
     expected: bytes | None = None
-    adds_fingerprint: bool = False
+    adds_fingerprint: bool = False  # for self-tests: append the model's raw scores to the output
 
 
 class FunctionLoaded(Frame, frozen=True):

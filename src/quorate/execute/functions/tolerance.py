@@ -40,7 +40,7 @@ def are_alike(given: bytes, known: bytes) -> bool:
 
 
 def _last_digit(number: bytes) -> float:
-    """Return the error that rounding to the printed digits can add. One decimal counts as exact: JSON has 3.0 for 3."""
+    """Return the error that rounding to the printed digits can add, or 0 for one decimal: an exact 3 prints as 3.0."""
     decimals = len(number.partition(b".")[2])
     return 10.0**-decimals if decimals > 1 and b"e" not in number else 0.0
 

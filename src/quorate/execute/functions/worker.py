@@ -1,4 +1,4 @@
-"""Manages a function's template process and the workers forked from it. Calls are metered from outside the jail."""
+"""Manages the *template*, a process that has loaded a function for sale, and its forks, which run and meter calls."""
 
 from __future__ import annotations
 
@@ -169,7 +169,7 @@ class FunctionWorker(WarmWorker):
 
     command = ()
     runs = FunctionTask
-    is_alone = True
+    is_alone = True  # other requesters' idle workers of this function end before this one starts
     _origin: FunctionTemplate
     _tested: FunctionTemplate
     """The template that passed the self-test. For a shared function it is `_origin`, which this worker came from."""
@@ -256,7 +256,7 @@ def probe_function(
 
 
 class _FirstRun(FunctionTemplate):
-    """Runs the example of an added model to record its expected answer. It never serves jobs."""
+    """Records the self-test's expected answer for a model that an operator has added. It never serves jobs."""
 
     answer = ""
 

@@ -74,5 +74,5 @@ def blobs_of(job: Job, number: int = 0) -> tuple[tuple[str, Digest], ...]:
 
 
 def is_revised(program: Program) -> bool:
-    """Return whether the program is a container with the `v2` behaviour (see `execute/containers/task.py`)."""
+    """Return whether the program is a container with the flag `v2`: it gets a user name, /var/tmp and a large image."""
     return kind_of(program).is_revised(program)

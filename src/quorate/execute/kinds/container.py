@@ -1,4 +1,5 @@
-"""Containers: the program is a saved image, and its command is part of the input. `execute/containers/` runs them."""
+"""Containers: the program is a saved image, and its command is part of the input. `execute/containers/` runs them. A
+*revised* one (entry flag `v2`) may send a large image as a data set. A *pinned* one runs with the determinism shim."""
 
 from __future__ import annotations
 
@@ -37,13 +38,13 @@ class ContainerKind(ProgramKind):
     word = CONTAINER
     suffix = ".tar"
     profiles: tuple[str, ...] = (COMMAND, REPEATABLE)
-    any_engine = True
+    any_engine = True  # members may run different engines
     copies_data = True
     runs_in_client = False
     other_engines = "Members may have run different kernels."
     caveats = (KERNEL, TIME)
-    differs = "sees the real clock and real random numbers"
-    instead_of_votes = "pass --repeatable if every run writes the same bytes"
+    differs = "sees the real clock and real random numbers"  # why results vary; completes "a container ..."
+    instead_of_votes = "pass --repeatable if every run writes the same bytes"  # the fix if a job asks for a vote
 
     def admit(self, core: JobCore) -> None:
         if core.input_media != RUN_INPUT:
@@ -112,8 +113,8 @@ class ContainerKind(ProgramKind):
 
 
 class PinnedContainerKind(ContainerKind):
-    """A container with the determinism shim. It is a separate kind because the caveats of ordinary containers state
-    that the clock is real. `any_engine` is off, as a protocol 9 ledger requires one engine for unknown kinds."""
+    """A container with the determinism shim. It is a separate kind, as ordinary containers' caveats say that the clock
+    is real. `any_engine` is off: a protocol 9 ledger lacks this kind, so it requires one engine for all members."""
 
     word = PINNED_CONTAINER
     profiles = (REPEATABLE,)

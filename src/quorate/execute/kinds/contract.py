@@ -67,7 +67,7 @@ class ContractKind(ProgramKind):
     """The base of both forms of contract. `known` is a self-test contract whose function `run` returns 42."""
 
     profiles = (CONTRACT,)
-    is_judged = True
+    is_judged = True  # a jury may rerun it in a dispute
     known: bytes
 
     def is_bare(self, program: Program) -> bool:
@@ -120,7 +120,7 @@ class ContractKind(ProgramKind):
 class BytecodeContractKind(ContractKind):
     word = "bytecode"
     suffix = ".mhb"
-    any_engine = True
+    any_engine = True  # result and fuel are the same on every engine
     known = CALLED
 
 
@@ -173,7 +173,7 @@ def _require_room_for_outcome(core: JobCore) -> None:
 
 class WasmContractKind(ContractKind):
     word = "wasm"
-    repeats_crashes = True
+    repeats_crashes = True  # a crashed run can be repeated to find the fuel that it used
     suffix = ".wasm"
     is_module = True
     known = CALLED_WASM

@@ -22,7 +22,7 @@ METERED = (
 
 
 class FunctionKind(ProgramKind):
-    """An installed function. This kind has no self-test, because a provider loads each function that it sells."""
+    """An installed function, whose *build* is its files' digest. Loading tests it, so this kind has no self-test."""
 
     word = FUNCTION
     suffix = ".txt"
@@ -30,7 +30,7 @@ class FunctionKind(ProgramKind):
     profiles = (PURE, REPEATABLE)
     other_engines = "Nobody has voted on the result, so the provider could use any build of the function."
     caveats = (NAMED, METERED)
-    differs = "that is not exact gives results that depend on the machine"
+    differs = "that is not exact gives results that depend on the machine"  # completes "a function ..."
     instead_of_votes = "--proof spot; for an exact function, the profile repeatable"
 
     def require_options(self, core: JobCore) -> None:

@@ -15,7 +15,7 @@ from quorate.model.program import Program
 from quorate.model.runs.tensors import TENSORS
 from quorate.model.sentences.sentence_wording import SHOWN
 
-OPEN = SHOWN["unsealed_model"]
+OPEN = SHOWN["unsealed_model"]  # the warning that nodes can keep the weights of an unsealed model
 TIME = "A model is billed by the processor time that its provider reports."
 
 
@@ -29,7 +29,7 @@ class ModelKind(ProgramKind):
     any_engine = True
     other_engines = "A model may give other last digits on another processor, or with another version of onnxruntime."
     caveats = (OPEN, TIME)
-    differs = "gives last digits that depend on the processor"
+    differs = "gives last digits that depend on the processor"  # why results vary; completes "a model ..."
     instead_of_votes = "--proof spot; for a vote, quorate run and the client in Python send a model as a native job"
 
     def require_options(self, core: JobCore) -> None:

@@ -1,5 +1,5 @@
 """Native scripts, which run in ordinary CPython, R or a shell. The program is the lock file of their packages, and the
-scripts are among the job's files. `execute/native/` runs them."""
+scripts are among the job's files. `execute/native/` runs them. Only editions after the first have a starter."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from quorate.model.sentences.sentence_wording import SHOWN
 
 
 class NativeKind(ProgramKind):
-    """A native script. No jury may judge it, because a script can make honest members disagree on purpose. It works on
-    any engine, but `any_engine` is off because a protocol 9 ledger requires one engine for unknown kinds."""
+    """A native script. No jury may judge it, as a script can make honest members disagree on purpose. It works on any
+    engine, but `any_engine` is off: a ledger of protocol 9 lacks this kind, and so requires members of one engine."""
 
     word = NATIVE
     suffix = ".py"
@@ -48,7 +48,7 @@ class NativeKind(ProgramKind):
             )
 
     def count_sealable(self, program: Program, output_media: str) -> int:
-        """Return 1 for a model job, whose only dependency is the model, else 0. Locks and wheels stay readable."""
+        """Return how many modules can be encrypted: a model job's only dependency (the model), but no wheel."""
         return int(output_media == TENSORS and len(program.dependencies) == 1)
 
     def allows_large(self, program: Program) -> bool:

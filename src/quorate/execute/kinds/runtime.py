@@ -18,8 +18,8 @@ from quorate.model.sentences.sentence_wording import Wording
 
 class RuntimeKind(ProgramKind):
     word = RUNTIME
-    is_judged = True
-    repeats_crashes = True
+    is_judged = True  # a jury may rerun it in a dispute
+    repeats_crashes = True  # a crashed run can be repeated to find the fuel that it used
     suffix = ".py"
     reads_data = True
     runs_in_enclave = True

@@ -28,8 +28,8 @@ HANDS_ON = bytes.fromhex(
 
 class WasmKind(ProgramKind):
     word = "wasm"
-    is_judged = True
-    repeats_crashes = True
+    is_judged = True  # a jury may rerun it in a dispute
+    repeats_crashes = True  # a crashed run can be repeated to find the fuel that it used
     suffix = ".wasm"
     is_module = True
     reads_data = True

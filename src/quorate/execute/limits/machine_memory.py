@@ -10,7 +10,7 @@ from pathlib import Path
 from quorate.model.units import MIB
 
 SYSTEM_SHARE = 8
-"""The divisor for the fraction of memory that is reserved for the system and the nodes themselves."""
+"""One part in this many of the memory is reserved for the system and the nodes themselves."""
 
 
 STEP_BYTES = 512 * MIB

@@ -22,8 +22,8 @@ class Resident:
 
 
 class ResidentMemory:
-    """The residents of a provider's `MemoryGate`. They share `memory_bytes` with jobs, whose usage `count_job_bytes`
-    returns. `on_idle` is called when a resident keeps memory after its call."""
+    """The residents of one provider. They share `memory_bytes` with jobs, whose usage `count_job_bytes` returns.
+    `on_idle` is called when a resident keeps memory after its call."""
 
     def __init__(
         self, memory_bytes: int, count_job_bytes: Callable[[], int], on_idle: Callable[[], None] = lambda: None

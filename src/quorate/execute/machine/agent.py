@@ -110,14 +110,14 @@ def _mount_disk() -> None:
     try:
         _mount(DISK, str(HOME), "ext4", _NO_ACCESS_TIMES)
     except OSError:
-        # The file is sparse, so its tables are zero already, and need not be written.
+        # The disk is a sparse file on the host, so its inode tables are zero already, and need not be written.
         options = "lazy_itable_init,lazy_journal_init,nodiscard"
         subprocess.run(["mke2fs", "-qF", "-t", "ext4", "-I", "256", "-E", options, DISK], check=True)
         _mount(DISK, str(HOME), "ext4", _NO_ACCESS_TIMES)
 
 
 async def _serve(host: Host) -> Execution:
-    """Run one task. Imports and warm-up come before `Ready`, so that the snapshot includes them."""
+    """Run one task. The host snapshots the machine at `Ready`, so imports and warm-up come before that message."""
     import shutil
 
     from quorate.errors import UnsupportedMachine

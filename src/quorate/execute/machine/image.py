@@ -61,7 +61,7 @@ DISK_TOOLS = tuple(
     )
 )
 LIBRARIES = ("backports.zstd", "blake3", "cbor2", "msgspec", "packaging", "uv")
-"""The packages that the agent imports. The image gets the versions that are installed on the host."""
+"""The packages that `agent`, the machine's init process, imports. The image gets the host's versions of them."""
 _OF_DISK_TOOLS = re.compile(r"bin/mke2fs|lib/lib(blkid|com_err|e2p|ext2fs)\.so\..*")
 _SOURCE = Path(__file__).parents[2]
 _OWN_PARTS = ("__init__.py", "errors.py", "ports.py", "crypto", "execute", "files", "guest", "language", "model")

@@ -1,4 +1,4 @@
-"""The messages between the host and the agent in the virtual machine.
+"""The messages between the host and the *agent*, which here is the init process of the virtual machine.
 
 The host's messages are pickled. The machine runs untrusted code, so its messages are bounded and strictly decoded.
 """

@@ -1,6 +1,6 @@
 """Starts the virtual machine with the user's qemu. The machine has no network device and no shared directory.
 
-The first start boots, and saves a snapshot before the agent gets its order. Later starts restore that snapshot.
+The first start boots, and saves a snapshot before the *agent* (init) gets its task. Later starts restore that snapshot.
 """
 
 from __future__ import annotations

@@ -131,7 +131,7 @@ def _port(value: Any) -> ModelPort:
 def draws_random_numbers(model: Any, parts: Parts) -> bool:
     """Return whether a model may draw random numbers. If in doubt return True, so that no honest provider is accused.
 
-    A seed makes no difference, because a loaded model's generator keeps its state from run to run.
+    Even a model with a seed differs between runs, because its generator keeps its state while it is loaded.
     """
     nodes = parts["NodeProto"]
     if any(node.op_type in RANDOM for node in nodes):

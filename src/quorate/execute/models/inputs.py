@@ -26,7 +26,7 @@ _MEDIA = (
     (rb"\xff\xd8\xff|\x89PNG|GIF8[79]a|RIFF....WEBP|....ftyp(heic|avif)", "picture", "classify-image"),
     (rb"RIFF....WAVE|ID3[\2-\4]|\xff[\xf3\xfb]|OggS\0|fLaC|\0...ftyp|\x1aE\xdf\xa3", "sound", "transcribe"),
 )
-"""For each kind of media: the pattern of a file's first bytes, its name, and the catalogue task that accepts it."""
+"""For each kind of media: its first bytes, its name, and the task of Quorate's ready-made models that takes it."""
 _VOICE_INPUTS = {"input", "input_lengths", "scales"}
 
 

@@ -19,7 +19,7 @@ class ModelTask(Task, frozen=True, kw_only=True):
 
 
 class LoadModel(Frame, frozen=True):
-    """The first request after the setup. A worker loads only one model in its lifetime."""
+    """The first request after the worker has entered its jail. A worker loads only one model in its lifetime."""
 
     model: bytes
 

@@ -34,7 +34,7 @@ def specialise(task: Task, array: StepArray, index: int) -> Task:
 
 
 def move_path(path: str, folder: str) -> str:
-    """Return the path in the job's result for a step's output file. `folder` is empty except for array elements."""
+    """Return a step's output path in the job's result. An element's goes in `folder`, with `.outside/` unhidden."""
     return f"{folder}/{path[1:] if path.startswith(OUTSIDE) else path}" if folder else path
 
 

@@ -1,8 +1,8 @@
 """Compiles the modules of one package to .pyc files, with the Python interpreter that a job supplies.
 
-Only that interpreter can write its bytecode, and it is untrusted. So its jail has only read access to the root, the
-package `python` and the package to compile. It prints the .pyc files, and this module chooses their paths and limits
-their sizes. The jail uses the determinism shim like a job, so every provider gets the same bytes.
+Only that interpreter can write its bytecode, and it is untrusted. So its jail can only read the runtime's /usr (the
+*root*), the package `python` and the package to compile. It prints the .pyc files, and this module chooses their paths
+and limits their sizes. The jail uses the determinism shim like a job, so every provider gets the same bytes.
 """
 
 from __future__ import annotations

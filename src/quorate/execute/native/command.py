@@ -21,7 +21,7 @@ from quorate.model.serialization.codec import decode
 PYTHON = "/usr/bin/python3"
 FOLDER = "/.job"
 DATA = "/dev/job/data"
-"""Where data set files are mounted. The working directory has only links to them, because the starter moves it."""
+"""Where data sets are mounted. The starter moves the working directory, so that holds only links to these files."""
 OUTPUT_LIMIT = "/dev/job/output-limit"
 """A file that exists if the job has large inputs. It gives the determinism shim the maximum size of an input that may
 be updated in place (`determinism/c/inputs.c`)."""
@@ -79,19 +79,19 @@ def script_command(task: Task, mounts: tuple[JailMount, ...], starter_image: byt
 
 
 def _with_carried_starter(command: JailCommand, task: Task) -> JailCommand:
-    # The date is left out, so the same script with the same input draws the same numbers tomorrow.
+    # In edition 1 the job carries its starter. The seed omits the date, so a rerun tomorrow draws the same numbers.
     given = msgspec.msgpack.encode((command.argv, command.environment, command.stdin, command.files))
     return pinned(command, digest("native random", task.digest, given))
 
 
 def _disk_folder(task: Task, started_ms: int) -> str:
-    """Return the directory for the job's files, or "" for memory, the only place that enforces `disk_bytes`."""
+    """Return the directory for the job's files, or "" to keep them in memory. Only memory can enforce `disk_bytes`."""
     is_wanted = task.keeps_files_on_disk and task.limits.output_bytes > OUTPUT_BYTES_MAX and not task.limits.disk_bytes
     return task.result_folder if is_wanted and started_ms < DISK_CLOCK_MS_MAX else ""
 
 
 def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
-    """Return the OUTPUT_LIMIT file. Updating an input copies it, as does a read by SQLite, so copies are capped."""
+    """Return OUTPUT_LIMIT, which caps copies: opening an input for update, as SQLite always does, copies it."""
     limits = task.limits
     room_bytes = min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes) // 4
     size_bytes = limits.output_bytes if is_on_disk else min(limits.output_bytes, room_bytes)
@@ -118,7 +118,7 @@ def _with_edition_starter(command: JailCommand, task: Task, edition: Edition, st
         | _files_for_inputs(task, is_on_disk=bool(disk_folder))
         | {IMAGE: starter_image},
         disk_folder=disk_folder,
-        # Projects usually contain earlier results, so return rewritten files even if unchanged to show what has run.
+        # Projects often contain earlier results. Return a rewritten file even if it is unchanged, to show what has run.
         returns_rewritten=True,
         is_observed=task.is_observed,
     )

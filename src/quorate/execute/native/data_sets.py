@@ -1,5 +1,5 @@
 """Writes the data sets of a native job to a directory of plain files while the job runs. The directory also has an
-empty mount point for each local file.
+empty mount point for each *local file*, a large input that is read in place on the user's machine.
 
 Compiled libraries read and map files through the kernel, so blocks cannot be decrypted on demand as for WebAssembly.
 """
@@ -84,7 +84,7 @@ class OpenedData:
             yield None
             return
         copy = self._copies[task.workspace.data, task.local_files]
-        checked = () if task.is_observed else task.local_files
+        checked = () if task.is_observed else task.local_files  # an observed task's caller checks what was read
         await asyncio.to_thread(require_unchanged, checked)
         if self._is_traced:
             await copy.add_copies([file for file in task.local_files if not is_readable_in_place(file)])

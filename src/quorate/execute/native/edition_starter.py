@@ -38,7 +38,7 @@ for name in filter(texts.get, {COMPILED_MODULES!a}):
     codes["_starter." + name] = marshal.dumps(compile(texts[name], "{OWN_FILE}/_starter." + name, "exec"))
 sys.stdout.buffer.write(marshal.dumps((MAGIC_NUMBER, codes, core, texts), 2))
 """
-"""The script that writes the image, run by the root's Python. Every Python can read version 2 of the marshal format."""
+"""Writes the image, with the runtime's base Python. Every Python can read version 2 of the marshal format."""
 _IMAGE_LOADER = f"""
 def load():
     import marshal
@@ -111,7 +111,7 @@ def edition_starter(starter: Starter, settings: RunSettings, variables: Collecti
             "mentioned": adapted,
             "sources": {},
             "patterns": list(settings.patterns),
-            "seed": settings.seed.hex(),  # a chunk's calls are seeded from the starter's digest
+            "seed": settings.seed.hex(),  # `chunk.py` seeds its calls from a hash of this script
             "skips_missing": settings.skips_missing,
         },
     )

@@ -75,7 +75,7 @@ def _compute_entry(edition: Edition) -> str:
     parts = (root_digest(), pins_digest(edition.number))
     if not edition.has_starter:
         return f"python {PYTHON_VERSION} {digest('native edition', *parts).hex()[:16]}"
-    # The number represents the jail's command, which is built by code and so has no digest of its own.
+    # The jail's command also affects results. It is built by code and has no digest, so the number stands for it.
     number = bytes([edition.number - 1])
     starter = edition.load_starter().compute_digest()
     return f"{_ENVIRONMENT} {digest('native edition', number, *parts, starter).hex()[:16]}"

@@ -1,4 +1,5 @@
-"""The engines that run native scripts, for the local user and for a provider."""
+"""The engines that run native scripts, for the local user and for a provider. The *store* caches packages and the
+*root* (the runtime's /usr). `elsewhere` supplies packages that the indexes lack. `lack` says why no script can run."""
 
 from __future__ import annotations
 
@@ -169,7 +170,7 @@ class NativeScripts(SandboxEngine):
         return await self._starters.load(edition)
 
     async def _run(self, task: Task) -> Execution:
-        """Run a script. Of a batch, run only the first input, since startup alone usually exceeds a time slice."""
+        """Run a script. Of a batch, run only the first input, since startup alone usually uses up the batch's turn."""
         if not isinstance(task, Batch):
             return await self._run_script(task)
         done = await self._run_script(msgspec.structs.replace(task, stdin=task.inputs[0], result_folder=""))
@@ -181,7 +182,7 @@ class NativeScripts(SandboxEngine):
         )
 
     async def _run_script(self, task: Task) -> Execution:
-        # The caller of an observed task splits it into steps itself.
+        # If the task records what it reads (`is_observed`), its caller splits it into steps.
         if task.is_observed or not has_separate_steps(task):
             return await self._run_step(task)
         checked_lock(task)
@@ -215,7 +216,7 @@ class NativeScripts(SandboxEngine):
         await asyncio.to_thread(chain.remove_replaced_files)
 
     async def _run_step(self, task: Task) -> Execution:
-        """Run one sandbox of a script. Unlike a build, it may run on another machine."""
+        """Run one sandbox of a script. For Slurm, this runs on another machine, while builds stay here."""
         return await self._run_sandbox(task)
 
     async def _run_sandbox(self, task: Task, *, has_slot: bool = False) -> Execution:

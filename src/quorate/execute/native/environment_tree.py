@@ -1,4 +1,4 @@
-"""Merges the file trees of a job's packages and of the root into that job's /usr, with hard links.
+"""Merges the trees of a job's packages and of the *root* (the runtime's base files) into the job's /usr, by hard links.
 
 The packages are untrusted, and this runs outside the jail. So it reads no file and follows no symbolic link.
 """
@@ -30,7 +30,7 @@ Folder: TypeAlias = "dict[str, Folder | str | SymbolicLink]"
 
 
 def place_of(path: str, python: str) -> str:
-    """Map a path in a package's tree to its path below /usr/local."""
+    """Map a path in a package's tree to its path below /usr/local. ANY_SITE holds modules for any Python version."""
     return f"lib/python{python}/{path}" if path.startswith(f"{ANY_SITE}/") else path
 
 

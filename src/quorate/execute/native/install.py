@@ -1,4 +1,5 @@
-"""Installs, repairs and removes the native runtime and its root file system. Downloads survive an interruption."""
+"""Installs, repairs and removes the native runtime and its *root*, a job's base /usr. Downloads survive interruptions.
+The root's file `store.switch` *turns it on* for others' jobs. `elsewhere` is a second source of packages."""
 
 from __future__ import annotations
 
@@ -66,11 +67,11 @@ async def install_root(
         if is_damaged:
             note("the runtime has lost files, so it is being rebuilt")
         if is_damaged or not store.has_root():
-            # The root holds the "turned on" marker, so keep a damaged root until its packages are downloaded.
+            # A damaged root stays until its packages are downloaded, so a failed download keeps `store.switch`.
             was_turned_on = store.is_turned_on()
             await _download_root(store, note, held, elsewhere)
             note("unpacking it, once")
-            if not is_damaged:  # a failure in the callback's work would cancel the repair and lose the marker
+            if not is_damaged:  # if the callback's work failed, it would cancel the repair and lose the switch
                 on_downloaded()
             await store.cache.make(store.root.name, held, functools.partial(_fill, store))
             if was_turned_on:
@@ -209,7 +210,7 @@ def _normalise_tree(top: Path) -> None:
 
 
 def _merge(draft: Path, changed: list[Path]) -> None:
-    """Build the root's two trees. Both get the bytecode; only TREE, which jobs use, gets the rewritten libraries."""
+    """Build the root's two trees with bytecode. Only TREE, which jobs use, has its `cpuid` instructions rewritten."""
     unpacked = (draft / PLAIN).rename(draft / "unpacked")
     link_trees([unpacked, *changed], draft / PLAIN)
     for folder in (unpacked, *changed):

@@ -1,8 +1,8 @@
 """Fetches and prepares the packages of one lock file, and links them into the /usr of its jobs.
 
-Each package is one entry of the store, so environments share it. A package goes to one of two locations:
+Each package is one entry of the store (the cache), so environments share it. A package goes to one of two locations:
 
-* /usr: a wheel for the root's Python, as in the first edition. `jailed.py` unpacks it.
+* /usr: a wheel for the Python of the *root* (the runtime's base files), as in edition 1. `jailed.py` unpacks it.
 * /usr/local: a conda package, or a wheel of a lock with its own Python. `jailed_local.py` unpacks it.
 
 Released editions depend on both layouts, so each location keeps its own unpacker and its own entry names.
@@ -44,7 +44,7 @@ OPEN_FILES = 16_384
 JAILS_AT_ONCE = min(8, 1 + (len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 1))
 """The parallel jails per job. The limit is not shared, so a slow package delays only the jobs that need it."""
 CHARGED_JAILS_AT_ONCE = min(4, JAILS_AT_ONCE)
-"""The lower limit for a job that is charged to an allowance, so that it cannot take all of a provider's cores."""
+"""The lower limit for a job that is charged to an organisation's quota, so that it cannot take all cores."""
 
 
 def name_environment(lock: EnvironmentLock) -> str:
@@ -184,7 +184,7 @@ class JobPackages:
 
     def _plan_tree(self, below_usr: tuple[str, ...]) -> EnvironmentTree:
         tree = EnvironmentTree(self._lock.conda_python)
-        for name in self._formats:  # first, because its fonts replace empty files
+        for name in self._formats:  # first, so that its fonts win over cm-super's empty files
             tree.add_package(self._texlive[0], self._folder(name), None)
         for package in self._local_packages:
             compiled = self._folder(self._bytecode[package]) if package in self._bytecode else None

@@ -19,7 +19,7 @@ from quorate.files.private import world_error
 from quorate.model.runs.large_files import LocalFile
 
 MOUNTS_MAX = 4096
-"""The kernel allows 100,000 mounts in a namespace, and a jail needs each several times and compares all pairs."""
+"""A jail repeats each mount several times and compares all pairs, so this is far below the kernel's 100,000."""
 
 
 def require_unchanged(files: Sequence[LocalFile]) -> None:
@@ -37,7 +37,7 @@ def require_unchanged(files: Sequence[LocalFile]) -> None:
 
 
 def is_readable_in_place(file: LocalFile) -> bool:
-    """Return whether the tracer's jail can read the file. In that jail, root has no special file permissions."""
+    """Return whether a jail that uses a tracer, not namespaces, can read the file. Root has no special rights there."""
     if os.geteuid():
         return True
     rights = [(Path(file.source), stat.S_IROTH), *((folder, stat.S_IXOTH) for folder in Path(file.source).parents)]

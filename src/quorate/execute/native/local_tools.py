@@ -1,7 +1,7 @@
-"""Runs the unpacker `jailed_local.py` in one jail per package, and caches its code as an entry of the store.
+"""Runs the unpacker `jailed_local.py` in one jail per package, and caches its code as an entry of the package store.
 
-The root's Python cannot read zstd, and a released root cannot change. So the decompressor is a separate wheel with a
-locked version, which a machine fetches like any other package when it first needs it.
+The Python of the *root* (the runtime's base /usr) cannot read zstd, and a released root cannot change. So the
+decompressor is a separate wheel with a locked version, which a machine fetches when it first needs it.
 """
 
 from __future__ import annotations

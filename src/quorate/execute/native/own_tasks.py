@@ -50,7 +50,7 @@ def make_own_task(
         file_times=(),
         observers=(),
         findings=(),
-        skips_missing=True,  # `configure` probes for many optional programs
+        skips_missing=True,  # in a package build, `configure` probes for many optional programs
     )
     module = encode(lock)
     files = (RunFile(SETTINGS_FILE, encode(settings)), *files)

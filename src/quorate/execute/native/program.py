@@ -18,7 +18,7 @@ NO_PACKAGES = EnvironmentLock(conda=(), wheels=())
 def native_program(
     lock: WheelLock | EnvironmentLock, maker: str = "", edition: Edition | None = None
 ) -> tuple[Program, bytes]:
-    """Return the program and its bytes. An `EnvironmentLock` needs an `edition`."""
+    """Return the program and its bytes. An `EnvironmentLock` needs an `edition`. `maker` demands a processor vendor."""
     if isinstance(lock, WheelLock):
         edition = FIRST_EDITION  # no other edition supports a WheelLock
     assert edition is not None

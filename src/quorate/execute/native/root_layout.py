@@ -19,7 +19,7 @@ OF_GLIBC = re.compile(r"lib64/.*|usr/lib64/(gconv|locale/C\.utf8)/.*|usr/bin/(ge
 KEPT = re.compile(r"(bin|lib|libexec|ssl|share/zoneinfo)/.*|share/terminfo/../(dumb|xterm)|include/.*/pyconfig\.h")
 LEFT_OUT = re.compile(r"\.(a|o|pyc)$|/(pkgconfig|cmake|idlelib|ensurepip|turtledemo|demos)/")
 LINKS = {"lib64": "lib", "bin/sh": "bash", "lib/libc.so": "libc.so.6", "lib/libm.so": "libm.so.6"}
-"""This glibc searches only lib64 for libraries, and `ctypes.util.find_library` needs names without a version."""
+"""Symbolic links. The root's glibc searches only lib64, and `ctypes.util.find_library` needs unversioned names."""
 THREADS = 3
 """Decompressing and writing release the GIL. Few threads suffice, because two packages have most of the bytes."""
 

@@ -15,7 +15,7 @@ RECIPE = 1
 """Increment this if the same packages yield a different tree or command, because providers whose roots differ must not
 vote on the same job."""
 PINS = Path(__file__).with_name("root.toml")
-REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"
+REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"  # lets the shim answer `cpuid` instructions
 
 
 @functools.cache
@@ -36,7 +36,7 @@ def root_packages() -> list[CondaPackage]:
 
 
 def tool_wheels() -> list[Wheel]:
-    """Return the wheels of the libraries that `jailed.py` imports."""
+    """Return the wheels of the libraries that `jailed.py`, which prepares the root and wheels in a jail, imports."""
     return [Wheel(path.name, sha256, size) for path, sha256, size in _read_locked_files("tools")]
 
 

@@ -58,7 +58,7 @@ _TAKEN_NAME = f"quorate: an element wrote to {PRINTED_FILE} or outside/; fix: ch
 _CHANGED_ELEMENTS = f"quorate: a later step changed {ELEMENTS_FOLDER}/; fix: let it write elsewhere\n".encode()
 """Later steps must not change the elements' results, because a verifier reruns some elements and compares them."""
 _MERGED_BYTES_MAX = 2**16
-"""Larger records are not deduplicated, because a job controls its record and does not pay for that work."""
+"""A larger *record* (the starter's report) is not deduplicated: the job controls it, and that work is not billed."""
 _LOG_GAP = b"\n[...]\n"
 
 
@@ -187,7 +187,7 @@ class StepChain:
             repeats = self.groups[index - number : index].count(group)
             seed = digest("step seed", seed, msgspec.msgpack.encode(group), bytes([repeats]))
         clock_ms = min(CLOCK_MS_MAX, (settings.clock_ms or task.started_ms) + number * STEP_INTERVAL_MS)
-        # Omit the modification times of other steps' scripts, so that editing one changes only that file here.
+        # Omit the times of other steps' scripts, so that editing one does not affect a step that never reads it.
         others = {step.path for step in settings.steps} - {step.path for step in group}
         times_ns = {path: time_ns for path, time_ns in tree.times_ns.items() if path not in others}
         step = replace(task, args=() if number else task.args, limits=self._remaining)

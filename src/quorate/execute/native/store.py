@@ -12,9 +12,9 @@
 - tools-DIGEST: the tools that unpack the packages for /usr/local
 - env-DIGEST: the /usr of a job, made of hard links into the root and its packages
 
-`sandbox/install.py` adds the program that builds the jails, if the system has no suitable one. Each DIGEST includes the
-root's digest, so two versions of Quorate can share the directory. An entry that has lost files is rebuilt when a job
-needs it.
+`sandbox/install.py` adds the *back end*, the program that builds the jails, if the system has no suitable one. Each
+DIGEST includes the root's digest, so two versions of Quorate can share the directory. An entry that has lost files is
+rebuilt when a job needs it.
 """
 
 from __future__ import annotations
@@ -161,7 +161,7 @@ class NativeStore:
 
     async def _require_can_prepare(self, lock: EnvironmentLock, allowance: Allowance | None) -> None:
         """Raise an error if the root is damaged, the allowance is used up, or a wheel is for another platform."""
-        if await self.is_damaged():  # a damaged root could refuse a good package
+        if await self.is_damaged():  # it could make a good package seem invalid
             raise deleted_meanwhile()
         if allowance:
             allowance.require()

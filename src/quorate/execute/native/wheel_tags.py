@@ -15,7 +15,7 @@ def abi_tag(python: str = "3.13") -> str:
 
 @functools.cache
 def supported_tags(python: str = "3.13") -> tuple[tags.Tag, ...]:
-    """Return the tags of the wheels that run in the root with this minor version of CPython, the best first."""
+    """Return the tags of the wheels that run in the native runtime with this minor version of CPython, best first."""
     minor = int(python.partition(".")[2])
     glibcs = [*(f"_2_{release}" for release in range(34, 4, -1)), "2014", "2010", "1"]
     platforms = [*(f"manylinux{glibc}_x86_64" for glibc in glibcs), "linux_x86_64"]

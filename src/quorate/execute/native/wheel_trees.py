@@ -1,4 +1,4 @@
-"""Builds the store's directory trees, either by running `jailed.py` in a jail or by hard-linking other trees."""
+"""Builds the package cache's directory trees, by running the unpacker `jailed.py` in a jail or by hard links."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from quorate.model.runs.workspace import RunFile
 from quorate.model.units import KIB, MIB
 
 TREE, PLAIN, TOOLS = "usr", "plain", "tools"
-"""Directory names. Jobs see a cache entry's TREE. `jailed.py` runs in the root's PLAIN tree, whose machine code is not
-rewritten, so it needs no determinism shim. PLAIN/TOOLS holds the libraries that it imports."""
+"""Directory names. Jobs see a cache entry's TREE. `jailed.py` runs in PLAIN, a copy of the *root* (the runtime's base
+/usr) that needs no determinism shim, as its `cpuid` is not rewritten. PLAIN/TOOLS has the libraries that it imports."""
 LIMITS = Limits(memory_bytes=2048 * MIB, fuel=FUEL_MAX, run_ms=900_000, output_bytes=256 * KIB)
 TIMES = (jailed.FILE_TIME_S, jailed.FILE_TIME_S)
 

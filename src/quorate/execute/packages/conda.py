@@ -42,7 +42,7 @@ class _BoundedWriter(NamedTuple):
 
 @functools.cache
 def _make_client() -> Client:
-    """Return the shared client. A new one would reload certificates and reconnect, which outlasts most downloads."""
+    """Return the shared client. Reloading certificates and reconnecting would take longer than most downloads."""
     from rattler import Client
 
     wait_for_foreign_threads_at_exit()

@@ -23,7 +23,7 @@ from quorate.model.locks.wheel_lock import Wheel
 PinnedPackage = Wheel | CondaPackage | SourceArchive
 PinnedFile = PinnedPackage | OriginalFile
 PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]
-"""An untrusted source. It writes the file with this SHA-256 and size to the path, or returns False if it has none."""
+"""An untrusted source, such as a peer. It writes the file with this SHA-256 and size to the path, or returns False."""
 CONTENT, PUBLIC = "package", "public"
 DOWN_S = 60
 """How long other sources are tried first after an index failed to respond, so that not every file waits for it."""
@@ -133,7 +133,7 @@ class PackageFiles:
             await self._reserve(draft, 2 * package.size_bytes, package)  # pip makes a copy
             try:
                 error = await self._download_into(package, draft)
-            except NotFetched:  # the package with the server's URL failed; a peer may still have `package`
+            except NotFetched:  # R's list of mirrors was not fetched; a peer may still have `package`
                 error = "the address of its server could not be downloaded"
             if error.startswith((pip.NO_ANSWER, pip.BUSY)):
                 self._down_until = time.monotonic() + DOWN_S

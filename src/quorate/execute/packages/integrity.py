@@ -1,4 +1,4 @@
-"""Verifies the cache entries that have a checksum: the native runtime's root and the jail's back end."""
+"""Verifies the cache entries with a checksum: the native runtime's base /usr, and the program that builds jails."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def has_lost_files(cache: TreeCache, name: str, *trees: str) -> bool:
         return False
     if not ((entry / RECORD).exists() and is_intact(entry, *trees)):
         return True
-    cache.adopt(name)  # the entry is an intact copy of one that had no inventory
+    cache.adopt(name)  # an intact copy only lacked the inventory that the quick check reads
     return False
 
 

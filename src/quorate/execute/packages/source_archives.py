@@ -46,7 +46,7 @@ _MIRROR_LISTS = {"lib/R/doc/CRAN_mirrors.csv": "cran", "lib/R/doc/BioC_mirrors.c
 
 
 class SourcePlace(NamedTuple):
-    """The location of a source, with the fields of a `SourceArchive`. `reference` may end with any git revision."""
+    """A source's location. `reference` is Bioconductor's release, OWNER/REPOSITORY/REVISION for git, or else empty."""
 
     origin: SourceOrigin
     package: str

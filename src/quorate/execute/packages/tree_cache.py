@@ -61,7 +61,7 @@ class TreeCache(FolderCache):
             os.utime(draft / SENTINEL, (0, 0))
             record = await fill(draft)
             await in_thread(lambda: _write_inventory(draft, _list_folders(draft)))
-            # Check the linked entries too: an entry linked from incomplete ones would always match its inventory.
+            # Also check the linked entries: files that they had lost would be missing from this inventory too.
             has_complete_parts = await in_thread(lambda: all(map(self.is_complete, record.needs)))
             if not (has_complete_parts and (draft / SENTINEL).exists()):
                 raise deleted_meanwhile()

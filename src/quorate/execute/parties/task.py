@@ -16,9 +16,9 @@ RUNS_PLANS = "plan:pure"
 
 
 class PartyTask(Task, frozen=True, kw_only=True):
-    """A party's task. `module` is the plan, `stdin` this member's share, and `sent_bytes` what each party sends."""
+    """A party's task. `module` is the *plan* (program), `stdin` its share, and `sent_bytes` what each party sends."""
 
-    trio: Trio
+    trio: Trio  # the three members, and this one's place among them
     transfer_ms: int
     sent_bytes: int
     fuel: int
@@ -37,8 +37,8 @@ class RunParty(Frame, frozen=True):
     """The request to start one attempt at the computation."""
 
     plan: bytes
-    place: int
-    part: bytes
+    place: int  # this party's number
+    part: bytes  # its shares of the input
     secrets: dict[int, bytes]
 
 

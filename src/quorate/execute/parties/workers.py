@@ -24,7 +24,7 @@ ENVIRONMENT = {
 }
 LIBRARY_BYTES = 512 * MIB
 COMPILED_FROM_BYTES = 4_000_000
-"""The traffic from which a plan uses compiled kernels. A smaller plan would finish before they have loaded."""
+"""A job whose parties each send this much uses compiled kernels. A smaller one would end before they have loaded."""
 WARM_S = 600.0
 
 

@@ -63,9 +63,9 @@ class WorkerStep:
         self.booking = booking
         self.digest = digest
         self.limit_s = limit_s
-        self.loads = False
-        self.has_repeats = False
-        self.compiling = booking.task.compiling if booking else None
+        self.loads = False  # whether it loads a module, and runs no task
+        self.has_repeats = False  # whether a crashed run was repeated to measure its fuel
+        self.compiling = booking.task.compiling if booking else None  # the quota to which compile time is charged
         self.needs = frozenset((digest,) if booking is None else (module.digest for module in booking.task.modules))
         self.keep_artefact: Callable[[bytes], object] | None = None  # caches the compiled code, if wanted
 
@@ -91,7 +91,7 @@ class Child:
         self.fault: QuorateError | None = None
         self.verdict: RunStatus | None = None
         self.feeding: asyncio.Task[None] | None = None
-        self.halted = False
+        self.halted = False  # whether it was killed because it froze
         self.runs_sent = 0
         self.requester = b""  # empty while the worker is unused
         self.timer: asyncio.TimerHandle | None = None
@@ -99,7 +99,7 @@ class Child:
         self.gone = asyncio.Event()
         self._on_frame, self._on_gone = on_frame, on_gone
         self._loop = asyncio.get_running_loop()
-        self.head_since = self._loop.time()
+        self.head_since = self._loop.time()  # when its current step, startup or idle time began
         self._inbox = frames.FrameReader(frames.FromWorker)
         with new_shared_buffer() as shared_buffer:
             self._shared_buffer = SharedBuffer(shared_buffer)

@@ -44,7 +44,7 @@ class CompileFailed(Exception):
 
 
 def cpu_s_for(module_bytes: int, settings: PoolSettings) -> float:
-    """Return the CPU time limit: `compile_s`, plus as much again per 2 MiB. Threads sharing a core use more."""
+    """Return the CPU time limit: `compile_s`, plus as much again for each 2 MiB of the module."""
     return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (2 * MIB)))
 
 
@@ -60,7 +60,7 @@ async def compile_module(
     worker_jail.require(worker_jail.layers(), settings.minimum)
     cpu_s = cpu_s_for(len(module), settings)
     data_bytes = min(DATA_BYTES_MAX, DATA_BYTES_MIN + DATA_BYTES_PER_BYTE * len(module))
-    threads = 1 if settings.governor else max(1, count_cores() - busy_cores)
+    threads = 1 if settings.governor else max(1, count_cores() - busy_cores)  # `governor` is the CPU throttle
     order = frames.CompileOrder(
         parent=os.getpid(),
         data_bytes=data_bytes + (threads - 1) * DATA_BYTES_PER_THREAD,

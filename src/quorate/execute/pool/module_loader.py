@@ -1,6 +1,7 @@
 """Sends small modules to workers, and caches the code that they compile. Large modules go through `precompile`.
 
-Compiled code is stored only if its worker had not yet run any guest, and is loaded only with a valid MAC.
+Compiled code (an *artefact*) is stored only if its worker had not yet run any guest, and is loaded only with a valid
+MAC. A `Child` is a worker, a `Booking` is a task in the pool, and a *step* is one request to a worker.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ class ModuleLoading:
         self._verified: dict[bytes, bytes] = {}
 
     def verify(self, module: Module, field: str) -> None:
-        """Check a module's digest, once per bytes object, and its size, because contracts are never precompiled."""
+        """Check a module's digest (once per bytes object) and size. Only a contract, never precompiled, can be too
+        big."""
         if len(module.code) > CONTRACTS.module_bytes:
             raise TooLarge(
                 f"the contract has {len(module.code)} bytes, which is too large",
@@ -52,7 +54,7 @@ class ModuleLoading:
             self._verified[module.digest] = module.code
 
     def require_allowance(self, task: Task, module: Module, children: Sequence[Child]) -> None:
-        """Raise QuotaReached if the module needs compiling and the task's compile allowance is used up."""
+        """Raise QuotaReached if the module needs compiling and the task's quota of compile time is used up."""
         if task.compiling is None or not task.compiling.is_used_up or self._skips_compiling(task):
             return
         for child in children:
@@ -77,8 +79,8 @@ class ModuleLoading:
         return orders
 
     def _skips_compiling(self, task: Task) -> bool:
-        """Return whether `task` needs no compilation. Loading it then skips the step, the timer and the response, which
-        would cost a fifth of the run time of a small contract."""
+        """Return whether `task` is a contract in bytecode (`MAGIC`) that the interpreter (`MACHINE`) runs. Loading it
+        then needs no step, timer or response, which would cost a fifth of the run time of a small contract."""
         interpreted = self._settings.contract_engine == MACHINE and task.module.startswith(MAGIC)
         return task.profile == CONTRACT and interpreted and not task.dependencies
 

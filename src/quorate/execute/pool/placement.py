@@ -28,12 +28,11 @@ class PoolSettings(NamedTuple):
     - A worker without progress in `halted_polls` polls, which are `poll_s` apart, counts as halted.
     - A module above `framed_bytes_max` is compiled by `precompile`, and a smaller one by the worker.
     - `contract_engine` is one of `CONTRACT_ENGINES`. `engine` is the newest version that a large module may need.
-    - `governor` throttles each worker to a share of a core.
     """
 
     slots: int = 0
     warm: int = 1
-    minimum: tuple[str, ...] = worker_jail.MINIMUM_DEFAULT
+    minimum: tuple[str, ...] = worker_jail.MINIMUM_DEFAULT  # the layers of the jail that a worker must have
     memory_bytes_max: int = FULL.memory_bytes
     compile_s: float = 20.0
     framed_bytes_max: int = 256 * KIB
@@ -41,20 +40,20 @@ class PoolSettings(NamedTuple):
     idle_s: float = 30.0
     poll_s: float = 1.0
     halted_polls: int = 10
-    depth: int = 4
-    quick_us: int = 5_000
-    prefetch_bytes: int = 65_536
-    spawn_worth_us: int = 100_000
+    depth: int = 4  # a worker takes no further task once it has this many unfinished requests (steps)
+    quick_us: int = 5_000  # a program is quick if its average run time is below this
+    prefetch_bytes: int = 65_536  # a task with more input is not queued at a busy worker
+    spawn_worth_us: int = 100_000  # the queued work that justifies another worker
     niceness: int = 5
-    contract_engine: str = MACHINE
+    contract_engine: str = MACHINE  # the bytecode interpreter
     environment: tuple[tuple[str, str], ...] = tuple(ENVIRONMENT_DEFAULT.items())
     command: tuple[str, ...] = (*PYTHON, "-m", "quorate.execute.worker")
-    governor: Governor | None = None
+    governor: Governor | None = None  # throttles each worker to a share of a core
     engine: int = SECOND_ENGINE
 
     @property
     def late(self) -> RunStatus:
-        """The status of a run that times out. Workers never block, so with a CPU throttle, that is the cause."""
+        """The status of a run that times out. Workers never block, so if there is a CPU throttle, it gets the blame."""
         return RunStatus.CPU_SHARE if self.governor else RunStatus.WALL_CLOCK
 
     def govern(self, pid: int) -> None:
@@ -106,7 +105,7 @@ def pick(children: Iterable[Child], task: Task, speeds: Speeds, settings: PoolSe
 
 def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int) -> tuple[list[Booking], list[Child]]:
     """Return the waiting tasks that need a new worker, and the idle workers to stop to make room. An idle worker is
-    unsuitable if it is not prepared for the task's program, or has served another requester."""
+    unsuitable if it was not started with the files of the task's program, or has served another requester."""
     unclaimed = [child for child in children if child.idle or (not child.ever_ready and child.verdict is None)]
     unserved = []
     for booking in bookings:
@@ -116,7 +115,7 @@ def shortfall(children: Sequence[Child], bookings: Iterable[Booking], slots: int
         else:
             unclaimed.remove(worker)
     free = slots - len(children)
-    ending = sum(child.verdict is not None for child in children)
+    ending = sum(child.verdict is not None for child in children)  # a worker has a `verdict` once it was killed
     spare = sorted((child for child in unclaimed if child.idle), key=lambda one: (len(one.prepared), one.head_since))
     return unserved[:free], spare[: len(unserved[free + ending :])]
 

@@ -50,7 +50,10 @@ START_FAILURES_MAX = 3
 
 
 class WorkerPool:
-    """Implements `Engine`. The pool belongs to the event loop that starts it, whose thread must outlive the pool."""
+    """Implements `Engine`. The pool belongs to the event loop that starts it, whose thread must outlive the pool.
+    A `Booking` is a task in the pool. A `Child` is a worker: its `steps` are its unfinished requests, the first of
+    which began at `head_since`, and its `verdict` is set once it was killed.
+    """
 
     def __init__(
         self,
@@ -63,7 +66,7 @@ class WorkerPool:
         self._preparations = Preparations(self._settings, artefacts, installed, self._count_busy)
         self.slots = self._settings.slots or slots_default()
         self._warm = max(1, min(self._settings.warm, self.slots))
-        self.layers: tuple[str, ...] = ()
+        self.layers: tuple[str, ...] = ()  # the jail's protections, as the workers report them
         self.engine_version = ""
         self._queue: deque[Booking] = deque()
         self._bookings: dict[bytes, Booking] = {}
@@ -172,7 +175,6 @@ class WorkerPool:
 
     @property
     def waiting(self) -> int:
-        """The number of tasks that are waiting for a worker."""
         return len(self._queue)
 
     @property
@@ -309,7 +311,6 @@ class WorkerPool:
         return taken
 
     def _requeue(self, bookings: Iterable[Booking]) -> None:
-        """Put tasks back at the front of the queue, in their original order."""
         for booking in sorted(bookings, key=lambda item: item.serial, reverse=True):
             self._queue.appendleft(booking)
 
@@ -444,7 +445,7 @@ class WorkerPool:
             self._started.set_exception(child.fault or WorldError(ended, field="worker", fix="run quorate doctor"))
 
     def _give_up_program(self, child: Child) -> None:
-        """Fail only the tasks that need the program of a prepared worker that failed to start."""
+        """Fail only the tasks that need the large program with whose files a worker failed to start."""
         log.warning("a prepared worker did not start: %s", child.fault or f"status {child.exit_status}")
         if isinstance(child.fault, UnsupportedMachine):
             self._preparations.discard(child.prepared)

@@ -2,7 +2,7 @@
 
 A module is compiled once for each requester. Concurrent tasks share the compilation, which is cancelled when none of
 them waits any more. The store keeps the machine code, or the compile error, across restarts. Pools that share a store
-compile one module at a time, and share the results.
+compile one module at a time, and share the results. An `Allowance` is one organisation's quota of compile time.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Preparations:
         self._count_busy = count_busy
         self._settings, self._store, self._installed = settings, store, installed
         self._kind = f"{artefact_kind()} mapped"
-        self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"
+        self._failure_kind = f"{self._kind} failed with {GUARD} {settings.compile_s}"  # GUARD: the compile limits
         self._ready: FIFOCache[bytes, tuple[Digest, PreparedFiles]] = FIFOCache(READY_MAX)
         self._under_way: dict[tuple[bytes, Allowance | None], asyncio.Task[PreparedFiles]] = {}
         self._waiting: Counter[tuple[bytes, Allowance | None]] = Counter()

@@ -1,6 +1,7 @@
 """Converts a task into a frame (message) for a worker, and the worker's response into an execution or an error.
 
-A worker is not trusted to respect size limits, so `is_answer` validates each response against its task.
+A worker (`Child`) is not trusted to respect size limits, so `is_answer` validates each response against its task. A run
+is *withdrawn* if the pool has taken it back from this worker's queue, to give it to another worker.
 """
 
 from __future__ import annotations
@@ -84,7 +85,6 @@ def allow_repeats(child: Child, frame: frames.Repeating) -> None:
 
 
 def each_us(frame: frames.DoneTask | frames.DoneBatch) -> int:
-    """Return the average duration of one run."""
     return frame.wall_us // len(frame.ends) if isinstance(frame, frames.DoneBatch) else frame.wall_us
 
 

@@ -6,9 +6,9 @@ from typing import NamedTuple
 
 from quorate.execute.engine import RunEnd
 
-COPIES, ENDS = b"C", "ends.value"
+COPIES, ENDS = b"C", "ends.value"  # the first byte of a chunk's input, and the file with the results of its calls
 CALLS_MAX = 1 << 16
-HEAD_BYTES = 5
+HEAD_BYTES = 5  # a value begins with a letter for its type, and four bytes for its length
 
 
 class CallChunk(NamedTuple):

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 REWIND, UNTOUCHED, ENDED = (0x51C4 << 48 | signal << 8 for signal in range(3))
 """Signals. UNTOUCHED succeeds if the call created no file and opened none for writing. ENDED carries the exit code."""
-REWIND_FUEL = 2_000_000
+REWIND_FUEL = 2_000_000  # billed with each call, for the guest's way from ENDED to the next REWIND
 Start: TypeAlias = Callable[[Task, Attach], RunEnd]
 """A function that runs a new guest to completion."""
 
@@ -67,7 +67,7 @@ class ChunkRun:
         self._has_run_out = False
 
     def run_and_bill(self, start: Start, program: CompiledProgram, on_repeat: Callable[[], None]) -> RunEnd:
-        """Run the chunk, and then refund the fuel that its crashed calls did not use.
+        """Run the chunk, and then refund the fuel that its crashed calls did not use, which repeating them reveals.
 
         During the run, a crash still consumes the call's whole budget. The same calls are therefore dropped whether or
         not crashes are billed by use, and a jury or a spot check gets the same result.
@@ -77,7 +77,7 @@ class ChunkRun:
         if not limits.bills_crashes_by_use or ended.status in FAILURES:
             return ended
         if not self._ends and ended.fuel_used == limits.fuel and ended.status is not RunStatus.OUT_OF_FUEL:
-            # The imports crashed before any call began, so the engine can repeat them like any other run.
+            # The imports crashed before any call began, so the engine can repeat them to measure their fuel.
             on_repeat()
             return start(replace(self._task, stdin=COPIES), self._attach)
         unused = 0
@@ -107,7 +107,7 @@ class ChunkRun:
         return RunEnd(RunStatus.SUCCESS, used, guest_memory_bytes=memory_bytes, files=files)
 
     def _run_guest(self, start: Start) -> RunEnd:
-        # The engine must not repeat this guest, because its signals change the state of the chunk.
+        # The engine must not repeat this guest to bill a crash, because its signals change the state of the chunk.
         limits = replace(self._task.limits, fuel=self._fuel_left, bills_crashes_by_use=False)
         self._import_fuel = 0
         try:

@@ -35,7 +35,6 @@ class KnownStarter(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 @cache
 def load_starters() -> dict[str, KnownStarter]:
-    """Return the starters by their ids, those of releases first."""
     starters = (msgspec.json.decode(path.read_bytes(), type=KnownStarter) for path in sorted(FOLDER.glob("*.json")))
     return {starter.id: starter for starter in starters}
 
@@ -48,7 +47,8 @@ def is_unreleased(starter_id: str) -> bool:
 def prefer_stored(sources: Mapping[str, str]) -> Mapping[str, str]:
     """Return the sources of a known starter if they differ from `sources` only in how they are compressed.
 
-    Another zlib version produces different bytes, and a bundle's verifier would not recognise that starter.
+    The key "" holds the compressed modules. Another zlib version compresses them to different bytes, and a bundle's
+    verifier would not recognise that starter.
     """
     literal = ascii(sources)
     if any(starter.sources == literal for starter in load_starters().values()):

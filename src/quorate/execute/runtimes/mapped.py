@@ -47,7 +47,7 @@ class MappedRuntime:
     def __init__(self, engine: WasmtimeEngine, known: PublishedRuntime, files: Mapping[str, int]) -> None:
         self._engine = engine
         runtime = self._runtime = known.runtime
-        self._pages = MemorySnapshot(engine.memory) if known.runs_chunks else None
+        self._pages = MemorySnapshot(engine.memory) if known.runs_chunks else None  # chunks are batches of calls
         self._image = files.get(IMAGE, -1)
         self._image_bytes = len(_mapped(self._image)) if IMAGE in files else 0
         self._entry = PRELUDE_ENTRY if runtime.prelude and IMAGE not in files else SCRIPT_ENTRY
@@ -55,7 +55,8 @@ class MappedRuntime:
         self._preloaded = PreloadedPython(engine, runtime, known.preloading) if known.preloading else None
 
     def preload(self, program: CompiledProgram) -> None:
-        """Compute the preloaded memory, if any. Call this once, inside the jail. Raises HostFault."""
+        """Compute the memory in which Python has already started, if the edition is a preloaded one. Call this once,
+        inside the jail. Raises HostFault."""
         if self._preloaded:
             self._preloaded.preload(program, GuestWorld((lambda meter: self._contents,)), self._from_image)
 
@@ -157,7 +158,7 @@ class MappedRuntime:
 
 
 def library_of(runtime: Runtime, files: Mapping[str, int]) -> list[tuple[str, HeldContent]]:
-    """Return the files that a guest of the runtime sees under `/usr`."""
+    """Return the files that a guest of the runtime sees under `/usr`: the zipped library and matplotlib's data."""
     if LIBRARY not in files:
         return []
     return [(_library_path(runtime), HeldContent(_mapped(files[LIBRARY]))), *_fonts(files[FONTS])]
@@ -173,7 +174,6 @@ def _library_path(runtime: Runtime) -> str:
 
 
 def _describe_start(runtime: Runtime, task: Task) -> str:
-    """Return the source code that starts the script of the task."""
     call = f"start({[task.workspace.name, *task.args]!a}, {task.workspace.environment!a})"
     return f"exec({runtime.starter + call!a}, {{}})"
 

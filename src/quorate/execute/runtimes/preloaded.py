@@ -44,7 +44,7 @@ class PreloadedPython:
         self._engine = engine
         self._runtime = runtime
         self._preloading = preloading
-        self.plain = preloading.plain
+        self.plain = preloading.plain  # the same edition without preloading
         self._snapshot = MemorySnapshot(engine.memory)
 
     def preload(self, program: CompiledProgram, world: GuestWorld, run_in_image: RunInImage) -> None:
@@ -97,6 +97,8 @@ class PreloadedPython:
         return (len(head), -len(end)) if first.startswith(head) and first.endswith(end) else None
 
     def _run_command(self, store: wasmtime.Store, instance: wasmtime.Instance, session: WasiSession) -> int:
+        """Run `_start`, and clear the flag by which it refuses to run twice. Return 0 if the guest exited, or else
+        1."""
         with contextlib.suppress(wasmtime.Trap):  # the engine ends an exiting guest with a trap
             call_export(store, instance, "_start", (), 0)
         self._engine.memory.write(self._preloading.started_flag_address, bytes(4))

@@ -41,11 +41,11 @@ class PinnedWheel(NamedTuple):
 
 
 class Preloading(NamedTuple):
-    """The parameters of a preloaded edition, for `preloaded.py`. Only a runtime without an image has the started flag.
+    """The parameters of a preloaded edition, whose scripts begin in a Python that is already running (`preloaded.py`).
     `plain` is the same edition without preloading, whose random numbers the preloaded edition reproduces."""
 
     starter: KnownStarter
-    started_flag_address: int
+    started_flag_address: int  # of the flag that `_start` sets in memory; only for a runtime without a memory image
     plain: PublishedRuntime
 
 
@@ -62,11 +62,11 @@ class PublishedRuntime(NamedTuple):
     runtime: Runtime
     description: bytes
     program: Program
-    contents: str
+    contents: str  # its main libraries, in words for the user
     modules: frozenset[str]
     packages: Mapping[str, str]
     wheel: PinnedWheel
-    compile_bytes: int
+    compile_bytes: int  # the memory that compiling it needs
     compile_time: str
     earlier: tuple[PublishedRuntime, ...] = ()
     for_chunks: PublishedRuntime | None = None
@@ -83,7 +83,8 @@ class PublishedRuntime(NamedTuple):
 
     @property
     def editions(self) -> tuple[PublishedRuntime, ...]:
-        """This edition and the earlier ones. Providers offer all, so that they share one with older nodes."""
+        """This edition and the earlier ones. A provider offers them all, so that it has one in common with older
+        nodes."""
         return (self, *self.earlier)
 
     @property

@@ -22,7 +22,7 @@ from quorate.model.units import Digest
 
 KEY_FILE = "artefact.key"
 PASSED = b"passed"
-"""The content of the self-test marker."""
+"""The content of the self-test marker, whose name `mark_of` returns."""
 
 
 class ArtefactName(NamedTuple):

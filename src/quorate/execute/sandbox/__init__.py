@@ -1,9 +1,9 @@
 """The jail for programs that run on the provider's kernel: containers and native scripts (docs/adr/dependencies.md).
 
-Only this package depends on bubblewrap, which builds the jails. To other code, a `JailBackend` is opaque.
+Only this package depends on bubblewrap, the *back end* that builds the jails. To other code, a `JailBackend` is opaque.
 
 Modules for a provider or a client:
-- command, messages: what to run, and the requests that carry it to a supervisor
+- command, messages: what to run, and the requests that carry it to a supervisor (see below)
 - engine, supervisors: run a command to completion
 - backend, install: find the back end, and install it if the system has none
 - host_requirements, selftest: check whether this machine can build a jail

@@ -25,7 +25,7 @@ from quorate.execute.sandbox.host_requirements import (
 from quorate.execute.worker_jail import NOBODY
 
 VARIABLE = "QUORATE_SANDBOX"
-NAMES = NAMESPACES, TRACER, MACHINE = "namespaces", "tracer", "virtual-machine"
+NAMES = NAMESPACES, TRACER, MACHINE = "namespaces", "tracer", "virtual-machine"  # bubblewrap, ptrace and qemu
 LANDLOCK_MIN = 2
 """The minimum Landlock ABI version. Version 1 forbids moving a file to another directory."""
 
@@ -77,10 +77,11 @@ def find_jail_user() -> int:
 
 
 class JailBackend(msgspec.Struct, frozen=True):
-    """The chosen back end. Code outside this package only passes it on, to the supervisor that starts the jail."""
+    """The chosen back end. Code outside this package only passes it on, to the process that starts the jail."""
 
     program: str
-    """The path of bubblewrap: absolute, or relative to the base directory of the run. The tracer needs none."""
+    """The path of bubblewrap: absolute, or relative to the base directory, which holds what the run may mount. The
+    tracer needs none."""
 
 
 def find_backend(store: Path | None) -> JailBackend:

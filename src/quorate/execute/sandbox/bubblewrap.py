@@ -1,4 +1,4 @@
-"""Starts a jail with bubblewrap 0.8 or newer (bwrap(1))."""
+"""Starts a jail with bubblewrap 0.8 or newer (bwrap(1)). This runs in the supervisor, the process that owns a jail."""
 
 from __future__ import annotations
 
@@ -26,14 +26,15 @@ OPTIONS = (
     ("--proc", "/proc", "--remount-ro", "/proc"),
     ("--tmpfs", "/dev"),
     *(("--dev-bind", f"/dev/{name}", f"/dev/{name}") for name in ("null", "full", "random", "urandom")),
-    ("--dev-bind", "/dev/full", "/dev/zero"),  # also reads zeros, but cannot map shared pages that evade accounting
+    ("--dev-bind", "/dev/full", "/dev/zero"),  # reads zeros too, but cannot map shared pages that evade accounting
     ("--symlink", "/proc/self/fd", "/dev/fd"),
     *(("--symlink", f"fd/{number}", f"/dev/{name}") for number, name in enumerate(("stdin", "stdout", "stderr"))),
     ("--bind", scratch.SHARED, "/dev/shm"),
     ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
 LAUNCHER = {"/dev/job/launcher": Path(__file__).with_name("launcher.bin").read_bytes()}
-"""The launcher is read at import, before a supervisor switches to another user and replaces its /tmp."""
+"""The jail's first program, which applies Landlock and then starts the command. It is read at import, before the
+supervisor switches to another user and replaces its /tmp."""
 COVERED = {"/proc/locks": b""}
 """Files to mask. /proc/locks would list the open file description locks of all jails, whatever their namespace."""
 NOT_STARTED = b"bwrap: execvp "
@@ -100,8 +101,8 @@ def _list_options(command: JailCommand, files: dict[str, int]) -> Iterator[tuple
 
 
 def set_limits(command: JailCommand, without: int | None = None) -> None:
-    """Set the niceness and the resource limits that the jail inherits. This runs between fork and exec."""
-    if command.is_pinned:  # the self-test detects if this call fails
+    """Set the niceness and the jail's resource limits, except the limit `without`. This runs between fork and exec."""
+    if command.is_pinned:  # a deterministic run; the self-test detects if this call fails
         ctypes.CDLL(None).personality(_ADDR_NO_RANDOMIZE)
     os.nice(worker_jail.JailPolicy().niceness)
     limits = {

@@ -43,8 +43,8 @@ PINNED_PROGRAM = f"{PINNED_ENTRY}/{PINNED_TREE}/bin/bwrap"
 def find_bubblewrap(store: Path | None) -> str:
     """Return the path of the system's bubblewrap, or else of the pinned build. Raises UnsupportedMachine.
 
-    `store` is the native runtime's directory, if that is the jail's base directory. The pinned build's path is relative
-    to it, because a supervisor may run as another user who reaches that directory only through its own mount.
+    `store` is the native runtime's directory, if the jail's mounts come from there. The pinned build's path is relative
+    to it, because the process that starts the jail may run as another user, who reaches it only through its own mount.
     """
     problem = diagnose_system_bubblewrap()
     if not problem:

@@ -1,7 +1,8 @@
 """Gives each run a control group, if the operator has delegated one (`admin-guide/cgroup-v2.rst` of Linux).
 
-The supervisor still enforces the limits by polling, so that providers with and without a group get the same result. The
-group's limits are slightly higher. They stop growth between two polls, and also count kernel memory.
+The supervisor (the process that starts and watches a jail) still enforces the limits by polling, so that providers with
+and without a group get the same result. The group's limits are slightly higher. They stop growth between two polls, and
+also count kernel memory.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ def run_group(parent: Path, command: JailCommand, files_room_bytes: int = 0) -> 
 
 
 def ran_out_of_memory(group: Path) -> bool:
-    """Return whether the group hit its own memory limit. A shortage on the whole machine is not the job's outcome."""
+    """Return whether the group hit its own memory limit. A shortage on the whole machine is not the job's fault."""
     return _read_counter(group / "memory.events", "oom") > 0
 
 

@@ -20,13 +20,14 @@ PROCESSES_MAX = 128
 PROCESSES_PER_FURTHER_CORE = 32
 OPEN_FILES_MAX = 256
 PINNED_OPEN_FILES_MAX = 1024
-"""The usual limit of a shell, for runs with `is_pinned`. Others keep the lower limit, to agree with older providers."""
+"""A shell's usual limit, for runs with `is_pinned`. Other runs keep the lower one, to vote like older providers."""
 GUEST_ID = 1000
 """The uid and gid that a command sees."""
 
 
 class JailMount(msgspec.Struct, frozen=True):
-    """A directory of the provider, mounted at `target`. `source` is relative to the base directory of the run."""
+    """A directory of the provider, mounted at `target`. `source` is relative to the *base directory*, which the caller
+    names for each run."""
 
     source: str
     target: str
@@ -34,10 +35,10 @@ class JailMount(msgspec.Struct, frozen=True):
 
 
 class JailHandles(NamedTuple):
-    """File descriptors for directories that a supervisor cannot reach by a path.
+    """File descriptors for directories that the supervisor (the process that starts the jail) cannot reach by a path.
 
-    `results` is the directory for large results. `inputs` is a detached tree of mounts, which replaces the mount at
-    `JailCommand.inputs_target`. `disk` is `JailCommand.disk_folder` as a detached mount.
+    `results` is the directory for large results. `inputs` is a detached tree of mounts (open_tree(2)), which replaces
+    the mount at `JailCommand.inputs_target`. `disk` is `JailCommand.disk_folder` as a detached mount.
     """
 
     results: int | None = None
@@ -88,5 +89,4 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def processes_max(self) -> int:
-        """The sandbox's limit on processes and threads. It grows with the number of cores."""
         return PROCESSES_MAX + PROCESSES_PER_FURTHER_CORE * max(0, self.limits.cpu_cores - 1)

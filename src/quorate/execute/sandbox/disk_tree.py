@@ -18,10 +18,11 @@ NAME = "tmp"
 SPARE_BYTES = 128 * MIB
 """A run is stopped when less space is free, because a script might ignore a failed write on a full disk."""
 AMPLE_BYTES = 1024 * MIB
-"""With less free space the tree stays in memory, so that SPARE_BYTES cannot stop a run whose results would fit."""
+"""With less free space at the start, the tree stays in memory. On disk, its temporary files could use up the space
+above SPARE_BYTES, and so stop a run whose results would fit."""
 FILE_SYSTEMS = {"ext4": 0xEF53, "xfs": 0x58465342, "btrfs": 0x9123683E, "zfs": 0x2FC12FC1, "overlay": 0x794C7630}
-"""The supported types, by statfs(2) magic number. Network and foreign ones treat locks and deleted files
-differently."""
+"""The supported types, by statfs(2) magic number. Network file systems, and those made for other operating systems,
+treat locks and deleted files differently."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
 """A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
 (SHIFT_S in `determinism/c/status.c`)."""

@@ -31,14 +31,14 @@ class SandboxEngine(ABC):
     """Whether failures of the jail are logged. If not, the caller shows `Execution.failure` to the user."""
 
     def __init__(self, slots: int, cpu_per_mille: int, *, is_own: bool = False) -> None:
-        """Allow `slots` concurrent runs, each limited to `cpu_per_mille` thousandths of each of its cores."""
+        """Allow `slots` runs at once, each with `cpu_per_mille` thousandths of its cores. `is_own` marks the local
+        user's runs, which may use the tracer."""
         self.lack = "the jail's self-test has not run yet"
         self.supervisors = JailSupervisors(cpu_per_mille, is_own=is_own)
         self.glimpses: dict[bytes, Glimpse] = {}
         """The latest progress of each command that has started, by task id."""
         self.cores = NO_CORE_LIMIT
-        """The limit on cores that all engines of a provider share. A run acquires its slot first, and then its
-        cores."""
+        """The limit on cores that all engines of a provider share. A run takes its slot first, then its cores."""
         self._runs: dict[bytes, asyncio.Task[Execution]] = {}
         self._slots = asyncio.Semaphore(slots)
 
@@ -92,7 +92,7 @@ class SandboxEngine(ABC):
         return True
 
     async def close(self) -> None:
-        """Stop all tasks and the fork server."""
+        """Stop all tasks, and the process that forks their supervisors (one process that watches each jail)."""
         await asyncio.gather(*map(_stop, self._runs.values()))
         self.supervisors.close()
 
@@ -119,7 +119,6 @@ class SandboxEngine(ABC):
 
 
 async def _stop(running: asyncio.Task[Execution]) -> None:
-    """Cancel a run, and wait until it has ended."""
     if not running.cancelling():  # a second cancel would interrupt the wait for its processes
         running.cancel()
     await asyncio.wait([running])
@@ -146,7 +145,6 @@ class WithSandbox:
         return self.sandbox.glimpse(task_id) or self.others.glimpse(task_id)
 
     async def cancel(self, task_id: bytes) -> bool:
-        """Stop a task in whichever engine has it, and return whether one did."""
         return await self.sandbox.cancel(task_id) or await self.others.cancel(task_id)
 
     async def close(self) -> None:

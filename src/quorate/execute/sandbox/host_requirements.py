@@ -31,6 +31,7 @@ SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clon
 LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
 _MOUNT_FAILED = 32
 _PTRACE_CONT = 7
+# a command that tests for user namespaces
 TRIAL = ("unshare", "--map-root-user", "--pid", "--fork", "--mount-proc", "true")
 
 
@@ -105,10 +106,8 @@ def diagnose_user_namespaces(proc: Path = Path("/proc")) -> str:
 
 
 def list_apparmor_commands() -> list[str]:
-    """Return the shell commands that allow this Python to create user namespaces on Ubuntu 24.04.
-
-    A supervisor creates namespaces itself, so bubblewrap's profile is not enough.
-    """
+    """Return the shell commands that allow this Python to create user namespaces on Ubuntu 24.04. Quorate creates
+    namespaces itself before it starts bubblewrap, so bubblewrap's profile is not enough."""
     profile = f'profile quorate "{os.path.realpath(sys.executable)}" flags=(unconfined) {{ userns, }}'
     return [
         f"printf '%s\\n' 'abi <abi/4.0>,' {shlex.quote(profile)} | sudo tee {PROFILE}",

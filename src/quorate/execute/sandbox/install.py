@@ -32,15 +32,15 @@ async def install_backend(
     held: contextlib.ExitStack,
     elsewhere: PackageSource | None,
 ) -> None:
-    """Install or repair the pinned back end, unless a usable one exists. Raises a WorldError or OSError.
+    """Install or repair the pinned bubblewrap (the back end), unless a usable one exists. Raises WorldError or OSError.
 
     `unpack` extracts downloaded packages into a new directory. The caller supplies it, because the conda unpacker
-    belongs to the native runtime, which imports this package.
+    belongs to the native runtime, which imports this package. `held` keeps the cache entries from eviction until it is
+    closed, and `elsewhere` is an additional, untrusted source of packages.
     """
     files = PackageFiles(store, is_permanent=True)
 
     async def fill(draft: Path) -> CacheRecord:
-        """Unpack the packages into the draft of the entry, and write its checksum."""
         await files.cache.reserve(draft, _RECORD, "bubblewrap")
         unpack(PINNED_PACKAGES, draft / PINNED_TREE)
         (draft / CHECKSUM).write_text(tree_digest(draft / PINNED_TREE))

@@ -1,4 +1,4 @@
-"""Starts a jail that serves many requests. The calling supervisor implements the protocol and enforces the limits."""
+"""Starts a jail that serves many requests. The calling process, its supervisor, talks to it and enforces its limits."""
 
 from __future__ import annotations
 

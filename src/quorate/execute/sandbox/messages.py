@@ -1,4 +1,4 @@
-"""The messages between a provider and a supervisor. A supervisor gets one request, and exits after its response."""
+"""Messages between a provider and a supervisor: a process that runs one jail or unpacks one image, and then exits."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ class UnpackImage(Frame, frozen=True):
 
     archive: bytes
     room_bytes: int
-    is_pinned: bool = False
-    is_revised: bool = False
+    is_pinned: bool = False  # prepare the image for the determinism shim
+    is_revised: bool = False  # the flag `v2`: also add a user account and /var/tmp
     handles: JailHandles = NO_HANDLES
 
 
@@ -39,8 +39,8 @@ class ImageUnpacked(Frame, frozen=True):
 
     disk_bytes: int
     working_folder: str
-    scratch_folder: str
-    takes_preload: bool
+    scratch_folder: str  # the image's /var/tmp, or ""
+    takes_preload: bool  # whether the shim can be preloaded into the image's programs
 
 
 class JailProgress(Frame, frozen=True, tag="JailNews"):

@@ -1,7 +1,8 @@
-"""Moves a supervisor into its own user, mount and PID namespaces (namespaces(7)), before it reads its request.
+"""Moves a supervisor, the process that runs one jail, into its own user, mount and PID namespaces (namespaces(7)).
 
-Bubblewrap creates a second set inside them. Because of the outer set, the supervisor sees exactly the processes of its
-jail, can still read the jail's files after it has ended, and kills all of those processes when it dies.
+This happens before it reads its request. Bubblewrap creates a second set inside them. Because of the outer set, the
+supervisor sees exactly the processes of its jail, can still read the jail's files after it has ended, and kills all of
+those processes when it dies.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def enter(line: int) -> None:
     group = os.getegid()
     if user == 0:
         raise UnsupportedMachine(f"jails never run as root, and root cannot become user {worker_jail.NOBODY} here")
-    _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a uid change, root would own the files below
+    _libc.prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)  # after a uid change, root would own the files of /proc/self
     _require(_libc.unshare(_NEW_USERS | _NEW_MOUNTS | _NEW_PROCESSES), "user namespaces")
     for name, text in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):
         try:
@@ -58,7 +59,7 @@ def mount_memory(target: Path, size_bytes: int, entries: int) -> None:
 
 def mount_overlay(target: Path, lower: Path, upper: Path, spare: Path) -> None:
     """Mount `upper` over `lower` at `target`. Changes go to `upper`, and `spare` is the overlay's work directory. Only
-    `lower` may have an untrusted name, because it is passed as a descriptor."""
+    `lower` may have an untrusted name, because it enters the mount options as a descriptor and not as text."""
     below = os.open(lower, os.O_PATH | os.O_DIRECTORY)
     options = f"lowerdir=/proc/self/fd/{below},upperdir={upper},workdir={spare},userxattr"
     _mount("overlay", target, "overlay", _NO_SETUID_OR_DEVICES, options)
@@ -90,10 +91,7 @@ def mount_working_folder(target: Path) -> None:
 
 
 def _wait_and_kill_namespace(first: int, line: int) -> None:
-    """Wait until the process `first` exits or the socket `line` closes, then kill the namespace and exit.
-
-    `first` is the id of the namespace's first process, and `line` the file descriptor of the socket to the provider.
-    """
+    """Wait until the namespace's first process exits or the socket `line` closes, then kill the namespace and exit."""
     events = select.poll()
     events.register(line, select.POLLRDHUP)
     events.register(linux_calls.pidfd_open(first), select.POLLIN)

@@ -1,7 +1,9 @@
-"""Records which files a command reads. This runs in the command's supervisor.
+"""Records which files a command reads. This runs in the supervisor, the process that starts and watches the jail.
 
-inotify reports reads, even by static programs. The determinism shim adds existence checks, in-place updates and failed
-processes (`determinism/c/observations.c`). Another back end could fill the same `Observation` with a tracer.
+inotify reports reads, even by static programs. The determinism shim (`determinism/c/observations.c`) adds entries with
+a letter: P for a path that was tested, U for a file updated in place, C for a process that started, X for one whose
+program did not start, Z for one that failed, and F for a failed system(3). Another back end could fill the same
+`Observation` with a tracer.
 """
 
 from __future__ import annotations

@@ -16,7 +16,8 @@ from quorate.model.runs.large_files import INLINE_TOTAL_BYTES_MAX, LARGE_RESULTS
 from quorate.model.runs.workspace import FILES_MAX, RunFile, files_bytes, path_problem
 
 _SET_BY_SHIM_NS = 2**32 * 10**9
-"""Later file times were set through the determinism shim. This is half of SHIFT_S in `determinism/c/status.c`."""
+"""File times after this one were set by a program: the shim shifts those by twice as much (SHIFT_S in its
+`status.c`)."""
 
 
 class FilesLeft(NamedTuple):
@@ -34,7 +35,7 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
     as links and pipes.
     """
     work = scratch.place(command.folder)
-    if work.is_symlink() or not work.is_dir():  # a link would lead the supervisor to the provider's own files
+    if work.is_symlink() or not work.is_dir():  # a link would lead this process to the provider's own files
         return FilesLeft(files=(), left_out=["."])
     sources, left_out = _find_results(command, work)
     sizes = {path: source.lstat().st_size for path, source in sources.items()}
@@ -54,7 +55,7 @@ def collect_files(command: JailCommand, printed_bytes: int, result_folder: int |
 
 
 def find_inputs(command: JailCommand) -> dict[str, Path]:
-    """Map the path of each large input file inside the sandbox to where its supervisor process can read it."""
+    """Map the path of each large input file inside the sandbox to the path at which this process can read it."""
     return {
         target: Path(command.local_sources.get(target) or scratch.BASE / mount.source / target[len(mount.target) + 1 :])
         for mount in command.mounts
@@ -77,7 +78,7 @@ def _find_results(command: JailCommand, work: Path) -> tuple[dict[str, Path], li
     left_out = []
     for path, entry in _list_entries(work, ""):
         status = entry.stat(follow_symlinks=False)
-        moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None
+        moved = inputs.get(os.readlink(entry)) if entry.is_symlink() else None  # a renamed large input
         if entry.is_symlink() and f"{command.folder}/{path}" in command.links and moved in (None, before.get(path)):
             continue
         if stat.S_ISCHR(status.st_mode):  # an overlay's whiteout, which marks a removed file

@@ -1,4 +1,5 @@
-"""Stores a result's large files in the caller's directory. This runs in the supervisor (docs/adr/jobs.md)."""
+"""Stores a result's large files in the caller's directory. This runs in the jail's parent process
+(docs/adr/jobs.md)."""
 
 from __future__ import annotations
 
@@ -60,7 +61,8 @@ def _store_file(source: Path, path: str, result_folder: int) -> LargeFile:
 def _move_file(source: Path, path: str, result_folder: int) -> LargeFile:
     """Move a job's large output file `source` to `path` in the result directory, and return its size and digest.
 
-    The source is reached through the mount of that directory, because a rename cannot cross mounts.
+    The jail's files (`scratch.TREE`) are stored inside that directory, but have their own mount unless the tracer runs
+    the jail. A rename cannot cross mounts, so the source is reached through the mount of the result directory.
     """
     target = Path(f"/proc/self/fd/{result_folder}", path) if scratch.is_traced else scratch.RESULTS / path
     (source if scratch.is_traced else scratch.RESULTS / disk_tree.NAME / source.relative_to(scratch.TREE)).rename(
@@ -74,10 +76,7 @@ def _move_file(source: Path, path: str, result_folder: int) -> LargeFile:
 
 
 def _copy_file(source: Path, path: str, result_folder: int) -> LargeFile:
-    """Copy a job's large output file `source` to `path` in the result directory, and return its size and digest.
-
-    `result_folder` is the directory's file descriptor. Symbolic links are not followed.
-    """
+    """Copy `source` to `path` in the result directory without following links, and return its size and digest."""
     digest = hashlib.sha256()
     buffer = memoryview(bytearray(PIECE_BYTES))
     with (

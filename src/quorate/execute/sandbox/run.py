@@ -1,4 +1,7 @@
-"""Runs one jail inside its supervisor: starts it, enforces its limits, and collects its results."""
+"""Runs one jail: starts it, enforces its limits, and collects its results. The calling process is its *supervisor*.
+
+`scratch` has the jail's writable directories. With `scratch.is_traced`, a ptrace tracer replaces bubblewrap.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +62,7 @@ UNCHANGEABLE_IMAGE = (
 )
 EVASION_MS = 1_000
 """A paused program can resume itself with a timer. It is killed once it has computed this long during one pause."""
-HELD_ONE_IN = 10
+HELD_ONE_IN = 10  # a run counts as throttled if it was paused in more than one of this many polls
 PASSES = 4
 REPAIR = "quorate runtime add native, which repairs a damaged copy"
 
@@ -69,7 +72,7 @@ class JailShare:
 
     def __init__(self, per_mille: int) -> None:
         """Limit the sandbox to `per_mille` thousandths of one core, over all of its processes."""
-        self.is_defied = False
+        self.is_defied = False  # whether the program went on computing during a pause; see EVASION_MS
         self._account = CpuAccount(per_mille)
         self._stopped_at_ms = 0
         self._polls = 0
@@ -82,15 +85,12 @@ class JailShare:
         return self._pauses * HELD_ONE_IN > self._polls
 
     def poll(self, cpu_ms: int) -> None:
-        """Pause the sandbox's processes if they are above their CPU share, and resume them once they are not.
-
-        `cpu_ms` is the total CPU time that they have used so far, in milliseconds.
-        """
+        """Pause the sandbox's processes while they are above their CPU share. `cpu_ms` is their total CPU time."""
         self._polls += 1
         if self._account.rest_s(cpu_ms / 1000):
             self._pauses += 1
             self._pauses_in_a_row += 1
-            if self._pauses_in_a_row <= 2:  # the jail still ran during the first poll, which may have been slow
+            if self._pauses_in_a_row <= 2:  # a pause is measured from its second poll; the jail ran during the first
                 self._stopped_at_ms = cpu_ms
             self.is_defied = cpu_ms > self._stopped_at_ms + EVASION_MS
             signal_all(signal.SIGSTOP)
@@ -163,7 +163,6 @@ def _require_free_space() -> None:
 
 
 def _build_killed_execution(remark: bytes) -> Execution:
-    """Return the execution of a killed program, with `remark` as its whole log."""
     return Execution(status=RunStatus.NONZERO_EXIT, exit_code=KILLED_CODE, log=remark)
 
 
@@ -177,7 +176,6 @@ class CapturedStream:
         self._last = size_max - size_max // 2
 
     def add(self, data: bytes) -> None:
-        """Append data, and drop the middle of what is kept if that becomes too long."""
         self.size += len(data)
         self.kept += data
         del self.kept[self._first : max(0, len(self.kept) - self._last)]
@@ -296,7 +294,8 @@ class _Jail:
             self._log.add((b"" if self._log.kept.endswith(b"\n") else b"\n") + UNCHANGEABLE_IMAGE)
         if collected.left_out:
             self._log.add(LEFT_OUT % len(collected.left_out))
-        if collected.left_out and self._command.is_observed:  # other runs must keep the log of earlier releases
+        # runs that are not observed must log like earlier releases
+        if collected.left_out and self._command.is_observed:
             self._log.add(f"left out: {some(sorted(collected.left_out))}\n".encode())
         return Execution(
             status=RunStatus.NONZERO_EXIT if code else RunStatus.SUCCESS,
@@ -369,7 +368,6 @@ class _Jail:
         raise UnsupportedMachine(f"bubblewrap failed: {cause.strip()}", fix=fix)
 
     def _find_exceeded_limit(self) -> RunStatus | None:
-        """Return the status for the first limit that the run has exceeded, or None."""
         if self.usage.memory_bytes > self._limits.memory_bytes:
             return RunStatus.MEMORY_LIMIT
         if 0 < self._limits.disk_bytes < self.usage.disk_bytes:
@@ -382,7 +380,7 @@ class _Jail:
 
     def _read(self, stream: int) -> None:
         """Capture the available output from the file descriptor `stream`, and stop watching it at end of file."""
-        with contextlib.suppress(BlockingIOError):  # a guest can read its own pipes
+        with contextlib.suppress(BlockingIOError):  # a guest can empty its own pipes before this read
             if data := os.read(stream, READ_BYTES):
                 self._streams[stream].add(data)
             else:

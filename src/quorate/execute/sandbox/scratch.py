@@ -1,6 +1,8 @@
-"""The directories in which a jail can write. They are in memory, and exist only in the supervisor's namespace.
+"""The directories in which a jail can write. They are in memory, in the namespace of the process that supervises it.
 
-`disk_tree` may put the largest on a disk. A supervisor without namespaces keeps them all in a temporary directory.
+BASE shows the directory from which the mounts come, TREE has the writable files, and SHARED is /dev/shm. MERGED is the
+overlay on a directory of a container image, and SPARE its work directory. `disk_tree` may put TREE on a disk. The
+tracer has no namespaces, so with `is_traced` they are all in a temporary directory.
 """
 
 from __future__ import annotations
@@ -16,7 +18,7 @@ from quorate.model.units import KIB
 TOP = Path("/tmp")
 BASE, TREE, SHARED, MERGED, SPARE = FOLDERS = tuple(TOP / name for name in ("base", "tree", "shm", "merged", "spare"))
 RESULTS = SPARE
-"""Where the directory for large results is mounted if the tree is stored in it. Only runs of an image need SPARE."""
+"""The mount of the directory for large results, if TREE is stored in it. SPARE is free, as only images need it."""
 PROGRESS = TOP / "progress"
 OBSERVATIONS = TOP / "observations"
 IMAGE_SCRATCH = "/scratch"

@@ -83,9 +83,9 @@ async def probe_traced_isolation(supervisors: JailSupervisors, base: Path, pytho
 async def probe_isolation(supervisors: JailSupervisors, base: Path, *, is_image: bool = False) -> str:
     """Test the sandbox by running a shell in it, and return which protections are missing, or an empty string.
 
-    The protections that it observes are stored in `supervisors.layers`. If `is_image` is true, the directory `base` is
-    a root file system with a shell. Otherwise it is mounted read-only, like a runtime. Raises WorldError or OSError if
-    this machine fails.
+    `supervisors` runs the jail, and its `layers` are set to the observed protections. If `is_image` is true, the
+    directory `base` is a root file system with a shell. Otherwise it is mounted read-only, like a runtime. Raises
+    WorldError or OSError if this machine fails.
     """
     network = os.stat("/proc/self/ns/net").st_ino
     root = "/" if is_image else RUNTIME

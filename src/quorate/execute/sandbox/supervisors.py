@@ -1,4 +1,5 @@
-"""Sends each request to a new supervisor process, and returns its response once all of its processes are gone."""
+"""Sends each request to a new supervisor, which is a process that runs one jail or unpacks one container image. The
+response is returned once all of the supervisor's processes are gone."""
 
 from __future__ import annotations
 
@@ -106,15 +107,11 @@ class JailSupervisors:
         group: Path | None,
         handles: JailHandles,
     ) -> Execution:
-        """Run a command in a new sandbox, and return how it ended. Its time limit is enforced here, in case of a hang.
-
-        Its mounts are relative to `base`. `watch` receives progress, `group` is the control group to join, and
-        `handles` has the file descriptors for large inputs and results.
-        """
+        """Run a command as `run` describes, in the control group `group`. Its time limit is enforced here, in case the
+        supervisor hangs."""
         was_held = False
 
         def on_news(report: messages.JailProgress) -> None:
-            """Forward a progress report, and remember whether the CPU limit has slowed the run."""
             nonlocal was_held
             was_held = report.was_held
             watch(report.glimpse)
@@ -174,10 +171,7 @@ class JailSupervisors:
         self._server.close()
 
     def _fork(self, base: Path, group: Path | None) -> Channel:
-        """Start a sandbox's supervisor process in the directory `base`, and return the connection to it.
-
-        `group` is the control group that it joins, if any.
-        """
+        """Start a supervisor in the directory `base` and the control group `group`, and return the connection."""
         opened = [os.open(base, os.O_RDONLY | os.O_DIRECTORY)]
         try:
             if group is not None:

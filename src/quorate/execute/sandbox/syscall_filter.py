@@ -88,7 +88,7 @@ def jail_filter(machine: str) -> bytes:
     local_only = [low_word(0), *_build_branch(JUMP_EQUAL, _AF_UNIX, ALLOW, EPERM)]
     checks = {
         "clone": [low_word(0), *_build_branch(JUMP_ANY_BIT, _NEW_NAMESPACES, EPERM, ALLOW)],
-        # Allow only the terminal type of request, which pipes and descriptors also use, but not file systems.
+        # Allow only the terminal family of requests. Pipes and descriptors use it too, but file systems do not.
         "ioctl": [
             low_word(1),
             BpfInstruction(_AND, 0, 0, _IOCTL_TYPE),
@@ -118,5 +118,4 @@ def _build_branch(jump: int, value: int, if_so: int, otherwise: int) -> list[Bpf
 
 
 def _build_return(action: int) -> BpfInstruction:
-    """Return the instruction that ends the filter with this action."""
     return BpfInstruction(RETURN, 0, 0, action)

@@ -1,4 +1,4 @@
-"""Gives a supervisor without namespaces a temporary directory for its jail, and removes it afterwards."""
+"""Creates and later removes the temporary directory of a jail that a ptrace tracer runs, in place of namespaces."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def _create_folder() -> Path:
 
 
 def _remove_abandoned(place: Path) -> None:
-    """Remove the directories of killed supervisors. `tree` is created after locking, so new ones are skipped."""
+    """Remove the directories of killed runs. A new one is safe, as it gets its `tree` only after it is locked."""
     for tree in place.glob(f"{PREFIX}*/tree"):
         with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
             folder = os.open(tree.parent, os.O_RDONLY | os.O_NOFOLLOW)

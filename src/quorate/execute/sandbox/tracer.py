@@ -22,7 +22,7 @@ TOO_MANY_PROCESSES = b'"processes"'
 _DEVICES = {"null": "null", "full": "full", "zero": "full", "random": "random", "urandom": "urandom"}
 _STREAMS = {"/dev/fd": "/proc/self/fd", "/dev/stdin": "fd/0", "/dev/stdout": "fd/1", "/dev/stderr": "fd/2"}
 _OWN_THREADS = 3
-"""With namespaces, the supervisor and bubblewrap count towards the limit. Subtracting them keeps the limits equal."""
+"""With namespaces, bubblewrap and its parent count towards the process limit. Subtracting them keeps it the same."""
 
 
 def start(command: JailCommand, status: int) -> subprocess.Popen[bytes]:

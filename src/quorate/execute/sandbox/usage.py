@@ -1,7 +1,7 @@
-"""Measures the total resource usage of a jail's processes, from the supervisor's own /proc (proc(5)).
+"""Measures the total resource usage of a jail's processes from /proc (proc(5)), in its parent, the *supervisor*.
 
-An unprivileged user rarely has a control group to delegate. The supervisor therefore polls often, and stops a jail that
-exceeds a limit.
+An unprivileged user rarely has a control group that could enforce limits. The supervisor therefore polls often, and
+stops a jail that exceeds a limit. With `scratch.is_traced`, a ptrace tracer runs the jail without namespaces.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ WALKS_ONE_IN = 50
 """The supervisor spends at most one part in this many of its time on adding up file sizes."""
 BUBBLEWRAP_PID = 2
 """The supervisor has pid 1. Bubblewrap's outer process is next, and stays outside the jail's network namespace."""
-_HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")
-_SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")
-_TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")
+_HELD = re.compile(rb"\n(?:RssAnon|VmSwap):\s+(\d+)")  # a process's anonymous memory
+_SHARE = re.compile(rb"\n(?:Pss_Anon|SwapPss):\s+(\d+)")  # the same, with shared pages divided among their users
+_TABLES = re.compile(rb"\nVmPTE:\s+(\d+)")  # its page tables
 _SOCKETS = re.compile(rb"^sockets: used (\d+)")
 
 

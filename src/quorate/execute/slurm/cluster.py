@@ -14,8 +14,9 @@ from quorate.execute.slurm.commands import Options
 class Cluster:
     """The Slurm settings of one run: the user's sbatch `options`, the `name` of all jobs, and their directory `spool`.
 
-    With `needs_walls`, the code is untrusted, and a node that cannot isolate it refuses it. `sandboxes` collects the
-    back ends that the nodes have used, and `processors` their results of `make_processor_task`.
+    With `needs_walls`, the code is untrusted, and a compute node that cannot isolate it refuses it. `sandboxes`
+    collects the kinds of sandbox that the nodes used, and `processors` their checksums of processor-dependent
+    instructions.
     """
 
     options: Options

@@ -49,7 +49,7 @@ class NoResponse(WorldError):
 
 
 class Options(NamedTuple):
-    """The parsed `--slurm` option. `clusters` is the value of -M. `throttle` has the form %N, or is empty."""
+    """The parsed `--slurm` option. `clusters` is the value of -M. `throttle` is empty, or %N for N jobs at once."""
 
     others: tuple[str, ...] = ()
     clusters: str = ""

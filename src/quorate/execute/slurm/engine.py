@@ -64,7 +64,7 @@ class _Job:
     link: Path
     end: asyncio.Future[Execution]
     place: Path | None = None
-    is_adopted: bool = False
+    is_adopted: bool = False  # submitted by an earlier process or a timed-out sbatch, and not yet seen queued
     seen: JobState | None = None
     ended_at: float = 0.0
 
@@ -120,8 +120,8 @@ class SlurmScripts(NativeScripts):
         try:
             while before := len(self._list_waiting()):
                 await asyncio.sleep(min(POLL_S_MAX, POLL_S + (time.monotonic() - began) / 200))
-                is_settled = len(self._list_waiting()) <= before
-                if time.monotonic() > self._paused_until:  # unpause first: the query shows if an array was lost
+                is_settled = len(self._list_waiting()) <= before  # no further tasks are arriving
+                if time.monotonic() > self._paused_until:  # unpause first, so the query reveals a lost array
                     self._paused_until = 0.0
                 states = await self._query() if count % POLLS_PER_QUERY == 0 and (count or self._limit) else None
                 count += 1
@@ -209,7 +209,8 @@ class SlurmScripts(NativeScripts):
                 raise error
             self._array_max = count // 2
             return
-        # The limit may be 0, unless Slurm has accepted a job of this run, or other jobs explain the rejection.
+        # The limit may be 0, unless Slurm has accepted a job of this run (`sandboxes` is filled when one ends), or
+        # other jobs explain the rejection.
         may_be_zero = count == 1 and not (queued or self._cluster.sandboxes or error.limit == CLUSTER_LIMIT)
         if may_be_zero and not await asyncio.to_thread(commands.has_queued_jobs, self._cluster.options.clusters):
             raise error
@@ -293,7 +294,7 @@ class SlurmScripts(NativeScripts):
 
 
 def _identify(task: Task) -> str:
-    """Return a digest of all inputs of a successful result. `is_observed` separates a first run from its rerun."""
+    """Return a digest of all that determines a successful result. `is_observed` tells a first run from its rerun."""
     large = [(file.path, file.size_bytes, file.modified_ns) for file in task.local_files]
     limits = (task.limits.memory_bytes, task.limits.cpu_cores, task.limits.disk_bytes)
     given = (task.digest, task.entry, task.args, task.stdin, task.workspace, large, limits, task.is_observed)

@@ -36,12 +36,12 @@ class Batch(NamedTuple):
 
     tasks: list[Task]
     variables: dict[str, str]
-    needs_walls: bool
+    needs_walls: bool  # the code is untrusted, so it must not run in a sandbox that cannot isolate it
 
 
 class NodeResult(msgspec.Struct, frozen=True):
-    """How a task ended, and the back end that ran it. Its large files are in the directory `N.files`. `processor` is
-    the result of `make_processor_task`, which only the first element of an array runs."""
+    """How a task ended, and the kind of sandbox that ran it. Its large files are in the directory `N.files`.
+    `processor` has checksums of processor-dependent instructions, which only an array's first element computes."""
 
     done: Execution
     sandbox: str

@@ -1,4 +1,5 @@
-"""The engine for warm workers, which it starts on demand. It passes all other tasks to another engine."""
+"""The engine for warm workers: jailed processes that keep one model or function loaded for one requester. It starts
+them on demand, and passes all other tasks to another engine."""
 
 from __future__ import annotations
 
@@ -105,7 +106,7 @@ async def _within_fuel(work: asyncio.Future[Execution], worker: WarmWorker, paid
     ran = work.result()
     if not is_stopped and ran.cpu_ms <= paid_ms:
         return ran
-    worker.end()  # loading precomputes constants, which the next job would otherwise get without paying
+    worker.end()  # a retry would otherwise reuse, unpaid, the constants that loading has computed
     return msgspec.structs.replace(
         ran, status=RunStatus.OUT_OF_FUEL, exit_code=0, output=b"", log=b"", cpu_ms=max(paid_ms, ran.cpu_ms)
     )

@@ -1,4 +1,5 @@
-"""Runs inside a template process, and forks a worker for each socket that it receives. It never reads job data."""
+"""Runs inside a template: a process that loads a function once, and forks a worker for each socket that it receives. A
+template never reads job data."""
 
 from __future__ import annotations
 
@@ -14,7 +15,7 @@ from pathlib import Path
 
 from quorate.execute import frames, linux_calls, worker_jail
 
-IN_NATIVE_SANDBOX = "QUORATE_IN_LANE"
+IN_NATIVE_SANDBOX = "QUORATE_IN_LANE"  # this variable is set if the template runs in the sandbox of native scripts
 PID_BYTES = 4
 _MOVE_TO_ADDRESS = 3
 """MREMAP_MAYMOVE and MREMAP_FIXED."""

@@ -1,5 +1,6 @@
-"""Runs templates in the native sandbox (the "lane"), where every machine computes the same bits. Quorate's own modules
-run there too, so a worker has the same code, messages and inner jail as outside."""
+"""Runs templates (processes that load a function, and fork its workers) in the native sandbox, where every machine
+computes the same bits. Quorate's own modules run there too, so a worker has the same code, messages and inner jail as
+outside."""
 
 from __future__ import annotations
 
@@ -42,7 +43,8 @@ SOURCES = (
 
 
 def start_in_sandbox(template: Template, jailed: JailCommand, answers: Any) -> Any:
-    """Start a template in the sandbox, and return its first message. Raises UnsupportedMachine or OSError."""
+    """Start a template in the sandbox, and return its first message, of the type `answers`. Raises UnsupportedMachine
+    or OSError."""
     base = NativeStore().folder
     order = RunCommand(jailed, find_backend(base), WHOLE_CORE)
     child = template.start(SUPERVISOR, ENVIRONMENT_DEFAULT, str(base))

@@ -1,4 +1,4 @@
-"""The code that all warm worker processes share: their first and last messages, and their jail."""
+"""The messages and the jail shared by all warm workers, which are processes that keep a model or a function loaded."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ class WarmWorkerEnded(frames.Frame, frozen=True):
     log: bytes = b""
     cpu_ms: int = 0
     memory_peak_bytes: int = 0
-    billed_ms: int | None = None
-    is_confirmed: bool = False
+    billed_ms: int | None = None  # the time to bill, if the function states it itself
+    is_confirmed: bool = False  # the function's `check` accepted an expected output, which was not recomputed
 
     def measured(self, cpu_ns: int) -> WarmWorkerEnded:
         peak_bytes = KIB * resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
@@ -46,7 +46,7 @@ class WarmWorkerEnded(frames.Frame, frozen=True):
 
 
 class OutOfMemory(frames.Frame, frozen=True):
-    """A worker's last message if memory runs out. An exit status would only reach a fork's template."""
+    """A worker's last message if memory runs out. Its exit status would only reach the process that forked it."""
 
 
 def enter_jail(setup: WarmWorkerSetup) -> tuple[str, ...]:

@@ -1,4 +1,5 @@
-"""Runs one template in a jail of `sandbox/`, and passes it the provider's socket. Closing that socket stops both."""
+"""Runs one template (a process that loads a function, and forks its workers) in a jail of `sandbox/`. The template gets
+this process's socket to the provider, and closing that socket stops both."""
 
 from __future__ import annotations
 

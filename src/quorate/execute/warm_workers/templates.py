@@ -146,7 +146,8 @@ class Templates:
 
     def __init__(self) -> None:
         self.gpus: dict[str, str] = {}
-        """The GPU that the operator assigned to each name. It outlives a template, which a job may load again."""
+        """The GPU that the operator assigned to each template's name. It still applies if a job reloads the
+        template."""
         self._current: dict[str, Template] = {}
         self._loads: dict[Template, Future[None]] = {}
         self._threads = ThreadPoolExecutor(thread_name_prefix="template")

@@ -1,4 +1,5 @@
-"""Starts warm workers and keeps idle ones for reuse. The calls block, so an event loop must run them in a thread."""
+"""Starts warm workers, which are jailed processes that keep a model or function loaded, and keeps idle ones for reuse.
+Some are forked from a *template*, a process that has loaded the function. The calls block, so run them in a thread."""
 
 from __future__ import annotations
 
@@ -59,7 +60,7 @@ class WarmWorker(ABC):
 
     command: ClassVar[tuple[str, ...]]
     """The command that starts the process. It is empty for a worker that uses `fork_from` instead."""
-    runs: ClassVar[type[Task]]
+    runs: ClassVar[type[Task]]  # the type of task that it runs
     is_alone: ClassVar[bool] = False
     """Whether idle workers of other requesters with the same program must end before this one starts."""
 
@@ -94,8 +95,7 @@ class WarmWorker(ABC):
         return self._templates.loaded(name, make, lambda: not self._is_killed)
 
     def fork_from(self, template: Template) -> bool:
-        """Fork this worker from `template`, or return False if that is retired. Raises UnsupportedMachine or
-        OSError."""
+        """Fork this worker from `template`, or return False if it is retired. Raises UnsupportedMachine or OSError."""
         if (fork := template.fork()) is None:
             return False
         self._child = fork
@@ -103,7 +103,7 @@ class WarmWorker(ABC):
             raise InterruptedError("the job has ended during the fork")
         self.setup = msgspec.structs.replace(self.setup, parent=fork.parent)
         self._inherited_bytes = self._peak_bytes()
-        if self.process.pid != template.pid:  # the template itself is already throttled
+        if self.process.pid != template.pid:  # the template may itself become the worker, and is already throttled
             self._settings.govern(self.process.pid)
         return True
 
@@ -210,7 +210,7 @@ class WarmWorkers:
         self.templates = Templates()
 
     def take(self, kind: type[_Worker], key: WorkerKey, busy: int = 0) -> _Worker:
-        """Return a matching idle worker or a new one, stopping idle ones to fit beside `busy` others. Raises
+        """Return a matching idle worker or a new one. Idle ones stop to leave room for `busy` others. Raises
         OSError."""
         for worker in list(self.idle):
             if not worker.is_usable() or time.monotonic() - worker.used_s > WARM_S:

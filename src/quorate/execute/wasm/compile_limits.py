@@ -27,7 +27,7 @@ class GuardLimits(NamedTuple):
     body_bytes: int = MIB
     functions: int = 150_000
     depth: int = 8_192
-    """Go nests a block for each point at which a function can resume, and its standard library exceeds 1,024."""
+    """Go nests a block for each point at which a function can resume, so its standard library nests over 1,024."""
     imports: int = 256
     exports: int = 2_000
     tables: int = 10
@@ -43,8 +43,8 @@ DEFAULT = GuardLimits()
 FIRST = GuardLimits(engine=FIRST_ENGINE)
 CONTRACTS = FIRST._replace(module_bytes=4 * MIB, body_bytes=256 * 1024, functions=20_000, depth=1_024, contract=True)
 WALKED_BYTES_MAX = 256 * 1024
-"""In a larger module, only functions that could nest too deeply are walked, because all of Python would take six
-seconds. The engine rejects invalid instructions in the other functions."""
+"""In a larger module, only functions that could nest too deeply are walked, because walking all of Python would take
+six seconds. The engine rejects invalid instructions in the other functions."""
 
 _LEB = rb"[\x80-\xff]{0,9}[\x00-\x7f]"
 # Each alternative starts with a different byte, so the atomic group below can safely disable backtracking.
@@ -135,13 +135,13 @@ def _count_openers(body: bytes) -> int:
 
 
 def _measure_depth(reader: Reader) -> int:
-    """Return the nesting depth of one function, checking its locals and instructions up to the final `end`."""
+    """Check one function's code, and return its nesting depth. `reader.is_extended` means the second engine version."""
     module, end = reader.data, reader.end
     plain_pattern, block_pattern = (_PLAIN_EXTENDED, _BLOCK_EXTENDED) if reader.is_extended else (_PLAIN, _BLOCK)
     for _ in range(reader.count()):
         reader.number()
         reader.value_type()
-    has_legacy_try = False
+    has_legacy_try = False  # the old form of exceptions, which is refused below
     depth = deepest = 1
     while depth:
         deepest = max(deepest, depth)

@@ -86,7 +86,7 @@ async def ends_on(engine: Engine, known: EngineVectors) -> dict[str, str]:
     ends = {
         name: await _run_vector(engine, _task(name, vector, known.modules)) for name, vector in known.vectors.items()
     }
-    # These two constants are compared directly, because a guest would have to read over 16 MiB to reveal them.
+    # These two constants of data sets are compared directly, as a vector would have to read 16 MiB to depend on them.
     return ends | {"blocks of data sets": f"fuel {meter.BLOCK_FUEL}, {meter.BLOCKS_KEPT} kept"}
 
 

@@ -111,9 +111,9 @@ class LinearMemories:
     def set_pages_aside(self) -> None:
         """Save a new instance's pages for the next memory that `cover` will replace. Call this before the guest runs.
 
-        The engine copies the module's data into each new memory, even if an image replaces it at once. For Python that
-        causes 4,000 page faults in fresh pages, and none in reused ones. No guest ever accesses these pages. Linux
-        before 5.7 refuses the move, which only loses the speed-up.
+        The engine copies the module's data into each new memory, even if `cover` maps a snapshot over it at once. For
+        Python that copy causes 4,000 page faults in fresh pages, and none in reused ones. No guest ever accesses these
+        pages. Linux before 5.7 refuses the move, which only loses the speed-up.
         """
         assert self.own is not None
         if self._spare_bytes:

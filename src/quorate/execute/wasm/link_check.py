@@ -1,9 +1,8 @@
-"""Checks whether the modules of a program can be linked. It reads only their outlines, and runs nothing.
+"""Checks from their outlines (parsed declarations) whether the modules of a program can be linked. It runs nothing.
 
 A module refers to another by content: the import's module name is `blake3:` followed by the digest of the other
 module's bytes, in 64 hex digits. A dependency may import only from further dependencies, in the same way. Only
-functions can be imported. Memories, tables and globals stay private, so a dependency can access only what is passed to
-it.
+functions can be imported. Memories, tables and globals stay private, so a dependency sees only what is passed to it.
 
 A program lists all of its dependencies, including indirect ones. Real digests cannot form a cycle, but the list is
 unverified until all bytes have arrived, so it is validated like any other input.
@@ -20,7 +19,7 @@ from quorate.model.units import DIGEST_BYTES, Digest
 PREFIX = "blake3:"
 LIBRARY_FUEL = 20_000
 IMPORT_FUEL = 5_000
-"""The fuel for each dependency and each import from one. They take 20 and 4 microseconds, at about 1,000 fuel each."""
+"""The fuel for linking a dependency (20 microseconds) and one import from it (4). A microsecond is about 1,000 fuel."""
 _DIGITS = frozenset("0123456789abcdef")
 
 

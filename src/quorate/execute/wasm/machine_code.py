@@ -1,5 +1,5 @@
-"""The format of the machine code file that a worker maps: the engine's code, the module's outline, the outline's size,
-and a MAC. The engine reads only the code. With the outline, a worker never needs the module itself."""
+"""The format of the machine code file that a worker maps: the engine's code, the module's outline (its declarations),
+the outline's size, and a MAC. The engine reads only the code. With the outline, a worker never needs the module."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.files.user_cache import forbids_execution
 from quorate.model.program import FIRST_ENGINE
 
 CODE = "code"
-"""The name of this file among those that a prepared worker inherits."""
+"""The name of this file among those that a worker for a large program inherits."""
 MAC_BYTES = 32
 _SIZE_BYTES = 4
 _COPY_BYTES = 1 << 30
@@ -44,7 +44,7 @@ def executable_path(descriptor: int) -> Iterator[str]:
 
 def outline_in(descriptor: int, has_functions: bool = True) -> Outline:
     """Read the outline from a file whose MAC was checked. Raises ValueError or OSError for another format. Without
-    `has_functions`, the functions are skipped, because decoding a runtime's takes longer than mapping its code."""
+    `has_functions`, the list of functions is skipped, as a runtime's list is slower to decode than its code to map."""
     end = os.fstat(descriptor).st_size - MAC_BYTES - _SIZE_BYTES
     size = int.from_bytes(os.pread(descriptor, _SIZE_BYTES, end), "little")
     try:

@@ -33,7 +33,8 @@ _IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRE
 """Maps the highest byte of a pagemap entry to 1 if the page was written, and to 0 otherwise."""
 _RUN = re.compile(b"\x01+")
 _NEAR_RUNS = re.compile(b"\x01+(?:\x00{1,3}\x01+)*")
-"""Joins nearby pages. Copying a short gap is no slower than another mapping, and a process may have only 65,530."""
+"""Joins nearby pages. Copying a short gap is no slower than another mapping, and a process has at most 65,530
+mappings."""
 
 
 class MemoryImage:
@@ -56,6 +57,7 @@ class MemoryImage:
         return os.lseek(self._descriptor, 0, os.SEEK_END)
 
     def cover(self, memory: LinearMemories) -> None:
+        """Map the image over the guest's main memory, `memory.own`. Raises HostFault."""
         self._faults = 0
         if not memory.cover(self._descriptor):
             raise HostFault(

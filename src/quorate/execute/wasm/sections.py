@@ -97,7 +97,7 @@ class Reader:
 
     def __init__(self, data: bytes, at: int, end: int, engine: int = FIRST_ENGINE) -> None:
         self.data, self.at, self.end = data, at, end
-        self.is_extended = engine != FIRST_ENGINE
+        self.is_extended = engine != FIRST_ENGINE  # the second engine version, which accepts more
 
     def byte(self) -> int:
         if self.at >= self.end:
@@ -347,7 +347,6 @@ def _imports(reader: Reader, types: tuple[DefinedType, ...]) -> tuple[Import, ..
 
 
 def _functions(reader: Reader, types: tuple[DefinedType, ...]) -> list[int]:
-    """Return the index of each function's type."""
     indexes = []
     for _ in range(reader.count()):
         indexes.append(reader.number())

@@ -59,13 +59,14 @@ SECOND_FEATURES = {
 """These switches only decide which modules are valid. They change no machine code, so an engine with them can load code
 that was compiled without them."""
 COMPONENT_SWITCHES = {"wasm_component_model_async": False, "concurrency_support": False}
-"""WASI 0.2 is synchronous, and with concurrency, wasmtime 50 cannot pass a list of handles through its C API. That
-switch is recorded in machine code, so components get a separate engine, and the cached code of modules stays valid."""
+"""WASI 0.2 is synchronous, and with concurrency, wasmtime 50 cannot pass a list of handles through its C API. Machine
+code records the concurrency switch, so components get their own engine, and the cached code of modules stays valid."""
 CONTRACT_SETTINGS = {**SETTINGS, "max_wasm_stack": 512 * KIB, "wasm_exceptions": False, "gc_support": False}
 HOST_SETTINGS: dict[str, Any] = {"parallel_compilation": False, "epoch_interruption": False, "memory_init_cow": False}
 """These settings do not change outcomes. Copy-on-write images are off, because the engine aborts if it uses one with a
 memory that it has not allocated itself."""
 COMPACT_SETTINGS: dict[str, Any] = {"memory_reservation": 0, "memory_guard_size": 65_536}
+# how data is merged
 JOINING = (data_segments.SEGMENTS_MIN, data_segments.GAP_BYTES_MAX, data_segments.PADDING_BYTES_MAX)
 
 

@@ -154,8 +154,8 @@ class HostFault(Exception):
 
 
 class CompiledProgram(NamedTuple):
-    """A compiled module or component, and its outline. `linked` is set if it imports from no dependency. `libraries`
-    has its dependencies, in the order in which they are instantiated."""
+    """A compiled module or component, and its outline (parsed declarations). `linked` is set if it imports from no
+    dependency. `libraries` has its dependencies, in the order in which they are instantiated."""
 
     outline: Outline
     module: wasmtime.Module | Component
@@ -186,14 +186,14 @@ class GuestWorld(NamedTuple):
     """The mounts and callbacks for running a command.
 
     `enter` replaces the call of the entry function, and returns the exit code. `attach` runs before the entry. With
-    `has_image`, one of these two must map the image over the whole memory before the guest runs. `on_repeat` is called
+    `has_image`, one of these two must map a snapshot over the whole memory before the guest runs. `on_repeat` is called
     before a crashed run is repeated. A repeat calls `mounts`, `enter` and `attach` again.
     """
 
     mounts: Sequence[Mount] = ()
     listener: GuestListener | None = None
     enter: Callable[[wasmtime.Store, wasmtime.Instance, WasiSession], int] | None = None
-    taker: SaveTaker | None = None
+    taker: SaveTaker | None = None  # receives the saved states of a job that can be stopped and resumed
     has_image: bool = False
     attach: Attach | None = None
     on_repeat: Callable[[], None] = lambda: None
@@ -210,7 +210,8 @@ class _Stop(Exception):
 
 
 def engine_version() -> str:
-    """Return this build's id: wasmtime's version and a digest of our settings. Offers use `behaviour_of` instead."""
+    """Return wasmtime's version and a digest of our settings. Offers name the engine by `engine_fingerprint`
+    instead."""
     ours = {
         "prices": PRICES,
         "tables": [TABLES_MAX, TABLE_ELEMENTS_MAX],
@@ -263,7 +264,6 @@ class WasmtimeEngine:
 
     @property
     def memory(self) -> LinearMemories:
-        """The memories of the running guest."""
         return self._memory
 
     def validate(self, module: bytes) -> Outline:
@@ -379,7 +379,7 @@ class WasmtimeEngine:
         if not (task.limits.bills_crashes_by_use and self._is_fuel_stale):
             return ended
         if world.taker is not None and world.taker.has_notice():
-            # The guest may have seen the stop notice, so a repeat could differ. Such a job is not voted on.
+            # The guest may have seen the notice that it will be stopped, so a repeat could differ. It is not voted on.
             return ended
         # The guest's clocks depend on the fuel used and not on the budget, so a repeat takes the same path.
         quiet = world._replace(listener=None, taker=None)

@@ -154,7 +154,7 @@ def on_windows_during_relay(state: LeaseState, event: WindowsOpened, now: Millis
 def _may_earn_price(state: LeaseState) -> bool:
     """Return whether this provider could earn the job's full price by having the ledger hold the vote on the result.
 
-    If the agreement pays for split votes, any revealed vote qualifies, because the others' votes may never arrive.
+    If the job also pays when members disagree, any revealed vote qualifies, as the others' votes may never arrive.
     """
     if state.stage == "opened" and state.terms.pays_split_vote:
         return vote_of(build_own_claim(state).opening) is not None
@@ -162,11 +162,10 @@ def _may_earn_price(state: LeaseState) -> bool:
 
 
 def claim_attempt_fee(state: LeaseState, event: WindowsOpened, now: Millis) -> LeaseStep:
-    """Claim the attempt fee from the ledger for a cancelled job that this provider has started but not finished.
+    """Claim the attempt fee (the minimum pay for a started run) for a cancelled job that this provider has not
+    finished.
 
     `event` is the ledger's call for evidence. A run that is still in progress may yet commit to a result.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     unpaid = state.started and state.body is None and not state.refusal
     if event.cause != "cancel" or not unpaid:
@@ -180,19 +179,14 @@ def post_commitment_if_closed(state: LeaseState) -> LeaseStep:
     and the requester has closed the round.
 
     The requester's RoundClose is posted too, because it fixes whose results count. Without one, or while the program
-    still runs, do nothing: `on_tick` posts the commitment after half of the period.
-
-    Return the new state and the actions for the node to carry out.
+    still runs, do nothing: `on_tick` posts the commitment after half of the window.
     """
     ready = state.forced == "window" and state.commit is not None and state.close is not None
     return post_commitment(state) if ready else (state, ())
 
 
 def post_commitment(state: LeaseState) -> LeaseStep:
-    """Post this provider's commitment (the hash of its result) to the ledger, and schedule the reveal of the result.
-
-    Return the new state and the actions for the node to carry out.
-    """
+    """Post this provider's commitment (the hash of its result) to the ledger, and schedule the reveal of the result."""
     return _schedule(state, "reveal", state.reveal_due_ms), (_build_force_commit(state),)
 
 

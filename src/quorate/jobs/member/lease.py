@@ -102,7 +102,7 @@ LeaseHandler: TypeAlias = Callable[[LeaseState, Any, Millis], LeaseStep]
 
 UNFINISHED = ("new", "fetching", "running", "proving")
 AT_WORK = (*UNFINISHED, "stopping")
-BALLOT = ("committed", "opened", "delivered")
+BALLOT = ("committed", "opened", "delivered")  # the stages in which the provider takes part in the vote
 OPENINGS_MAX = 64
 RUNS_MAX = 2
 
@@ -225,8 +225,7 @@ def is_at_work(state: LeaseState) -> bool:
 
 
 def owes_no_result(state: LeaseState) -> bool:
-    """Return whether this provider has nothing to deliver: it has no result, or the job settled without accepting
-    any."""
+    """Return whether this provider has nothing to deliver: it has no result, or the job settled without one."""
     return state.body is None or bool(state.settlement and not decode(state.settlement.event, Settlement).accepted)
 
 
@@ -463,7 +462,8 @@ def _on_windows_after_commit(state: LeaseState, event: WindowsOpened, now: Milli
 
 
 def _on_windows_during_relay(state: LeaseState, event: WindowsDuringRelay, now: Millis) -> LeaseStep:
-    """React like `_on_windows_after_commit`, as a provider from which the requester may have withheld reveals."""
+    """Act like `_on_windows_after_commit`, if the others' reveals come only via the requester, who may withhold
+    them."""
     state, effects = forced_rounds.on_windows_during_relay(state, event.windows, now)
     return state, (*effects, *build_use_report(state))
 
@@ -624,11 +624,7 @@ def _on_restarted(state: LeaseState, event: Restarted, now: Millis) -> LeaseStep
 
 
 def _on_abandoned(state: LeaseState, event: Abandoned, now: Millis) -> LeaseStep:
-    """Refuse an assigned job whose state was restored from a backup, because the provider may have signed a result
-    since.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
-    """
+    """Refuse a job whose state was restored from a backup, because the provider may have signed a result since."""
     return _refuse(state, "this provider was restored from a backup", now)
 
 
@@ -706,6 +702,7 @@ TABLE: dict[tuple[LeaseStage, type[LeaseEvent]], LeaseHandler] = {
     ("opened", WindowsDuringRelay): _on_windows_during_relay,
     ("delivered", WindowsOpened): _on_windows_after_commit,
 }
+# the handlers for any stage, if `TABLE` has none
 ANY: dict[type[LeaseEvent], LeaseHandler] = {
     Received: _on_repeated_request,
     OwnCommit: _on_commit_signed,

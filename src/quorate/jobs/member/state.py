@@ -45,16 +45,16 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
     assignment: Signed
     brief: bytes
     stage: LeaseStage
-    since_ms: Millis
+    since_ms: Millis  # when the current stage or wait began
     refusal: str = ""
     acked: bool = False
     started: bool = False
     runs: int = 0
     body: ClaimBody | None = None
     nonce: bytes = b""
-    final: MemberEvidence | None = None
+    final: MemberEvidence | None = None  # the enclave's attestation of the result
     commit: Signed | None = None
-    close: Signed | None = None
+    close: Signed | None = None  # the requester's RoundClose: its final list of the round's commitments
     openings: tuple[Opening, ...] = ()
     delivery_ack: Signed | None = None
     forced: str = ""
@@ -116,8 +116,7 @@ class LeaseState(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def repeat_ms(self) -> int:
-        """The extra milliseconds that the other members may need to rerun a crashed program; 0 unless this run
-        failed."""
+        """The extra milliseconds that other members may need to rerun a crashed program; 0 unless this run failed."""
         if self.body is None or self.body.vote.status == RunStatus.SUCCESS:
             return 0
         return compute_repeat_ms(self.job.core, find_funding_protocol(self.context.escrow))

@@ -30,7 +30,7 @@ def build_ack(state: LeaseState) -> Send:
 
 
 def build_started(state: LeaseState, *, is_repeating: bool = False) -> Send:
-    """Return the message that tells the requester's node that the program has started."""
+    """Return the message that the program has started, or (`is_repeating`) is rerun after a crash to measure fuel."""
     order = state.order
     value = Started(
         network=order.network,
@@ -76,8 +76,7 @@ def build_cancel_ack(state: LeaseState) -> Send:
 
 
 def build_use_report(state: LeaseState) -> tuple[Post, ...]:
-    """Return the transaction that reports a run's measured resource use to the ledger, so that the provider is paid for
-    it.
+    """Return the transaction that reports a run's measured resource use to the ledger, which pays for that use.
 
     There is none if nothing was measured, or a payment channel pays.
     """

@@ -2,7 +2,7 @@
 
 While a provider works, its enclave must periodically attest to a new nonce. A provider whose attestation is invalid or
 missing is replaced. Its reveal counts only together with a final attestation of that result. Every attestation must
-contain the enclave key for which the client encrypted the input key.
+contain the enclave key for which the client encrypted the input key. A `Slot` is a provider's record in a round.
 """
 
 from __future__ import annotations

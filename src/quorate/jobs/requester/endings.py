@@ -5,7 +5,8 @@ settlement.
     everything else with an open escrow ──▶ Cancel (rule R6 of docs/spec/protocol.md)
 
 A job is reported as ended only after its reachable providers have confirmed that its program has stopped. If this node
-was offline while they had the ledger pay them, it still requests the result from them, as long as the timeouts allow.
+was offline while they had the ledger pay them, it still requests the result from them, as long as the timeouts allow. A
+`Slot` is a provider's record in a round, and an `Arrival` its delivery. A job on secret shares `is_joint`.
 """
 
 from __future__ import annotations
@@ -379,10 +380,9 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
 
 
 def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
-    """Complete a job whose providers agree, once this node has stored enough of their results. Until then, change
-    nothing.
+    """Complete a job whose providers agree, once this node has stored enough of their results.
 
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
+    A job on secret shares also waits `JOINT_PATIENCE_MS` for the last share, in case one of the others is false.
     """
     tally = state.current.tally
     terms = state.terms
@@ -517,7 +517,7 @@ def build_settlement_effects(state: JobState) -> tuple[Effect, ...]:
         return (Bill(0 if state.detail == ABANDONED else vouchers.compute_owed_micro(state)),)
     commits = tuple(slot.commit for slot in _list_all_slots(state) if slot.commit)
     if state.verdict is None:
-        # Commitments and confirmed starts show the ledger which members have earned the attempt fee (R6).
+        # Commitments and confirmed starts show the ledger which members have earned the fee for a started run (R6).
         evidence = (*commits, *state.cancel_acks)
         cancelled = Cancel(network=state.terms.network, agreement=state.agreement_id, evidence=evidence)
         return (Post(cancelled, own=list_own_statements(state)),)
@@ -701,7 +701,7 @@ def can_be_forced(state: JobState) -> bool:
     round).
 
     Its money must be in escrow on the ledger, and it must not be a smart-contract call. It never waits under protocol
-    9, where a node may be downgraded to a release that would never end such a job.
+    version 9 (before `takes_large_results`), where a node may be downgraded to a release that would never end the job.
     """
     if state.escrow is None or state.terms.channel or state.value.core.effective_call:
         return False

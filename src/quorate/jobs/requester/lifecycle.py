@@ -6,11 +6,11 @@
                                          done ◀──Settled── settling ◀──Stored── delivering ◀──┘
 
 * In `wraps` the client encrypts the input key for each provider. In `opening` the providers reveal their votes.
-* If the votes differ, the job pays for split votes and no round is left, `collecting` fetches the differing results.
+* `collecting` fetches the differing results after a last round without a quorum, if the agreement pays for them.
 * A cancellation or timeout leads to `stopping` until the providers have confirmed, and then to `settling`.
 * A timeout in `escrow` ends the job at once. If the escrow opens afterwards, it is cancelled.
 * `Abandoned` (the state was restored from a backup) fails an undecided job, which the ledger then settles.
-* An early `Settled` ends the job, unless the ledger paid for a result that is still to be delivered.
+* A `Settled` before `settling` ends the job, unless the ledger paid for a result that is still to be delivered.
 
 This file uses no I/O, clock, randomness or signing: the time is the argument `now`, and messages are returned as
 effects. Repeated and late messages change nothing. An event without a row for the current stage is ignored, since peers
@@ -371,7 +371,7 @@ def _is_cut_off(state: JobState, event: Tick, now: Millis) -> bool:
     The providers may continue and settle without this node. So the job's timeouts pause as if the node were down, for
     as long as the ledger would resend its settlement.
 
-    `now` is the node's time in Unix milliseconds.
+    `event.island` has the reachable peers while the ledger is unreachable, and is None otherwise.
     """
     if event.island is None or state.terms.channel or now > state.terms.settle_by_ms + DAY_MS:
         return False
@@ -516,10 +516,11 @@ REFUSALS = {
     "already_refuted": "AlreadyRefuted",
     "too_late": "DisputeTooLate",
 }
-ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})
+ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})  # the ledger refused a bid
 CREDITS_BACK = "credits_are_free_again"
 """A status that this node sets itself when a refusal for lack of credits no longer applies (see
 `node/roles/requester/credit_shortfalls.py`)."""
+# After these refusals, the job is matched again.
 RETRY_STATUSES = frozenset(
     {"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer", "bond_uncovered", CREDITS_BACK}
 )

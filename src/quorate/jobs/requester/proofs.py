@@ -113,7 +113,7 @@ def on_proof_refuted(state: JobState, event: ProofRefuted, now: Millis) -> JobSt
 
 def reverify_refuted_proofs(state: JobState) -> tuple[Effect, ...]:
     """Return actions that verify the job's invalid proofs again after a restart, because their report to the ledger may
-    have been lost.
+    have been lost. `is_kept` means that the provider has already sent the proof.
 
     A repeated report is harmless: the ledger responds to the same bytes in the same way.
     """

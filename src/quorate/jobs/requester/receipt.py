@@ -38,8 +38,8 @@ from quorate.verify.verdicts import build_verdict
 
 class KeptKeys(NamedTuple):
     """The stored material for verifying a receipt's signatures: the signers' public keys (`bundles`), their batch
-    signatures (`stamps`), the changes of the validator set (`handovers`), and the proof that the requester replaced its
-    keys."""
+    signatures (`stamps`), the changes of the validator set (`handovers`, each of which begins an *era*), and the proof
+    that the requester replaced its keys."""
 
     bundles: Sequence[KeyBundle]
     stamps: Sequence[Stamp]

@@ -6,6 +6,8 @@ round ends without a quorum, a new round starts with members that were in no ear
 only if its node sends nothing at all, so that concurrent jobs do not shorten one another's timeouts. A member that
 waits for a free worker is replaced only if the transfer timeout is short (`market/slot_waits.py`). If enough others
 have committed, the round closes without a slow member. A dropped member that had accepted the job is told to stop.
+
+A round has `width` positions, and a `Slot` records each provider that has held one. `live` are those not dropped.
 """
 
 from __future__ import annotations
@@ -296,13 +298,10 @@ def _drop_without_substitute(state: JobState, slot: Slot, refusal: str, now: Mil
 
 
 def _drop_member(state: JobState, slot: Slot, why: str, now: Millis) -> JobStep:
-    """Remove the provider in `slot` from the job's round for the reason `why`, and tell it to stop if it had accepted
-    the job.
+    """Remove the provider in `slot` from the round for the reason `why`, and tell it to stop if it accepted the job.
 
     Otherwise it would run until its limit for nothing, since the ledger reports the end only to providers that took
     part.
-
-    `now` is the node's time in Unix milliseconds. Return the new state and the actions for the node to carry out.
     """
     state = with_round(state, with_slot(state.current, msgspec.structs.replace(slot, gone=why)))
     state = note(state, now, f"{slot.member.hex()[:8]} lost its place: {why}")
@@ -541,11 +540,11 @@ def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     """Return for how many milliseconds a provider may be silent before the job drops it.
 
     `last_ms` is the time of its last message, in Unix milliseconds. If no other provider can do its work, the limit is
-    long enough for a crashed provider to restart, and at least as long as the round had run until `last_ms`. A contract
-    call omits the time for a restart, so that a silent provider is reported before the next call needs it.
+    long enough for a crashed provider to restart (`RETURN_MS`), and at least as long as the round had run until
+    `last_ms`. A contract call omits the time for a restart, so that a silent provider is reported before the next call.
     """
     if spare_members.list_spare_members(state) or spare_members.select_next_cohort(state)[0]:
-        # Allow more silence in a long round. Otherwise a short outage would replace every member that is still working.
+        # In a vote that waits for slow members, allow more silence, or a short outage would replace all that work.
         is_patient = is_patient_vote(state.value.core)
         return max(SILENCE_MS, min(last_ms - state.stage_ms, TRANSFER_MS)) if is_patient else SILENCE_MS
     return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)

@@ -35,10 +35,10 @@ def list_spare_members(state: JobState) -> list[NodeId]:
 
 
 def may_withdraw(state: JobState, slot: Slot) -> bool:
-    """Return whether the provider in `slot` may still leave the job's current round and be replaced.
+    """Return whether the provider in `slot` (its record) may still leave the job's current round and be replaced.
 
-    A closed round allows no replacement, because the node would have to close it a second time and would lose its bond.
-    A provider that has committed may leave only if a substitute exists and its commitment cannot trigger a rerun.
+    A closed round, whose list of commitments is signed, allows no replacement: a second list would cost the node's
+    bond. A provider that has committed may leave only if a substitute exists and its commitment cannot trigger a rerun.
     """
     if state.stage != "round":
         return False

@@ -32,6 +32,8 @@ from quorate.model.units import Digest, JobId, Millis, NodeId
 from quorate.model.verdict import Tally, Verdict
 from quorate.privacy.tiers import tier_of
 
+# In "wraps" the client encrypts the input key, in "opening" the votes are revealed, and in "collecting" differing
+# results are fetched. In "here" the requester's own node runs the job.
 Stage = Literal[
     "matching",
     "escrow",
@@ -48,7 +50,7 @@ Stage = Literal[
 StateWord = Literal["pending", "assigned", "running", "completed", "failed", "timed_out", "cancelled", "rejected"]
 """The state of a job as its owner sees it."""
 NOTES_MAX = 64
-GOODBYE = "said goodbye"
+GOODBYE = "said goodbye"  # This and the next three are reasons for `Slot.gone`.
 LATE = "late, enough others were done"
 NEVER_STARTED = "timed out waiting for it to start"
 GAVE_UP = "gave up waiting for a free slot"
@@ -67,7 +69,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
 
     member: NodeId
     assigned_ms: Millis
-    probed_ms: Millis
+    probed_ms: Millis  # when its timer for resending last restarted
     heard_ms: Millis
     asked_ms: Millis = Millis(0)
     """The time of the first assignment. Unlike `assigned_ms`, it is not reset when the timeouts restart."""
@@ -84,7 +86,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     vouched_ms: Millis = Millis(0)
     challenged_ms: Millis = Millis(0)
     unanswered: int = 0
-    final: MemberEvidence | None = None
+    final: MemberEvidence | None = None  # its enclave's attestation of the result
     unchecked: Opening | None = None
     refuted: bool = False
     statement: StarkStatement | None = None
@@ -167,19 +169,19 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     secret: bytes
     stage: Stage
     submitted_ms: Millis
-    stage_ms: Millis
+    stage_ms: Millis  # when the current stage, or its latest retry, began
     agreement: bytes = b""
     agreement_signed: Signed | None = None
     roster: Roster | None = None
-    ask: Ask | None = None
-    answers: tuple[Signed, ...] = ()
+    ask: Ask | None = None  # the job's request for bids
+    answers: tuple[Signed, ...] = ()  # the providers' signed bids
     escrow: Proven | None = None
     beacon: bytes = b""
     escrow_ms: Millis = Millis(0)
     wraps: tuple[Wrap, ...] = ()
     evidence: tuple[MemberEvidence, ...] = ()
     rounds: tuple[Round, ...] = ()
-    decided_ms: Millis = Millis(0)
+    decided_ms: Millis = Millis(0)  # when the outcome of the vote became certain
     begun: bool = False
     arrivals: tuple[Arrival, ...] = ()
     verdict: Verdict | None = None
@@ -194,7 +196,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     settled_ms: Millis = Millis(0)
     notes: tuple[Note, ...] = ()
     name: str = ""
-    kept: bytes = b""
+    kept: bytes = b""  # the key of a private job, encrypted for its owner's vault
     offer: Offer | None = None
     voucher: Voucher | None = None
     passed: tuple[bytes, ...] = ()

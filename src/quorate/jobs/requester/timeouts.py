@@ -1,6 +1,7 @@
 """A job's timeouts: one for each phase (match, transfer, run, verify), and shorter ones for the responses of peers.
 
-Each job sets its own phase timeouts. The timeouts for peers are the same for all jobs.
+Each job sets its own phase timeouts. The timeouts for peers are the same for all jobs. A `Slot` is a provider's record
+in a round. Under a *long* transfer timeout (`keeps_waiting_members`), a busy provider keeps its place while it waits.
 """
 
 from __future__ import annotations
@@ -79,8 +80,8 @@ def phase_deadline(state: JobState) -> Millis:
     if state.stage in ("matching", "escrow"):
         return Millis((state.moved_ms or state.submitted_ms) + timeouts.match_ms)
     if state.stage == "wraps":
-        # The default transfer timeout is long, to wait for busy providers. Use a shorter one here, so that a client
-        # that exited before sending the keys does not leave its credits reserved that long.
+        # While the client encrypts the input key ("wraps"), shorten the default transfer timeout, which is long to wait
+        # for busy providers. Otherwise a client that has exited would leave its credits reserved that long.
         is_default = timeouts.transfer_ms == SLOT_WAIT_MS and not state.terms.is_joint
         return Millis(state.escrow_ms + (TRANSFER_MS if is_default else timeouts.transfer_ms))
     if state.stage == "round":
@@ -132,8 +133,7 @@ def is_wait_ending(state: JobState, slot: Slot, now: Millis) -> bool:
 
 
 def _compute_repeat_ms(state: JobState, slot: Slot) -> int:
-    """Return the extra milliseconds that the provider in `slot` gets to rerun a crashed program and measure its
-    fuel."""
+    """Return the extra ms that the provider in `slot` gets to rerun a crashed program and measure its fuel."""
     if not slot.is_repeating or state.escrow is None:
         return 0
     return compute_repeat_ms(state.value.core, find_funding_protocol(state.escrow))
@@ -182,8 +182,8 @@ def compute_wait_deadline(state: JobState) -> Millis:
 def _needs_every_vote(state: JobState) -> bool:
     """Return whether the round must wait for every member that is online: in a jury, or in the last of several rounds.
 
-    One fast false vote spoils a round that closes with just enough votes. In these two cases that would end the job,
-    and a dishonest provider has probably been involved already.
+    If a round closes with just enough votes, one false vote leaves it without a quorum. In these two cases no round
+    follows, so that would end the job, and a dishonest provider has probably been involved already.
     """
     return state.value.core.disputes is not None or len(state.rounds) == state.terms.rounds > 1
 

@@ -54,7 +54,8 @@ def estimate_failed_cost(state: JobState, offer_of: Callable[[Digest], Signed]) 
 def _estimate_cost(
     state: JobState, started: Collection[NodeId], reporting: Collection[NodeId], offer_of: Callable[[Digest], Signed]
 ) -> int:
-    """Return the total pay of the `started` members. Those in `reporting` are paid by use, the rest the attempt fee."""
+    """Return the total pay of the `started` members. Those in `reporting` are paid for the use that they report, capped
+    by that of the others (`within_others`). The rest get the attempt fee, the minimum pay for a started run."""
     if not started or state.roster is None:
         return 0
     core = state.value.core

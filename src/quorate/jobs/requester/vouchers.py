@@ -1,7 +1,8 @@
 """Pays for a job through a payment channel, with a voucher in place of an escrow and a settlement (docs/adr/market.md).
 
-The job goes through the usual stages, but `Covered` ends the stage `escrow`, and `Paid` ends `settling`. If the
-provider reveals no result, the job can return to `matching` and exclude that provider's channel.
+The job goes through the usual stages of `lifecycle.py`, but the event `Covered` (the channel has reserved the money)
+ends the stage `escrow`, and `Paid` (the voucher is issued) ends `settling`. If the provider reveals no result, the job
+can return to `matching` and exclude that provider's channel, which is added to `passed`.
 """
 
 from __future__ import annotations

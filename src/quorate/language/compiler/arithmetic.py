@@ -1,4 +1,7 @@
-"""Compiles arithmetic with Python's rules: division rounds down, `>>` keeps the sign, and `<<` never loses bits."""
+"""Compiles arithmetic with Python's rules: division rounds down, `>>` keeps the sign, and `<<` never loses bits.
+
+`naturals.holds` means "known not to be negative". An int takes one stack cell, and bytes two (address and length).
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _PLAIN: Final[dict[type[ast.operator], Op]] = {
     ast.BitOr: Op.OR,
     ast.BitXor: Op.XOR,
 }
-_SHIFT_BY_PRODUCT_MAX: Final = 62
+_SHIFT_BY_PRODUCT_MAX: Final = 62  # up to this count, 2**count fits a cell, so `<<` can be a multiplication
 
 
 def unary(scope: NameScope, node: ast.UnaryOp) -> Pushed:

@@ -24,7 +24,7 @@ def _gives(kind: Kind, natural: bool = False) -> Declared:
 
 
 _NOTHING: Final = _gives(Kind.NONE)
-_NATURAL: Final = _gives(_INT, True)
+_NATURAL: Final = _gives(_INT, True)  # an int that is never negative
 
 BUILTINS: Final[dict[str, Builtin]] = {
     "digest": Builtin({"data": _BYTES, "out": _BUFFER}, _NOTHING, "the BLAKE3-256 of the data, 32 bytes", (0, 32)),

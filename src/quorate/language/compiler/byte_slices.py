@@ -116,7 +116,8 @@ def _part(scope: NameScope, node: ast.Subscript, bounds: ast.Slice) -> Pushed:
 
 
 def _cut(scope: NameScope, bounds: ast.Slice) -> None:
-    """Compile a slice whose bounds are not negative: first shorten the length, then move the start."""
+    """Compile a slice whose bounds are known not to be negative (`naturals`): shorten the length, then move the
+    start."""
     if bounds.lower is not None and bounds.upper is not None:
         scope.code.ops(Op.ROT, Op.MIN, Op.SWAP)
     elif bounds.upper is not None:

@@ -152,7 +152,7 @@ def _only_address(scope: NameScope, node: ast.expr, value: Pushed, size_min: int
 
 
 def _test_view(scope: NameScope) -> None:
-    """Emit a check that a view's length is not negative, which later bounds checks rely on."""
+    """Emit a check of a view's length that is not in `naturals`: later bounds checks need it to be non-negative."""
     scope.code.op(Op.DUP)
     scope.code.push(0)
     scope.code.op(Op.GTE)
@@ -246,7 +246,7 @@ def _methods_of(scope: NameScope, called: ast.Attribute) -> str:
 
 
 def _number(scope: NameScope, key: ast.expr, default: ast.expr) -> tuple[Kind, ...]:
-    """Compile `state.number(key, default)`. The default goes into the scratch bytes, where an entry overwrites it."""
+    """Compile `state.number(key, default)`. The default goes into a temporary buffer, where an entry overwrites it."""
     expressions.wanted(scope, key, Kind.BYTES, "a key")
     expressions.checked(scope, default, Declared(Kind.INT), "a default")
     expressions.push_scratch(scope)

@@ -46,13 +46,13 @@ def _jump_either(scope: NameScope, node: ast.BoolOp, label: int, when: bool) -> 
         jump(scope, value, end, decides)
         assigned.append(scope.assigned)
     jump(scope, node.values[-1], label, when)
-    scope.merge(assigned)  # a `:=` in a later operand may not have run
+    scope.merge(assigned)  # a variable that `:=` sets in a later operand may stay unassigned
     if end != label:
         scope.code.mark(end)
 
 
 def truth(scope: NameScope, node: ast.expr) -> None:
-    """Push a cell that is zero if `node` is false. For bytes, that is their length."""
+    """Push a cell (a 64-bit value) that is zero if `node` is false. For bytes, which take two, that is their length."""
     kind = expressions.expression(scope, node).kind
     if kind.cells == 2:
         scope.code.ops(Op.SWAP, Op.POP)

@@ -1,4 +1,4 @@
-"""Computes constant expressions: ints of 64 bits, bools, bytes, and tuples of them."""
+"""Computes constant expressions: ints that fit a *cell* (64 bits, signed), bools, bytes, and tuples of them."""
 
 from __future__ import annotations
 

@@ -52,7 +52,7 @@ def _text_as_value(scope: NameScope, node: ast.expr) -> Exception:
 
 
 def held(scope: NameScope, node: ast.expr) -> ast.expr:
-    """Evaluate `node` once, and return a constant or temporary variable that can be reused in its place."""
+    """Evaluate `node` once, and return a constant or temporary variable (`hidden`) that can be reused in its place."""
     if scope.fold(node) is not None:
         return node
     value = hold_top(scope, node, expression(scope, node).kind)
@@ -112,7 +112,7 @@ def conversion(scope: NameScope, kind: Kind, given: Kind) -> str:
 
 
 def checked(scope: NameScope, node: ast.expr, want: Declared, what: str) -> None:
-    """Push `node` as the declared type `want`. For `nat`, add a run-time test unless it cannot be negative."""
+    """Push `node` as the declared type `want`. For `nat`, a non-negative int, add a run-time test where needed."""
     wanted(scope, node, want.kind, what)
     if want.natural and want.kind is Kind.INT and not scope.naturals.holds(node):
         test_natural(scope)

@@ -33,8 +33,8 @@ def statement(scope: NameScope, node: ast.stmt) -> bool:
 def _heap_mark(scope: NameScope, node: ast.While | ast.For) -> ast.expr | None:
     """Save the heap's fill level, so that each iteration can free the previous one's bytes. Return None if it must not.
 
-    Freeing is unsafe if the loop reassigns a bytes variable that was set before the loop, because only such a variable
-    can carry bytes from one iteration to the next.
+    Freeing is unsafe if the loop reassigns a bytes variable (one of two `cells`) that was set before the loop, because
+    only such a variable can carry bytes from one iteration to the next. A library (a named module) never frees.
     """
     if not scope.has_heap or scope.module.name:
         return None
@@ -175,7 +175,8 @@ def _for(scope: NameScope, node: ast.For) -> None:
 
 
 def _restricted(scope: NameScope, name: str) -> bool:
-    """Return whether the variable is a `nat` or `bool`, and so cannot serve as the loop's unchecked counter."""
+    """Return whether the variable is a `nat` (non-negative) or `bool`, and so cannot be the loop's unchecked
+    counter."""
     variable = scope.variables[name]
     return variable.natural or variable.kind is Kind.BOOL
 

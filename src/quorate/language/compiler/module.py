@@ -44,7 +44,7 @@ class SourceFunction(NamedTuple):
 
 
 class SourceModule:
-    """A source file after the first pass, which does not read the bodies of functions."""
+    """A source file after a first pass that skips function bodies. `name` is a library's name, or "" for a contract."""
 
     def __init__(self, source: str, file: str, name: str, libraries: frozenset[str]) -> None:
         self.file, self.name = file, name

@@ -29,7 +29,7 @@ def _local(item: Item, op: Op) -> bool:
 
 
 def _plain(item: Item) -> bool:
-    """Return whether the instruction only pushes one cell."""
+    """Return whether the instruction only pushes one value (a cell)."""
     return item.op is Op.PUSH or _local(item, Op.LOAD)
 
 

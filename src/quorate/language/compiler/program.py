@@ -218,7 +218,8 @@ def compile_contract(source: str, name: str) -> CompiledContract:
     try:
         compiler = _Compiler(source, name, has_heap=False)
         compiler.run()
-        if "heap.allocate" in compiler.bodies:  # it allocates, so compile again with loops that free memory
+        # the contract allocates, so compile it again with loops that free memory
+        if "heap.allocate" in compiler.bodies:
             compiler = _Compiler(source, name, has_heap=True)
             compiler.run()
         binary, lines = _link(compiler)

@@ -1,4 +1,5 @@
-"""Rewrites calls of Python's builtins and methods that have no single instruction into simpler expressions."""
+"""Rewrites calls of Python's builtins and methods that have no single instruction into simpler expressions, or into
+calls of the compiler's internal libraries `prelude` and `heap`."""
 
 from __future__ import annotations
 

@@ -75,12 +75,12 @@ class NameScope:
         self._call, self._library = shared.call, shared.library
         self.code = EmittedCode()
         self.variables: dict[str, Variable] = {}
-        self.assigned: frozenset[str] = frozenset()
+        self.assigned: frozenset[str] = frozenset()  # the names that surely have a value here
         self.loops: list[Loop] = []
         self.globals: set[str] = set()
         self.slots = 0
         self._folded: dict[int, tuple[ast.expr, Constant | None]] = {}
-        self.naturals = Naturals(self.fold, self._gives_natural, self._gives_natural_at)
+        self.naturals = Naturals(self.fold, self._gives_natural, self._gives_natural_at)  # non-negative ints
         for name, kind in zip(function.signature.names, function.signature.parameters, strict=True):
             self.declare(function.node, name, kind)
         self.assigned = frozenset(self.variables)
@@ -133,8 +133,7 @@ class NameScope:
             )
 
     def python_function(self, node: ast.expr) -> str:
-        """Return the name that `node` calls, or an empty string if it calls none or the contract redefines that
-        name."""
+        """Return the name that `node` calls, or "" if it calls none or the contract redefines that name."""
         name = node.func.id if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) else ""
         return "" if self.module.defines(name) or name in self._stores else name
 
@@ -169,7 +168,8 @@ class NameScope:
         return library.constants.get(node.attr) if library and isinstance(node, ast.Attribute) else None
 
     def library_of(self, node: ast.expr) -> SourceModule | None:
-        """Return the library of an attribute such as `library.name`, or None."""
+        """Return the library of an attribute such as `library.name`, or None. The compiler's own calls use
+        `$library`."""
         if not isinstance(node, ast.Attribute) or not isinstance(node.value, ast.Name):
             return None
         name = node.value.id

@@ -20,7 +20,7 @@ _COMPARISONS_MAX: Final = 16
 
 
 class Indexed(NamedTuple):
-    """An evaluated sequence, as an expression for its length and a builder of the expression for an in-range item."""
+    """An evaluated sequence. `length` is an expression, and `item` builds the expression for a valid index."""
 
     length: ast.expr
     item: Callable[[ast.expr], ast.expr]

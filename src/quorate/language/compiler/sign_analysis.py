@@ -16,8 +16,8 @@ Oracle = Callable[[ast.expr], bool]
 """Returns whether the value of a call or a subscript is never negative."""
 Folded = Callable[[ast.expr], Constant | None]
 
-_BOTH: Final = (ast.Add, ast.Mult, ast.FloorDiv, ast.BitOr, ast.BitXor)
-_LEFT: Final = (ast.RShift, ast.LShift, ast.Pow)
+_BOTH: Final = (ast.Add, ast.Mult, ast.FloorDiv, ast.BitOr, ast.BitXor)  # never negative if both operands are not
+_LEFT: Final = (ast.RShift, ast.LShift, ast.Pow)  # never negative if the left operand is not
 
 
 class ReturnedValue(NamedTuple):

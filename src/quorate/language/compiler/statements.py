@@ -158,7 +158,7 @@ def _given(scope: NameScope, name: ast.Name, value: ast.expr) -> Kind:
 
 
 def _receive(scope: NameScope, name: ast.Name, kind: Kind) -> None:
-    """Pop a value of `kind` into the local `name`. If that is `_`, discard the value."""
+    """Pop a value of `kind` into the local `name`, or discard it for `_`. A `natural` variable rejects negatives."""
     if name.id == scope.discarded:
         scope.code.pop(kind.cells)
         return
@@ -195,8 +195,8 @@ def _assign_item(scope: NameScope, target: ast.Subscript, value: ast.expr) -> No
 def _is_value_first(scope: NameScope, key: ast.expr, value: ast.expr) -> bool:
     """Return whether `state[key] = value` must evaluate the value before the key, as Python does.
 
-    A source without heap, tuples and `:=` keeps the key first, so that it compiles to the same binary as in earlier
-    releases.
+    Earlier releases evaluated the key first. A source without heap, tuples and `:=` keeps that order, so that it still
+    compiles to the same binary.
     """
     parts = [one for side in (key, value) for one in ast.walk(side) if isinstance(one, ast.expr)]
     if any(isinstance(one, ast.NamedExpr) for one in parts):

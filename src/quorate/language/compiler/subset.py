@@ -40,7 +40,7 @@ _INSTEAD: Final[dict[type[ast.AST], tuple[str, str]]] = {
     ast.Tuple: ("a tuple as a value", "give each item a name: `a, b = x, y`"),
 }
 """For each unsupported syntax node, its description in the error and the advice on what to write instead."""
-_HIDDEN_PREFIX: Final = re.compile(r"\$[0-9]+\$")
+_HIDDEN_PREFIX: Final = re.compile(r"\$[0-9]+\$")  # begins the names of the compiler's temporaries
 
 
 def refuse(file: str, node: ast.AST, message: str, fix: str = "") -> CompileError:

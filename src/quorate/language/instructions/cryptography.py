@@ -34,7 +34,8 @@ def verify_signature(m: Machine) -> None:
 
 
 def verify_random(m: Machine) -> None:
-    """Push whether an ECVRF-EDWARDS25519-SHA512-TAI proof (RFC 9381) is valid, and only then write its output."""
+    """Push whether an ECVRF-EDWARDS25519-SHA512-TAI proof (RFC 9381) is valid, and only then write its output,
+    `beta`."""
     alpha, length, key, proof, output = m.pop_many(5)
     m.charge(Op.VERIFY_VRF)
     data, public = m.span(alpha, length), m.span(key, PUBLIC_KEY_BYTES)

@@ -1,4 +1,4 @@
-"""Translates ADD SUB MUL DIV MOD NEG ABS MIN MAX, omitting trap checks that a constant operand makes unnecessary."""
+"""Translates ADD SUB MUL DIV MOD NEG ABS MIN MAX to WebAssembly (`W`), without checks that constants make needless."""
 
 from __future__ import annotations
 

@@ -21,8 +21,8 @@ from quorate.language.translate.stack_bounds import Counted
 from quorate.language.translate.writer import I32, I64, TypeCodes, W, WasmCode
 
 MODULE_BYTES_MAX: Final = 1 << 20
-"""The maximum size of a translation. Without it, code that saves 381 cells at each of thousands of segments could turn
-64 KiB of bytecode into tens of megabytes."""
+"""The maximum size of a translation. A segment can need code that saves all 381 cells (64-bit values) of a function's
+locals and stack, so thousands of segments could turn 64 KiB of bytecode into tens of megabytes."""
 OTHER_ENGINE: Final = "use the reference engine"
 
 
@@ -98,7 +98,7 @@ class Emitter:
         self.below = 0
         """The number of stack cells that belong to the functions into which this one is inlined."""
         self.code: WasmCode = outer.code if outer else WasmCode()
-        self.names: Locals = self.own_locals()
+        self.names: Locals = self.own_locals()  # WebAssembly locals
         self.numbers: Numbers = Numbers(self.names.end)
         if outer is not None:
             self.numbers = outer.numbers
@@ -181,6 +181,7 @@ class Emitter:
         return self.exchange + CELLS + CELL_BYTES * index
 
     def lay_out(self, value: ValueCell, index: int) -> None:
+        """Emit code that stores `value` in cell `index` of the exchange area."""
         self.code.i32(0)
         self.operands.write(value)
         self.code.access(W.I64_STORE, self.cell_at(index))

@@ -1,4 +1,5 @@
-"""Translates one function of a contract to one WebAssembly function."""
+"""Translates one function of a contract to one WebAssembly function. Cycles are charged for each straight *segment*. A
+*cell* is a 64-bit value, a *site* a place where a run can stop, and the *exchange area* memory shared with the host."""
 
 from __future__ import annotations
 
@@ -70,7 +71,7 @@ class FunctionTranslation:
         return block.successors
 
     def leave(self, block: BasicBlock) -> None:
-        """Emit the end of a block: the condition of its jump, and the moves of cells to where the next block expects
+        """Emit the end of a block: its jump's condition, and the moves of cells to where the next block expects
         them."""
         if block.last.op in (Op.JZ, Op.JNZ):
             flag = self.e.operands.take_flag()

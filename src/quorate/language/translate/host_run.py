@@ -58,7 +58,8 @@ class TranslatedRun:
         struct.pack_into(f"<{len(cells)}q", self._memory, self._exchange + layout.CELLS, *cells)
 
     def host(self, number: int, left: int) -> int:
-        """Execute the host instruction at site `number`, and return the remaining cycles, or -1 to end the run."""
+        """Execute the host instruction at site (stopping place) `number`. Return the cycles left, or -1 to end the
+        run."""
         site, machine = self.translation.sites[number], self.machine
         binary = self.translation.contract.binary
         machine.pc = site.pc

@@ -38,7 +38,7 @@ class Translation(NamedTuple):
 
 
 def _stop(exchange: int) -> WasmCode:
-    """Return the body of a function that saves a site number and the remaining cycles, and then ends the run."""
+    """Return the body of a function that saves the stopping place's number and the cycles left, and ends the run."""
     code = WasmCode()
     code.i32(0)
     code.get(0)

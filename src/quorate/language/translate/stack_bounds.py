@@ -1,4 +1,4 @@
-"""Determines whether a contract's calls could exceed the limits on call depth and on stack cells.
+"""Determines whether a contract's calls could exceed the limits on call depth and on stack cells (64-bit values).
 
 If they cannot, the translated functions omit the run-time counters. The analysis errs only towards counting.
 """

@@ -17,7 +17,7 @@ WriteBlock = Callable[[int], tuple[int, ...]]
 """Emits a basic block's instructions, and returns its successors. If there are two, it leaves a flag on the WebAssembly
 stack, which is non-zero for the first."""
 
-_TREE, _END, _ELSE = range(3)
+_TREE, _END, _ELSE = range(3)  # work items: emit a block with those it dominates, an `end`, or an `else`
 
 
 class _Structured:
@@ -38,8 +38,7 @@ class _Structured:
                 self.code.end()
 
     def tree(self, block: int) -> None:
-        """Open the WebAssembly blocks and loop that enclose `block`, emit it, and queue the blocks that it
-        dominates."""
+        """Open the WebAssembly blocks and loop around `block`, emit it, and queue the blocks that it dominates."""
         if block in self.flow.loops:
             self.loop_depths[block] = self.code.open(W.LOOP)
             self.work.append((_END, block))

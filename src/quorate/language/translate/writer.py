@@ -183,8 +183,7 @@ def _constant(value: int) -> bytes:
 
 
 class ModuleWriter:
-    """Builds a module from functions, exports, constants, data and one fixed-size memory. Imports are numbered
-    first."""
+    """Builds a module from functions, exports, constants, data and one fixed-size memory. Imports come first."""
 
     def __init__(self, imports: Sequence[FunctionImport], pages: int) -> None:
         self.pages = pages

@@ -87,10 +87,10 @@ def append_note(done: Done, kind: NoteKind, leaf: bytes, owner: NodeId) -> Done:
 
 
 def spend_note(state: State, call: Incoming[SpendNote]) -> Done:
-    """Redeem a note: verify its zero-knowledge proof, mark its serial number (nullifier) as spent, and pay the
-    receiver.
+    """Redeem a note: verify its zero-knowledge proof, mark its serial (nullifier) as spent, and pay the receiver.
 
     The proof is the most expensive check, so it comes last. Every earlier root is valid, because no leaf is removed.
+    `FALSE_NOTES` is the signer's hourly quota of invalid proofs.
     """
     value = call.value
     key = value_digest(call.value.kind)

@@ -34,7 +34,7 @@ def set_payout_order(state: State, call: Incoming[ShieldPayouts]) -> Done:
     """Start, change or end the payment of the signer's future earnings into notes. This moves no money."""
     value = call.value
     account = state.accounts[call.signer]
-    # A person's keys can be replaced, and the order would go on paying whoever has the former ones.
+    # Refuse people: their keys can be replaced, and the order would go on paying whoever has the former ones.
     refuse_if(account.role in ("requester", ANONYMOUS), Status.NOT_AUTHORISED, "only a machine has payouts")
     refuse_if(value.amount_micro not in (0, *AMOUNTS_MICRO), Status.MALFORMED, "amount")
     refuse_if(not notes.is_note_digest(value.leaf), Status.MALFORMED, "leaf")

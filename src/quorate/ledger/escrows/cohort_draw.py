@@ -44,7 +44,8 @@ class Late(NamedTuple):
 def draw_members(state: State, undrawn: Undrawn, block: BlockContext) -> Done:
     """Draw the providers for a job whose payment is already held (`undrawn`), and open its escrow.
 
-    The beacon combines the entropy of `block` with the agreement's id.
+    The beacon combines the entropy of `block` with the agreement's id. A `panel` has the members that the ledger itself
+    chose for a contract call or a jury. A `surety` is the additional bond that the job demands of each member.
     """
     agreement = undrawn.agreement
     record = undrawn.record

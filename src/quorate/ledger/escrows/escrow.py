@@ -6,7 +6,7 @@ offer. The ledger checks that they fit together, so nobody has to negotiate. A j
 gets the first event again, and a different one is refused. `ledger.escrows.cohort_draw` draws the members.
 
 A *roster* lists the providers that may be drawn. The requester's node supplies none for a contract call, whose members
-come from the contract's panel and are named in the event, or for a jury (`ledger.penalties.jury`).
+come from the contract's *panel* (providers that the ledger drew for it), or for a jury (`ledger.penalties.jury`).
 """
 
 from __future__ import annotations
@@ -114,7 +114,8 @@ def open_escrow(state: State, call: Incoming[OpenEscrow]) -> Done:
 
 
 def _build_undrawn(state: State, call: Incoming[OpenEscrow], request: _Request, record: RosterRecord) -> Undrawn:
-    """Return the record of a job's escrow before its providers are drawn from the candidates in `record`."""
+    """Return the record of a job's escrow before its providers are drawn from the candidates in `record`.
+    `beyond_juries` says why no jury could rerun the job, if so. A pledge is the accuser's deposit for a dispute."""
     contract_call = request.job.core.effective_call
     obstacle = jury.find_jury_obstacle(request.job.core, call.value.job.body, state.rules)
     return Undrawn(
@@ -401,7 +402,7 @@ def use_ask_offers(state: State, now: int, order: OpenEscrow, core: JobCore) -> 
     if ask is None:
         refuse_if(bool(order.offers), Status.OFFER_CHANGED, "offers without their ask")
         return state, {}
-    # The way of buying must match too: a provider gives a friend credit only for a job that buys as a friend.
+    # The purchase mode (`way`) must match too, or any job could use the credit that a provider gives only friends.
     asked = (ask.network, ask.node, ask.requester, ask.wanted, ask.way, ask.hold)
     expected = (state.network, core.node, core.requester, wanted_of(core), buy and buy.way, buy and buy.hold)
     refuse_if(asked != expected, Status.OFFER_CHANGED, "the ask is for another buyer or job")

@@ -106,14 +106,14 @@ def cancel_agreement(state: State, call: Incoming[Cancel]) -> Done:
     escrow = require_open_escrow(state, call.value.agreement)
     own_side = call.signer in (escrow.agreement.node, escrow.agreement.requester)
     is_cancelled = escrow.pending is not None and escrow.pending.cause == "cancel"
-    # The caller's node may be on a contract's panel too. It counts as a member only once the job is cancelled.
+    # The caller's node may also run its own contract call. It counts as a member only once the job is cancelled.
     if call.signer in escrow.terms.members and (is_cancelled or not own_side):
         return _record_member_start(state, escrow, call)
     refuse_if(not own_side, Status.NOT_AUTHORISED)
     refuse_if(escrow.pending is not None and not may_continue(escrow, call.block), Status.WINDOW_OPEN)
     ballots = gather_ballots(escrow.terms, call.value.evidence, openings=(), verify=call.verify)
     committed = any(ballot.seats for ballot in ballots.rounds)
-    # A member also denies having started if the Cancel overtakes its assignment, so usage reports need the window.
+    # A Cancel that overtakes an assignment also gets "not started". So if use is paid, keep the window for reports.
     if not escrow.uses and not committed and ballots.excused.issuperset(escrow.terms.members):
         return _close_escrow(state, escrow, judge_ballots(escrow.terms, ballots), "cancel", call.block)
     return _open_window(state, escrow, ballots, cause="cancel", block=call.block)
@@ -227,7 +227,7 @@ def may_continue(escrow: Escrow, block: BlockContext) -> bool:
     if not ruling.paid or not method_of(agreement.proof).may_reexecute:
         return not ruling.paid
     ballot = pending.ballots.round(ruling.verdict.rounds[-1].round)
-    # The closing shows whether the requester's node had chosen the claim to be re-executed.
+    # Only the round's closing (RoundClose) shows whether the requester's node chose the claim to be re-executed.
     return not ruling.verdict.reexecuted and (ballot is None or ballot.close is None)
 
 

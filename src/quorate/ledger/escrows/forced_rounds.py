@@ -43,7 +43,7 @@ from quorate.model.transaction import ForceCommit, ForceReveal, ForceRound, Post
 from quorate.model.units import ROUNDS_MAX, Millis, NodeId
 
 UNSTAKED_MAX = ROUNDS_MAX
-"""How often one signer may add evidence in a window without staking a bond: enough for the closing of each round."""
+"""How often one signer may add evidence in a window without staking a bond: enough for each round's RoundClose."""
 
 
 def force_round(state: State, call: Incoming[ForceRound]) -> Done:
@@ -125,7 +125,7 @@ def force_commit(state: State, call: Incoming[ForceCommit]) -> Done:
     refuse_if(call.block.time_ms > pending.commit_by_ms, Status.TOO_LATE)
     own = gather_ballots(escrow.terms, call.value.evidence, openings=(), verify=call.verify)
     ballots = merge_ballots(escrow.terms, pending.ballots, own)
-    # The caller's node may be on a contract's panel too. If it posts its own commitment, it counts as a member.
+    # The caller's node may also run its own contract call. If it posts its own commitment, it counts as a member.
     commits = any(seat.signed and seat.member == call.signer for ballot in own.rounds for seat in ballot.seats)
     as_member = commits or call.signer != escrow.agreement.node
     if as_member:

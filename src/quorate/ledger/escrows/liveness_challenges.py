@@ -20,8 +20,8 @@ from quorate.model.units import Millis, NodeId
 
 
 def call_roll(state: State, call: Incoming[CallRoll]) -> Done:
-    """Challenge the providers of a running contract call or jury to show that they are online. Those that miss the
-    deadline are skipped until they respond. Raises Refusal."""
+    """Challenge the *panel*, the providers that the ledger drew for a running contract call or jury, to show that they
+    are online. Those that miss the deadline are skipped until they respond. Raises Refusal."""
     escrow = require_open_escrow(state, call.value.agreement)
     refuse_if(escrow.opened.panel is None, Status.CALL_MISMATCH, "not a call")
     refuse_if(call.signer != escrow.agreement.node, Status.NOT_AUTHORISED)
@@ -66,8 +66,8 @@ class RollCalls:
             self._asked.update(escrow.terms.members if escrow else ())
 
     def unanswered(self, state: State) -> list[NodeId]:
-        """Return the providers that have yet to respond to a challenge to show that they are online, including late
-        ones, who regain their position when they do.
+        """Return the providers that have yet to answer a roll call, including late ones, who then regain their
+        position.
 
         Members without an offer are omitted, because a new offer also counts as a response.
         """

@@ -77,7 +77,7 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
         return not isinstance(check_proved_claim(system, value.files, member, opening.body), str)
 
     if not call.block.judge(call.id, is_valid):
-        # The fee comes before the bond, or a member with little stake could pass all of it to an accomplice.
+        # Charge the fee first, or a member could lose all its stake as a bond to an accomplice, and pay no fee.
         return _punish_false_proof(charge_fee(state, escrow, member, load_kib, "proof check"), escrow, call)
     terms = msgspec.structs.replace(terms, proved=(*terms.proved, commitment))
     state = with_escrow(state, msgspec.structs.replace(escrow, terms=terms))
@@ -87,7 +87,7 @@ def check_proof(state: State, call: Incoming[CheckProof]) -> Done:
 
 
 def _require_at_stake(escrow: Escrow, commitment: Digest) -> None:
-    """Raise Refusal unless a provider has staked its bond on this `commitment` in a forced round."""
+    """Raise Refusal unless a provider has staked its bond on `commitment` in a forced round (a vote on the ledger)."""
     pending = escrow.pending
     if pending is None or not pending.forced:
         raise Refusal(Status.NO_WINDOW)

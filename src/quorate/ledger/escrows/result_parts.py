@@ -1,7 +1,8 @@
 """Accepts the large results of forced rounds in parts, and decides how long to wait for them (docs/adr/evidence.md).
 
-The digest of a result can be checked only when it is whole, so the state holds the parts until then. A member posts one
-result at a time, which bounds that memory. Meanwhile its other agreements stay open, for an hour at most.
+In a forced round, a member has the ledger hold the vote, and posts its result there to get paid. The digest of a result
+can be checked only when it is whole, so the state holds the parts until then. A member posts one result at a time,
+which bounds that memory. Meanwhile its other agreements stay open, for an hour at most.
 """
 
 from __future__ import annotations
@@ -28,7 +29,8 @@ def is_large(opening: Opening | None) -> bool:
 
 def find_undelivered_results(escrow: Escrow) -> dict[NodeId, Opening]:
     """Return, by provider, the openings of an agreed result that is unpaid only because it is large and undelivered."""
-    if escrow.pending is None or escrow.call or not escrow.uses:  # under protocol 9, no node fetches the result
+    # `uses` is unset under protocol 9, whose nodes do not fetch the result
+    if escrow.pending is None or escrow.call or not escrow.uses:
         return {}
     ruling = judge_ballots(escrow.terms, escrow.pending.ballots)
     agreed = ruling.verdict.rounds[-1].agreed if ruling.verdict.accepted and not ruling.paid else ()

@@ -23,7 +23,7 @@ from quorate.verify.verdicts import vote_of
 STOP_MS = 1_000
 """How long a program may keep running, and be paid, after the requester's side has asked the ledger to end the job."""
 CUT_NOTE = "a member claimed more use than the others"
-"""This text is hashed into the event log, so it must never be reworded."""
+"""The settlement's note for a report that was reduced. It is hashed into the event log, so never reword it."""
 
 
 def add_use_report(escrow: Escrow, call: Incoming[ReportUse]) -> Escrow:
@@ -55,7 +55,8 @@ def stop_use_clock(escrow: Escrow, time_ms: int) -> Escrow:
 
 
 def awaits_reports(escrow: Escrow, ruling: Judgement) -> bool:
-    """Return whether the settlement must wait, because members whose runs failed may still report their usage."""
+    """Return whether the settlement must wait, because members whose runs failed may still report their usage. Contract
+    calls and juries (which have a `panel`) and jobs on secret shares (`is_joint`) do not wait."""
     is_paid = bool(escrow.uses) and escrow.opened.panel is None and not escrow.agreement.is_joint
     return is_paid and any(tally.failed for tally in ruling.verdict.rounds)
 

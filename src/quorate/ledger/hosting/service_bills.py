@@ -44,14 +44,17 @@ def post_bill(state: State, call: Incoming[PostBill]) -> Done:
         state, row = refund_service(state, row)
         return publish_service(state, row)
     state, row = _pay_bill(consume_quota(state, BILLS, bill.service), row, bill)
-    # Read replicas are added after the payment, so that none is paid for the time before it joined.
+    # Read replicas (`copies`) are added after the payment, so that none is paid for the time before it joined.
     return publish_service(
         state, adjust_read_replicas(state, row, bill.copies, call.block, bill.missing), is_billed=True
     )
 
 
 def _pay_bill(state: State, row: ServiceRow, bill: ServiceBill) -> tuple[State, ServiceRow]:
-    """Pay the hosts for the usage since the previous bill. Return the state and the row, which the caller stores."""
+    """Pay the hosts for the usage since the previous bill. Return the state and the row, which the caller stores.
+
+    Hosts that have `joined` since that bill get nothing, and those that left by choice (`parted`) get their part.
+    """
     record = row.record
     now = state.time_ms
     # Members cannot bill for the future, or for the time after the service ended.

@@ -1,7 +1,7 @@
 """Draws the providers that host a service from the offers (docs/adr/services.md). A *seat* is one host's place.
 
-The draw at the opening also orders a reserve. Substitutes and read replicas come from it, so the producer of a later
-block cannot choose them. The current block's entropy decides only if no operator of the reserve is available.
+The first draw also orders a *reserve* of operators. Substitutes and read replicas (`copies`) come from it, so a later
+block's producer cannot choose them. The current block's entropy decides only if none of the reserve is available.
 """
 
 from __future__ import annotations
@@ -193,7 +193,7 @@ class SeatShares:
 
 
 def _map_organisations(state: State) -> Organisations:
-    """Return the organisation of each account that is in the genesis or was admitted later."""
+    """Return the organisation (operator) of each account that is in the genesis or was admitted later."""
     founders = ((node_id(entry.bundle), entry.operator) for entry in state.genesis.accounts)
     return Organisations(
         (*founders, *(entry for kept in state.changes.values() for entry in _list_admitted_accounts(kept.event)))

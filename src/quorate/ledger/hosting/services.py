@@ -134,8 +134,8 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
     if not row.is_live:
         state = replace(state, service_names=state.service_names.without(record.name))
     elif state.rules.enforces_rent and record.meter.idle_ms:
-        # Pay debts now. Otherwise raising the limit, and lowering it before the next bill, would restart the countdown
-        # to the service's end for free.
+        # While a service is `idle`, pay its debts now. Otherwise raising the daily limit, and lowering it before the
+        # next bill, would restart the countdown to the service's end for free.
         state, row = pay_service_members(state, row, {})
     return publish_service(state, adjust_read_replicas(state, row, len(record.copies), call.block))
 
@@ -143,8 +143,8 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
 def name_leader(state: State, call: Incoming[NameLeader]) -> Done:
     """Start the next leadership term of a service, if enough of its hosts have voted to end the current one.
 
-    A leader that signed conflicting blocks loses its bond. Anybody may post the view-change votes (`votes`). Usually
-    several members do, and all but the first get the status `TERM_OVER`.
+    A leader that is `caught` signing conflicting blocks loses its bond, and one of the `heirs` leads next. Anybody may
+    post the view-change votes (`vows`). Usually several members do, and all but the first get the status `TERM_OVER`.
     """
     votes = call.value.vows
     refuse_if(len({vote.by.member for vote in votes}) < len(votes), Status.MALFORMED, "vows: two of one member")

@@ -84,7 +84,7 @@ def approve_proposal(state: State, call: Incoming[Approve]) -> Done:
     """
     proposal = next((other for other in list_open_proposals(state) if other.number == call.value.proposal), None)
     takes_back = call.value.withdraws and proposal is not None and call.signer in proposal.approvers
-    # the approval has already used the quota
+    # Withdrawing an approval is free, because the approval has already used the quota.
     state = _authorise_governor(state, call, None if takes_back else APPROVALS)
     if proposal is None:
         raise Refusal(Status.UNKNOWN_PROPOSAL, str(call.value.proposal))
@@ -116,8 +116,7 @@ def _authorise_governor(state: State, call: Incoming[Any], quota: Quota | None) 
 
 def _check_invitation(state: State, terms: InvitationTerms, signer: NodeId) -> None:
     """Raise Refusal if a proposed invitation to join the network has invalid roles, names or expiry, admits no
-    machines, or has another sponsor than `signer`.
-    """
+    machines, or has another sponsor than `signer`. A neighbourhood is a group of related operators."""
     refuse_if(not terms.roles or not MACHINE_ROLES.issuperset(terms.roles), Status.ROLE_UNKNOWN)
     for field in ("id", "operator", "neighbourhood"):
         refuse_if(not is_name(getattr(terms, field)), Status.NAME_INVALID, field)

@@ -54,7 +54,7 @@ def set_recovery_key(state: State, call: Incoming[NameRecovery]) -> Done:
     rule = state.genesis.joining
     _check_plan(call.value.plan)
     refuse_if(account.key_record.plan is not None, Status.ALREADY_REGISTERED, "it has a recovery key")
-    # anyone can make an empty account anonymous by paying it a note
+    # "anonymous" counts as a person, as anyone can give an empty account that role by paying it a note
     is_person = account.role in ("requester", ANONYMOUS)
     is_machine = not is_person or call.signer in (rule.authority, rule.treasury, *state.sequencers)
     refuse_if(is_machine, Status.NOT_AUTHORISED, "only a person has a recovery key")

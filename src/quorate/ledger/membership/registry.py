@@ -46,7 +46,7 @@ def register_account(state: State, call: Incoming[Register]) -> Done:
     is_governed = state.named_governors is not None or bool(state.genesis.joining.governors)
     refuse_if(not admitted and call.signer != account and is_governed, Status.NOT_A_GOVERNOR)
     refuse_if(not admitted and (call.signer != account or value.user is not None), Status.BUNDLE_MISMATCH)
-    # Draws rely on operators being independent, so nobody may choose its own operator or neighbourhood.
+    # Draws rely on independent operators, so nobody may choose its own operator or group of them (neighbourhood).
     refuse_if(not admitted and any((value.name, value.operator, value.neighbourhood)), Status.OPERATOR_SELF_NAMED)
     for bundle in filter(None, (value.bundle, value.user)):
         check_keys(state, bundle)
@@ -101,7 +101,7 @@ def register_component_keys(state: State, account: NodeId, bundle: KeyBundle) ->
 def _admit_member(state: State, call: Incoming[Register]) -> Done:
     """Add a member and its user, pay their first stake and credits from the treasury, and use up one invitation.
 
-    The first stake is only lent. A member that joins by solving a puzzle gets no money.
+    The first stake is only lent. An `UNINVITED` member, which joins by solving a proof-of-work puzzle, gets no money.
     """
     value = call.value
     rule = state.genesis.joining
@@ -188,7 +188,8 @@ def _check_member_names(state: State, value: Register) -> None:
     refuse_if(bool(others), Status.NEIGHBOURHOOD_MISMATCH, min(others, default=""))
     is_open = state.genesis.joining.puzzle_bits and value.role != "validator"
     refuse_if(value.operator == UNINVITED and not is_open, Status.NOT_ADMITTED, "this needs an invitation")
-    if value.operator == UNINVITED and state.governors.threshold > 1:  # or a single governor could fill the network
+    # or one governor could fill the network, whose size limit depends on `hubs`, the nodes that relay messages
+    if value.operator == UNINVITED and state.governors.threshold > 1:
         limit = (MEMBERS_MAX if state.genesis.hubs else DIRECT_MEMBERS_MAX) // 2
         is_full = sum(account.operator == UNINVITED for account in members) >= limit
         refuse_if(is_full, Status.NOT_ADMITTED, f"{limit} have joined for a puzzle, so this needs an invitation")

@@ -44,7 +44,10 @@ def find_approved_handover(state: State) -> Proposal | None:
 
 
 def build_first_validators(state: State, keys: SeatKeys, time_ms: int) -> ValidatorSet:
-    """Return the validators of era 1, which the sequencer signs. `time_ms` is the time of the handover's block."""
+    """Return the validators of era 1, which the sequencer signs. `time_ms` is the time of the handover's block.
+
+    `keys` are the sequencer's keys as a validator: for votes, for the blocks' randomness (`draw`), and for Ethereum.
+    """
     genesis = state.genesis
     seat = seat_of(node_id(genesis.ledger[0]), FOUNDER, genesis.joining.stake_micro, keys.evm)
     return ValidatorSet(era=1, seats=(seat,), time_ms=Millis(time_ms))

@@ -21,6 +21,7 @@ from quorate.model.units import Millis
 
 def upgrade_protocol(state: State, call: Incoming[Upgrade]) -> Done:
     """Put a newer protocol in force, if the governors have approved it and the sequencer or validators are ready.
+    Withdraw the offers of the `absent` members, who may return with a release that cannot honour them.
 
     Raise Refusal otherwise. Raise OtherVersion on a validator that is too old for the version that the others have
     accepted. It must stop before this block, because a refusal would make its state diverge from theirs.

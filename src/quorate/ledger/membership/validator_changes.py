@@ -43,7 +43,8 @@ later receipts larger. The delay is safe: withdrawn stake can be slashed for lon
 
 
 def take_seat(state: State, call: Incoming[TakeSeat]) -> Done:
-    """Register the keys of an admitted validator, so that it can be chosen for the next validator set."""
+    """Register an admitted validator's keys (for votes, randomness and the EVM), so that the next set can include
+    it."""
     council = state.council
     account = state.accounts[call.signer]
     keys = call.value.keys

@@ -43,10 +43,10 @@ from quorate.verify.methods import method_named
 
 # Why no jury can judge a job. These words are stored in escrows and sent in the ledger's responses.
 PRIVATE = "private"
-INEXACT = "inexact"
-STOPPABLE = "stoppable"
-LONG = "long"
-PROVED = "proved"
+INEXACT = "inexact"  # a jury cannot judge this kind of program
+STOPPABLE = "stoppable"  # its provider may stop it early
+LONG = "long"  # the encoded job is too large to keep
+PROVED = "proved"  # its result has a cryptographic proof
 
 
 class JuryCase(NamedTuple):
@@ -67,7 +67,8 @@ def find_jury_obstacle(core: JobCore, body: bytes, rules: Rules = RULES[NEWEST])
         return PRIVATE
     if method_named(core.proof.method).is_proved:
         return PROVED
-    if core.buy and core.buy.hold.kind != FIRM.kind:  # a reserved job can also save state and see a stop notice
+    # a reserved job, too, can save its state and see a stop notice, so a rerun may differ
+    if core.buy and core.buy.hold.kind != FIRM.kind:
         return STOPPABLE
     try:
         is_exact = kind_of(core.program).is_judged
@@ -243,8 +244,7 @@ def check_dispute(state: State, now: int, job: Job, agreement: Agreement, roster
 
 
 def pledge_due_micro(state: State, core: JobCore) -> int:
-    """Return the deposit for disputing a job with `core`. It is 0 for an ordinary job, or if a jury was drawn
-    before."""
+    """Return the deposit for disputing a job with `core`: 0 for an ordinary job, or if a jury was drawn before."""
     return pledge_micro(state.genesis, core.disputes) if core.disputes and core.disputes.job not in state.cases else 0
 
 

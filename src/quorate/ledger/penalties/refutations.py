@@ -4,10 +4,11 @@ The members that had agreed on the first result lose their bonds, and their oper
 once for a job. A jury that confirms the result, or reaches no quorum, changes nothing. If the disputed job was itself a
 jury, this is an appeal: the members that it had refuted are cleared, but only if the appeal confirms their result.
 
-If the accuser is the job's requester, the bond grows with the job's price (`sureties.burn_price_bond`).
+If the accuser is the job's requester, the bond grows with the job's price (`sureties.burn_price_bond`). A *surety* is
+an additional bond that the job demanded, and a *pledge* is the accuser's deposit for the draw of the jury.
 
 A contract keeps its state. Money may have left it, and later calls have built on it, so nothing could be reverted
-without harming others. Its panel is drawn anew.
+without harming others. Its *panel*, the providers that run its calls, is drawn anew.
 """
 
 from __future__ import annotations

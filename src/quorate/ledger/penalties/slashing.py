@@ -104,7 +104,7 @@ def punish_equivocation(state: State, call: Incoming[Equivocation]) -> Done:
 
 
 def _list_named_members(escrow: Escrow, *statements: _SignedStatement) -> tuple[NodeId, ...]:
-    """Return the members that a RoundClose among `statements` lists. They share the requester's lost bond."""
+    """Return the members that a closing (RoundClose) among `statements` lists. They share the requester's lost bond."""
     named = {member for item in statements if isinstance(item.value, RoundClose) for member in item.value.members}
     return tuple(member for member in escrow.terms.members if member in named)
 

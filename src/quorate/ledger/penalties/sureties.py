@@ -40,7 +40,7 @@ def find_uncovered_provider(state: State, undrawn: Undrawn) -> NodeId | None:
     """Return a candidate provider of the waiting job `undrawn` whose free stake is below the additional bond that the
     job demands, or None.
 
-    The whole roster counts, so that the result does not depend on the draw.
+    All candidates count, so that the result does not depend on the draw.
     """
     if undrawn.surety is msgspec.UNSET:
         return None

@@ -115,8 +115,7 @@ class Archive:
 
 
 def ignored_from_ms(stored: bytes) -> int:
-    """Return the Unix time in ms from which the ledger ignores an archived row: the first full hour after its
-    expiry."""
+    """Return the Unix time in ms from which an archived row is ignored: the first full hour after its expiry."""
     return (_DATES.decode(stored)[1] // HOUR_MS + 1) * HOUR_MS
 
 

@@ -110,8 +110,7 @@ class Journal:
             self._levels[level] += node
 
     def truncate(self, size: int) -> None:
-        """Keep only the first `size` events. Raise InvalidField if the log is shorter or an archived tile would
-        change."""
+        """Keep the first `size` events. Raise InvalidField if the log is shorter or an archived tile would change."""
         size_min = max(archived << level for level, archived in enumerate(self._archived))
         if not size_min <= size <= self._size:
             raise InvalidField(

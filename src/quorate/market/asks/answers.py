@@ -19,7 +19,8 @@ JOBS_PER_SLOT = 8
 
 
 class Seller(NamedTuple):
-    """A provider's current listed offer, its configured prices, its pricing rule and its load."""
+    """A provider's current listed offer, its configured prices, its pricing rule and its load. The rule's *levels* are
+    prices in thousandths of a micro-credit, from the lowest (`floor`) to the listed one (`level`)."""
 
     offer: Offer
     listed: Prices
@@ -28,7 +29,7 @@ class Seller(NamedTuple):
 
 
 def unanswerable(ask: Ask, standing: Offer, now_ms: int) -> str:
-    """Return why this provider makes no offer at any price, or "" if it can make one."""
+    """Return why a provider with the listed offer `standing` makes no offer at any price, or "" if it can make one."""
     wanted = ask.wanted
     if ask.closes_ms + CLOCK_SKEW_MS_MAX < now_ms or ask.holds_until_ms <= now_ms:
         return "the ask is over"

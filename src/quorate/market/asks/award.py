@@ -1,8 +1,8 @@
 """Builds a job's roster of candidates from the offers that responded to its request for offers (its *ask*).
 
-These offers must pass the same rules as listed ones. In an auction the price then decides: the winners get the greatest
-possible weight in the draw, and the next bidders the least, so that they serve as substitutes. Without an auction, the
-draw chooses among all providers that made an offer.
+These offers must pass the same rules as listed ones. In an auction (`is_sealed`) the price then decides: the winners
+get the greatest possible weight in the draw, and the next bidders the least, so that they serve as substitutes. Without
+an auction, the draw chooses among all providers that made an offer.
 """
 
 from __future__ import annotations
@@ -31,8 +31,9 @@ WINNER_WEIGHT, RESERVE_WEIGHT = 1_000_000, 1
 
 
 class Tender(NamedTuple):
-    """A revealed bid: `cost_micro` for each of at most `slots` positions. A job takes at most one bid of each `group`,
-    which is the operator, or the neighbourhood for a job on secret shares."""
+    """A revealed bid: `cost_micro` for each of at most `slots` positions. A job takes at most one bid of each `group`:
+    the operator or, for a job on secret shares (`is_joint`), the neighbourhood, which is a group of related
+    operators."""
 
     provider: NodeId
     group: str
@@ -94,8 +95,7 @@ def estimate_terms(request: MatchRequest, listings: Sequence[Listing], scores: S
 
 
 def award(request: MatchRequest, asking: AskState, scores: Scores) -> Match | NoMatch:
-    """Return the terms of one of the jobs in `asking`. The result is deterministic, so it is the same after a
-    restart."""
+    """Return the terms of one of the jobs in `asking`. They are deterministic, and so the same after a restart."""
     scores = scores._replace(
         reputation={one.provider: one.reputation for one in asking.bidders}, absence=lambda provider: "", unheard=()
     )

@@ -39,7 +39,7 @@ class Bidder(msgspec.Struct, frozen=True):
 
     provider: NodeId
     operator: str
-    neighbourhood: str
+    neighbourhood: str  # its group of related operators
     reputation: int
     commitment: bytes = b""
     offer: Signed | None = None

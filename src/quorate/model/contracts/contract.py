@@ -149,8 +149,8 @@ class Deployment(Value, frozen=True, tag="deployment"):
 
 
 class GenesisContract(Part, frozen=True):
-    """A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is
-    not the digest of `deployment`, because deployments of that release had no `proof` field."""
+    """A contract and its current state, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That
+    id is not the digest of `deployment`, because deployments of that release had no `proof` field."""
 
     contract: Hash
     deployment: Deployment

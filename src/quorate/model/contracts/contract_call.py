@@ -37,10 +37,10 @@ class Balance(Part, frozen=True):
 
 
 class ContractCall(Part, frozen=True):
-    """The head that the call runs on: the contract's `state` and `version`, and the `engine` of its panel. `balances`
-    always has the balance of the contract, including `deposit_micro`, which the caller pays when the call takes effect.
-    It also has the balances of other accounts that the caller looked up. The ledger opens the escrow only if all of
-    this is true at that moment."""
+    """What the call runs on: the contract's current `state` and `version`, and the `engine` of the providers that run
+    its calls. `balances` always has the contract's balance, including `deposit_micro`, which the caller pays when the
+    call takes effect. It also has the balances of other accounts that the caller looked up. The ledger opens the escrow
+    only if all of this is true at that moment."""
 
     contract: Hash
     state: Hash
@@ -139,7 +139,7 @@ class CallOutcome(Value, frozen=True, tag="call_outcome"):
 
     size_max = CALL_OUTCOME_BYTES_MAX
 
-    status: Literal["ok", "trap", "unresolved"]
+    status: Literal["ok", "trap", "unresolved"]  # unresolved: the run needed a state or a balance that it lacked
     trap: Word
     code: Cell
     pc: Count

@@ -22,8 +22,7 @@ TableClass: TypeAlias = Annotated[int, msgspec.Meta(ge=CLASSES[0], le=CLASSES[-1
 
 
 class StarkArgument(Part, frozen=True):
-    """An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its
-    `size`."""
+    """An argument of a proved call. An int `value` has 8 little-endian bytes. A hidden one has only its `size`."""
 
     name: Word
     kind: Literal["int", "bytes"]

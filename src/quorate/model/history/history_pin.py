@@ -12,8 +12,8 @@ _Hex = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 
 class HistoryClaim(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
-    from era 1 up to the checkpoint's era."""
+    """A checkpoint's claim that the log had this `root` at `size` events. An *era* is the term of one set of
+    validators. `eras` has the digests of these sets from era 1 up to the checkpoint's era."""
 
     network: _Hex
     eras: Annotated[tuple[_Hex, ...], msgspec.Meta(max_length=ERAS_MAX)]

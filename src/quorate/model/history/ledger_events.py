@@ -30,9 +30,9 @@ class Deployed(Value, frozen=True, tag="deployed"):
 
 
 class PanelDrawn(Value, frozen=True, tag="panel_drawn"):
-    """Ledger event: a panel was drawn for a contract. `candidates` has one provider of each operator that could run the
-    contract at that moment, all with `engine`. `beacon` decides their order (`cohort.selection.panel_order`). The first
-    ones that still have a valid offer run the calls."""
+    """Ledger event: a *panel*, the providers that run a contract's calls, was drawn. `candidates` has one provider of
+    each operator that could run the contract at that moment, all with `engine`. `beacon` decides their order
+    (`cohort.selection.panel_order`). The first ones that still have a valid offer run the calls."""
 
     network: Hash
     contract: Hash
@@ -45,9 +45,10 @@ class PanelDrawn(Value, frozen=True, tag="panel_drawn"):
 
 class WindowsOpened(Value, frozen=True, tag="windows_opened"):
     """Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the
-    cause `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are
-    equal, and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must
-    respond by then, or its offers become invalid."""
+    cause `force`, which moves a round's vote to the ledger, members commit until `commit_by_ms`, and reveal after it.
+    With `cancel` and `settle`, both times are equal, and until then a member may post its commitment or force its
+    round. With `roll` (a check that members are online), a member must respond by then, or its offers become
+    invalid."""
 
     network: Hash
     agreement: Hash

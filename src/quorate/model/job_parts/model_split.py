@@ -1,4 +1,8 @@
-"""The terms of a job that runs the middle layers of a split model, and their description in quotes and receipts."""
+"""The terms of a job that runs the middle layers of a split model, and their description in quotes and receipts.
+
+The provider gets the *activations*, the output of the first layers. The mode `bottleneck` sends only a few values, with
+the noise of differential privacy (epsilon and delta). The mode `obfuscate` adds no noise and guarantees nothing.
+"""
 
 from typing import Annotated, Literal
 
@@ -19,8 +23,7 @@ WEAK_EPSILON_MILLI = 10_000
 class SplitTerms(Part, frozen=True):
     """The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job,
     and those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples
-    means that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or
-    empty."""
+    mean that it was inconclusive. `follows` is the id of a job on secret shares that ran the first layers, or empty."""
 
     mode: Literal["obfuscate", "bottleneck"]
     first: Small

@@ -1,6 +1,7 @@
 """The discovery queries between nodes, and their limits (docs/adr/market.md).
 
-A topic has four words: subject, neighbourhood, region and slice. A pattern may have `*` in place of any word.
+A *topic* has four words: what is sought (the subject), a neighbourhood (a group of related operators), a region, and a
+slice (the first hex digit of a provider's id). A *pattern* may have `*` in place of any word.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The messages and API types of stoppable jobs and of reservations (docs/adr/market.md)."""
+"""Messages and API types of reservations and *stoppable* jobs, which a provider may interrupt (docs/adr/market.md)."""
 
 from typing import Literal
 
@@ -8,7 +8,7 @@ from quorate.model.offer import Words
 from quorate.model.serialization.codec import Value
 from quorate.model.units import Count, Hash, Micro, Word
 
-NOTICE_MS = 30_000
+NOTICE_MS = 30_000  # how long before it is stopped a job is warned
 StopCause = Literal["draining", "needed", "reservation over"]
 CAUSES: dict[StopCause, str] = {
     "draining": "its operator takes it out of service",

@@ -40,8 +40,8 @@ class Ask(Value, frozen=True, tag="ask"):
     network: Hash
     node: Node
     requester: Node
-    way: Way
-    hold: Hold
+    way: Way  # how the jobs buy, such as by auction or negotiation
+    hold: Hold  # whether the work is uninterrupted, stoppable or on reserved machines
     wanted: AskedWork
     jobs: Jobs
     places: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]

@@ -27,8 +27,8 @@ class DeskTerms(Value, frozen=True, tag="desk_terms"):
     version: Count
     network: Hash
     now_ms: Ms
-    puzzle_bits: Count
-    hubs: bool
+    puzzle_bits: Count  # the difficulty of the proof of work that replaces an invitation
+    hubs: bool  # whether nodes communicate through a few public nodes
     vote_key_bytes: Count
 
 
@@ -121,7 +121,7 @@ class Welcome(Value, frozen=True, tag="welcome"):
     name: Word
     role: MemberRole
     operator: Word
-    neighbourhood: Word
+    neighbourhood: Word  # a group of related operators
     desks: Annotated[bytes, msgspec.Meta(max_length=DESKS_BYTES_MAX), Since(10)] = b""
 
 

@@ -24,9 +24,8 @@ class Desks(Value, frozen=True, tag="desks"):
 
 
 class DesksAnswer(Value, frozen=True, tag="desks_answer"):
-    """The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the
-    caller may not know its certificate. `connect` is as in `Welcome`, and is trusted only if that certificate is
-    known."""
+    """The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, as the caller
+    may not know its certificate. `connect` has the governor's addresses, trusted only if that certificate is known."""
 
     first_protocol = 10
     size_max = MIB

@@ -9,7 +9,7 @@ from quorate.model.validators import SeatKeys
 
 class FoundingCard(Value, frozen=True, tag="founding_card"):
     """The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
-    consensus engine use the following ports. `seat` has the validator's consensus keys."""
+    consensus engine listen on the next port numbers. `seat` has the validator's consensus keys."""
 
     first_protocol = 10
     size_max = 64 * KIB

@@ -70,7 +70,7 @@ class InvitationTerms(Part, frozen=True):
     id: Word
     roles: Annotated[tuple[Word, ...], msgspec.Meta(max_length=3)]
     operator: Word
-    neighbourhood: Word
+    neighbourhood: Word  # a group of related operators
     machines: Small
     expires_ms: Ms
 

@@ -29,8 +29,8 @@ class AskObligations(Value, frozen=True, tag="ask_obligations"):
 
 class Obligation(Part, frozen=True):
     """An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
-    ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
-    opening. It may do so after `commit_by_ms`."""
+    ended it. `sealed_opening` is the ledger's encrypted backup of an opening. It is set if the node is a member whose
+    bond is at stake, and has not yet revealed this opening. It may do so after `commit_by_ms`."""
 
     agreement: Hash
     may_cancel: bool

@@ -17,7 +17,7 @@ _Sentence = Annotated[str, msgspec.Meta(max_length=1024)]
 
 
 class CopyPiece(Value, frozen=True, tag="copy_piece"):
-    """Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store."""
+    """Piece `index` of the copy `stream`. `mark`, the ledger's position, is set if the copy is complete up to here."""
 
     first_protocol = 12
     size_max = PIECE_BYTES_MAX + 8 * KIB
@@ -37,7 +37,7 @@ class KeepCopy(Value, frozen=True, tag="keep_copy"):
 
     nonce: Bytes32
     after: Bytes32 | None
-    notice: _Sealed
+    notice: _Sealed  # the encrypted list of the members that keep copies
     piece: CopyPiece | None
     summary: _Sentence
     fix: _Sentence

@@ -15,7 +15,7 @@ from quorate.model.units import DIGEST_BYTES, KIB, MIB, Bytes32, Count, Hash, Mi
 
 NOTE_FEE_MICRO = 1_000
 """The fee for a note's storage, which the ledger keeps permanently."""
-CROWD_NOTES_MIN, CROWD_ACCOUNTS_MIN = 20, 2
+CROWD_NOTES_MIN, CROWD_ACCOUNTS_MIN = 20, 2  # a smaller pool hides nobody
 PAGE_LEAVES = 8_192
 NOTE_FORMAT: Final = "quorate note receipt 1"
 """The first field of a note receipt file."""
@@ -73,7 +73,7 @@ class SpendNote(Value, frozen=True, tag="spend_note"):
     kind: NoteKind
     size: Count
     root: Bytes32
-    nullifier: Bytes32
+    nullifier: Bytes32  # marks the note as spent, without identifying it
     receiver: Node
     proof: Annotated[bytes, msgspec.Meta(max_length=384 * KIB)]
 

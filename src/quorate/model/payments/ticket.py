@@ -1,4 +1,4 @@
-"""Tickets pay anonymously: an account buys a blindly signed ticket, and a new identity redeems it
+"""Anonymous tickets: an account buys one that is blindly signed, and a new identity redeems it
 (docs/adr/privacy.md)."""
 
 from typing import Annotated

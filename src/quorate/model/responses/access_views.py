@@ -143,8 +143,7 @@ class AccessLine(msgspec.Struct, frozen=True):
 
 
 class AccessPage(msgspec.Struct, frozen=True):
-    """Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is
-    empty."""
+    """Lines of the access log, newest first. For older lines pass `before`, unless 0, even if this page is empty."""
 
     lines: tuple[AccessLine, ...]
     before: int

@@ -29,9 +29,9 @@ def name_separate_operators(invitation_id: str) -> str:
 
 class InvitationOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
-    operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
-    the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first
-    two."""
+    operator, so whoever has the code gets several votes. `neighbourhood`, a group of related operators, defaults to the
+    operator's existing one, or to the operator itself. `role` is provider, requester or validator; if empty, the
+    invitee picks one of the first two."""
 
     operator: str = ""
     neighbourhood: str = ""

@@ -35,8 +35,8 @@ class TextOrder(Value, frozen=True, tag="text_order"):
 
 
 class TextView(msgspec.Struct, frozen=True):
-    """A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are
-    the `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger."""
+    """A published clause, policy or emergency order. `digest` is the SHA-256 of `text`, which is empty in lists. Of the
+    keys that may sign it (`authorities`), `signers` did; `needed` were required. `waits_for` is a clause's trigger."""
 
     kind: TextKind
     name: str

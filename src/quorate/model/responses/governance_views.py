@@ -1,4 +1,4 @@
-"""JSON views of governors and their proposals."""
+"""JSON views of governors and their proposals. A governor's *admission endpoint* also renews members' certificates."""
 
 from typing import Annotated, Literal
 

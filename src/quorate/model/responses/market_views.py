@@ -54,11 +54,11 @@ class MedianPrice(msgspec.Struct, frozen=True, kw_only=True):
 class OpenAuction(msgspec.Struct, frozen=True, kw_only=True):
     """An auction of public jobs, as the buyer's `node` states it. A run may cost at most `price_micro`."""
 
-    ask: str
+    ask: str  # the id of the request for offers
     node: str
     needs: tuple[str, ...]
     jobs: Small
-    places: Small
+    places: Small  # the operators that each job needs
     price_micro: int
     closes_in_ms: int
 

@@ -105,7 +105,7 @@ class FunctionView(msgspec.Struct, frozen=True):
     name: str
     id: str
     build: str
-    exact: bool
+    exact: bool  # one build gives the same bytes on every machine
     prices: Prices
 
 

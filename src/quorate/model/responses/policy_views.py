@@ -11,14 +11,14 @@ _Text = Annotated[str, msgspec.Meta(max_length=65_536)]
 
 
 class PolicyView(msgspec.Struct, frozen=True):
-    """A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities
-    is the operator's own. `until_ms` is when an order expires."""
+    """A policy, or an emergency order, which raises a policy's quotas until `until_ms`. Of the keys that may sign it
+    (`authorities`), `signers` have done so. A policy without authorities is the operator's own."""
 
     kind: Literal["policy", "order"]
     name: str
     version: int
     digest: str
-    shadow: bool
+    shadow: bool  # a trial policy, whose decisions are only logged
     until_ms: int
     signers: tuple[str, ...]
     authorities: tuple[str, ...]
@@ -75,7 +75,7 @@ class PolicyVerdict(msgspec.Struct, frozen=True):
 
 
 class TriedPlace(msgspec.Struct, frozen=True):
-    at: str
+    at: str  # where the policy was asked: start, offer, provider or read
     allowed: bool
     line: str
 

@@ -182,8 +182,7 @@ class JobView(msgspec.Struct, frozen=True):
 
     @property
     def program_failed(self) -> bool:
-        """Whether the members agree that the program failed. Such a job is paid for, and its output and log can be
-        read."""
+        """Whether the members agree that the program failed. The job is then paid for, and has an output and a log."""
         return self.state == "failed" and self.has_result
 
     @property
@@ -288,7 +287,7 @@ class JobList(msgspec.Struct, frozen=True):
 
 
 class RemovedNode(msgspec.Struct, frozen=True):
-    """A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`."""
+    """A node that was left out, and the first rule of `market.matching` that it failed."""
 
     node: str
     rule: str
@@ -303,13 +302,13 @@ class Member(msgspec.Struct, frozen=True):
     node: str
     round: Small
     said: str
-    holds: bool
+    holds: bool  # whether it still has its position, and was not dropped
 
 
 class RankedNode(msgspec.Struct, frozen=True, kw_only=True):
-    """A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
-    `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
-    measured response time."""
+    """A provider in the roster, the list of a job's candidates. Its chance in the draw is set by `weight`, which
+    depends on its score and its price. `drawn` is its position in the draw from 1, or 0. A run there costs at most
+    `most_micro`. `answer_ms` is its last measured response time."""
 
     node: str
     operator: str
@@ -530,7 +529,7 @@ class NodeView(msgspec.Struct, frozen=True):
     operator: str
     roles: tuple[str, ...]
     removed: bool
-    service: str
+    service: str  # serving, drained, recovering or left
     waits_for: str
     peers: Small
     jobs_open: Small
@@ -559,7 +558,7 @@ class LedgerView(msgspec.Struct, frozen=True):
     validator reports `height`, the last block of its consensus engine."""
 
     kind: str
-    era: int
+    era: int  # rises with each handover to another set of validators
     validators: tuple[ValidatorView, ...]
     faults_tolerated: Small
     tolerance: str

@@ -16,7 +16,7 @@ class CosignedNote(msgspec.Struct, frozen=True):
     witness: str
     key: str
     size: int
-    note: str
+    note: str  # the checkpoint's text; not a shielded note
     envelope: bytes
 
 

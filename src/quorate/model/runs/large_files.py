@@ -2,7 +2,7 @@
 
 A large input is a file of a data set, or a `LocalFile` if the job runs on its owner's machine. A large result is named
 by its digest in a `LargeFiles` list. That list is an ordinary file of the result, so the vote, the receipt and a bundle
-all cover it (docs/adr/jobs.md).
+all cover it (docs/adr/jobs.md). `PACKAGES` is the job's hidden directory `.packages/`.
 """
 
 from collections.abc import Mapping

@@ -31,8 +31,7 @@ FilePaths: TypeAlias = Annotated[tuple[FilePath, ...], msgspec.Meta(max_length=F
 
 class Step(Part, frozen=True):
     """One program of a job. `path` is its file, and is empty for `make`. A step of the kind `module` runs `module` as
-    `python -m` does. Python looks for imports in `import_folders` first. The first step also gets the arguments of the
-    job."""
+    `python -m` does. Python looks in `import_folders` first. The first step also gets the job's arguments."""
 
     kind: StepKind
     path: FilePath
@@ -85,7 +84,7 @@ class RunSettings(Value, frozen=True, tag="run_settings"):
     zone: Annotated[bytes, msgspec.Meta(max_length=256 * KIB)]
     file_times: Annotated[tuple[FileTime, ...], msgspec.Meta(max_length=2 * FILES_MAX)]
     observers: Annotated[tuple[Observer, ...], msgspec.Meta(max_length=3)]
-    findings: Annotated[tuple[Finding, ...], msgspec.Meta(max_length=2)]
+    findings: Annotated[tuple[Finding, ...], msgspec.Meta(max_length=2)]  # what was found in the code before the run
     skips_missing: bool
 
     def __post_init__(self) -> None:

@@ -32,8 +32,7 @@ class Tensor(Part, frozen=True):
     data: Annotated[bytes, msgspec.Meta(max_length=INPUT_BYTES_MAX)]
 
     def __post_init__(self) -> None:
-        """`data` has exactly the bytes that `shape` and `dtype` need. The product of the non-zero axes is below
-        2^31."""
+        """`data` has exactly the bytes that `shape` and `dtype` need. The non-zero axes multiply to less than 2^31."""
         needed = prod(self.shape) * NUMBER_BYTES[self.dtype]
         if len(self.data) != needed:
             raise InvalidField(

@@ -24,7 +24,7 @@ class RunStatus(StrEnum):
     OUTPUT_LIMIT = "output_limit"
     FILE_LIMIT = "file_limit"
     DISK_LIMIT = "disk_limit"
-    NOT_GIVEN = "not_given"
+    NOT_GIVEN = "not_given"  # the program used something that it may not, such as a socket
     UNREACHABLE = "unreachable"
     OUT_OF_BOUNDS = "out_of_bounds"
     DIVISION_BY_ZERO = "division_by_zero"
@@ -47,7 +47,7 @@ class RunStatus(StrEnum):
     NATIVE_STACK_OVERFLOW = "native_stack_overflow"
     WORKER_DEATH = "worker_death"
     CANCELLED = "cancelled"
-    SESSION_FAILED = "session_failed"
+    SESSION_FAILED = "session_failed"  # the members' joint computation on secret shares failed
 
 
 FAILURES = frozenset(

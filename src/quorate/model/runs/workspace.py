@@ -23,7 +23,7 @@ RESERVED_NAMES = ("dev", "resume", "tmp", "usr")
 PACKAGES = ".packages/"
 """The directory of the packages that are sent with a script. Runtimes look for imports there."""
 RESUME_FILE = ".resume"
-"""The name of the guest's file `/resume` in the result of a stopped run, and among the input files of the next run."""
+"""The name of `/resume`, where a guest saves its progress, in a stopped run's result and in the next run's input."""
 TEXTS_MAX = 1024
 TEXT_MAX = 32_768
 

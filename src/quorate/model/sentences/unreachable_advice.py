@@ -1,4 +1,5 @@
-"""Messages about providers that a node cannot reach. The node cannot tell whether they are down or behind NAT."""
+"""Messages about providers that a node cannot reach. The node cannot tell whether they are down or behind NAT. *Hubs*
+are public nodes that relay between the others; only some networks have them."""
 
 UNREACHABLE = "unreachable"
 """The name of the matching rule that excludes unreachable providers."""

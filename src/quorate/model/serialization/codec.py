@@ -170,7 +170,8 @@ def decode_slowly(data: bytes, kind: type[V]) -> V:
             raise MalformedBytes(
                 "the data is not the canonical form of its value", field="encoding", evidence=data[:256]
             )
-        # The CBOR is canonical, but the value encodes differently. msgspec detects neither of the two causes.
+        # The CBOR is canonical, but the value encodes differently. Either a default is written out or a type tag is
+        # missing; msgspec detects neither.
         if name := _find_written_default(plain, msgspec.to_builtins(value, builtin_types=(bytes,))):
             raise MalformedBytes(
                 f"{kind.__name__}: a default is written out, but the canonical encoding omits it",

@@ -58,8 +58,7 @@ from quorate.model.serialization.cbor_layout import (
 )
 
 Read: TypeAlias = Callable[[bytes, int], tuple[Any, int]]
-"""Takes bytes and an offset, and returns the item there and the next offset, which is past the end for truncated
-data."""
+"""Takes bytes and an offset, and returns the item and the next offset, which is past the end for truncated data."""
 
 
 class Otherwise(Exception):
@@ -206,8 +205,9 @@ class _Source:
         return f"{made}({', '.join(values[name] for name in info.cls.__struct_fields__)})"
 
     def _add_later(self, key: bytes, field: inspect.Field, unread: str) -> str:
-        """Add code that reads a field that may be omitted. The variable `unread` counts how many such fields the map's
-        head still announces. Without it, an equal key of the surrounding map could be mistaken for this field."""
+        """Add code that reads a field that a later protocol added, and that may be omitted. `unread` counts how many
+        such fields the map's head still announces. Otherwise an equal key of the surrounding map could be mistaken for
+        it."""
         name = f"f{next(self._names)}"
         read = self._reader(field.type)
         default = self._bind_name("default", field.default)

@@ -242,7 +242,7 @@ class _Source:
                 self._add_field(field.type, f"{value}.{field.name}")
 
     def _later_entry(self, entry: MapEntry, value: str) -> str:
-        """Add code that encodes an entry that may be omitted, and return the name of the variable with its bytes."""
+        """Add code that encodes an optional entry, one that a later protocol added. Return its variable's name."""
         name = next(self._names)
         self.scope[f"write_{name}"] = _entry_writer(entry)
         assert entry.field is not None

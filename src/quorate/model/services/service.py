@@ -1,4 +1,5 @@
-"""The ledger's record of a service: its owner, replicas, leader and money (docs/adr/services.md)."""
+"""The ledger's record of a service: its owner, replicas, leader and money (docs/adr/services.md). One leader orders its
+messages for a *term*, in batches called *slots*. A *head* sums up the service after a slot."""
 
 from __future__ import annotations
 
@@ -88,8 +89,7 @@ NO_BILLS = ServiceMeter(0, Millis(0), 0, Fuel(0), 0, 0, 0, MicroCredits(0), Micr
 class ServiceRecord(Part, frozen=True):
     """The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from
     `nonce`, and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting
-    replicas, and `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's
-    first slot."""
+    replicas, and `copies` are read-only. The leader's `term` began at `start`; `first`, if set, is its first slot."""
 
     service: Hash
     revision: Count
@@ -149,8 +149,7 @@ class OpenService(Value, frozen=True, tag="open_service"):
 
 class ChangeService(Value, frozen=True, tag="change_service"):
     """Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state
-    and can run again. An ended service is gone, and its balance is refunded. The transaction expires like a
-    transfer."""
+    and can run again. An ended one is gone, and its balance is refunded. The transaction expires like a transfer."""
 
     network: Hash
     service: Hash

@@ -1,5 +1,5 @@
-"""Administrative calls between the holders of a service's key: its owner and its members. Requests and responses are
-sealed with that key, so the owner's node only forwards them. A *piece* is a content-addressed chunk of files."""
+"""Administrative calls between the holders of a service's key, its owner and members. They are sealed with that key, so
+the owner's node only forwards them. A *release* is a version of the app, and a *piece* a chunk of its files."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ class ServiceBill(Value, frozen=True, tag="service_bill"):
     until_ms: Ms
     count: Count
     fuel: FuelAmount
-    minutes: Count
+    minutes: Count  # the minutes in which a message arrived
     stored_bytes: Count
     missing: Annotated[tuple[Node, ...], msgspec.Meta(max_length=SEATS_MAX + COPIES_MAX)]
     copies: CopyCount

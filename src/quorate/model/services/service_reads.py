@@ -51,7 +51,7 @@ class OutlookShown(Value, frozen=True, tag="outlook_shown"):
 class ReadMoment(Part, frozen=True):
     """The state and the time of a read."""
 
-    at: Milestone
+    at: Milestone  # the position in the service's history
     time_ms: Ms
 
 
@@ -83,7 +83,7 @@ class ReadServed(Value, frozen=True, tag="read_served"):
     moment: ReadMoment
     reply: WebReply
     signature: Ed25519Signature
-    is_native: Annotated[bool, Since(11)] = False
+    is_native: Annotated[bool, Since(11)] = False  # the app runs as ordinary processes, not in WebAssembly
 
 
 class ReadPassed(Value, frozen=True, tag="read_passed"):

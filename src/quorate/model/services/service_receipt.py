@@ -43,7 +43,8 @@ class AskAttested(Value, frozen=True, tag="ask_attested"):
 
 
 class AnswerAttested(Value, frozen=True, tag="answer_attested"):
-    """The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp."""
+    """The response: a signed `MessageAnswered`, and the service's state (`ServiceHead`) after that message's batch. One
+    *stamp*, a batch signature, covers both."""
 
     answered: MemberWord
     head: Signed

@@ -1,5 +1,7 @@
 """The messages among a service's members, and between them and a gateway. The connection authenticates the sender.
-A *slot* is a batch of ordered messages, and a *letter* is a message to another service (see `service_slot.py`).
+
+A *slot* is a batch of ordered messages, a *term* is the time in office of one leader, and a *letter* is a message to
+another service (see `service_slot.py`).
 """
 
 from __future__ import annotations
@@ -107,8 +109,7 @@ class MessageServed(Value, frozen=True, tag="message_served"):
 
 
 class MessageRefused(Value, frozen=True, tag="message_refused"):
-    """The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted
-    it."""
+    """The sender refuses the message with this id for now; `reply` says why. Another member may have accepted it."""
 
     service: Hash
     message: Hash

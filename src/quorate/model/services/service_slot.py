@@ -1,8 +1,9 @@
 """The statements with which the members of a service order and run its messages (docs/adr/services.md).
 
-A *slot* is a batch of messages, a *head* is the service's state after a slot, and a *letter* is a message to another
-service. Members sign with their replica's Ed25519 key, because their identity key would be three times slower. The
-ledger sees only `SlotLead`, `SlotResult` and `Vow`, which hold only numbers and digests.
+A *slot* is a batch of messages, a *head* is the service's state after a slot, a *term* is the time of one leader, and a
+*letter* is a message to another service. A native service first runs a slot as a *draft*, since its results may differ
+between members. Members sign with their replica's Ed25519 key, because their identity key would be three times slower.
+The ledger sees only `SlotLead`, `SlotResult` and `Vow`, which hold only numbers and digests.
 """
 
 from __future__ import annotations

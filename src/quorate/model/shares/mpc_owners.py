@@ -1,7 +1,7 @@
 """Joint computation on secret shares of several owners' tables (docs/adr/secret-shares.md).
 
-A proposal states what is computed, on whose data, and by which operators. Each owner that joins signs a consent. The
-proposal and the consents form the job's program, so the job's id covers them, and its receipt shows them.
+A proposal states what is computed (the *plan*), on whose data, and by which operators. Each owner that joins signs a
+consent. The proposal and the consents form the job's program, so the job's id covers them, and its receipt shows them.
 """
 
 from typing import Annotated, ClassVar, TypeAlias

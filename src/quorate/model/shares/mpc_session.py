@@ -7,7 +7,7 @@ import msgspec
 from quorate.model.serialization.codec import Part, Value
 from quorate.model.units import KIB, Bytes32, Count, Hash
 
-PLACES = (1, 2, 3)
+PLACES = (1, 2, 3)  # the numbers of the three parties
 TWO_CAN_READ = "Any two of them together could read your data."
 MARK_BYTES = 16
 MARKED_ROUNDS_MAX = 900

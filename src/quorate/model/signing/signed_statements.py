@@ -56,8 +56,7 @@ class Plain(Part, frozen=True):
 
 class Envelope(Value, frozen=True, tag="envelope"):
     """Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the
-    stamps of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to
-    them."""
+    stamps of quoted evidence, and blobs (`parcels`). Unsigned statements come first, as others may refer to them."""
 
     size_max = 16 * MIB
     stamp: Stamp | None

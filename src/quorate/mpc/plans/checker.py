@@ -79,7 +79,8 @@ def _require_shape(shape: tuple[int, ...]) -> None:
 
 
 class GateList:
-    """A circuit under construction, which the tracer also uses. Each method returns the index of its result's gate."""
+    """A circuit under construction. Each method returns the index of its result's gate. The tracer, which builds a plan
+    from a user's numpy code, also uses it."""
 
     def __init__(self) -> None:
         self.gates: list[Gate] = []

@@ -1,4 +1,5 @@
-"""Computes the cost of a circuit for one party. It depends only on the plan, so all members claim the same cost."""
+"""Computes the cost of a circuit, a checked plan on secret shares, for one party. It depends only on the plan, so all
+members claim the same cost. A *coin* is a joint random value, and the parties of a `silent` circuit send nothing."""
 
 from __future__ import annotations
 

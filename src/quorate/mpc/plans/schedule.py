@@ -12,8 +12,7 @@ from quorate.mpc.plans.circuit import MASKED, PRODUCTS, Circuit
 
 ELEMENT_BYTES = 8
 COIN_ELEMENTS = 4
-"""The size of a joint random seed. With one element, a cheater could prepare errors for a noticeable fraction of
-seeds."""
+"""The size of a joint random seed. With one element, a cheater could prepare errors for a noticeable share of seeds."""
 FOLD = 8
 """The factor by which each step of the product check (`mpc/cheat_detection.py`) shortens its vectors."""
 UNFOLDED_MAX = 2048

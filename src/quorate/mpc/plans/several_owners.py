@@ -17,14 +17,12 @@ from quorate.mpc.plans.circuit import MASKED, Circuit, Gate
 from quorate.mpc.plans.schedule import order_of
 
 PRESENT = PlanInput((1,), 0, 1)
-"""The last input of each owner, which is 1. Operators substitute zeros for all inputs of an owner that has dropped
-out."""
+"""The last input of each owner, which is 1. If an owner drops out, operators use zeros for all of its inputs."""
 FACTORS_MAX = 3
 """The maximum factors of a term. With more, a plan could single out the rows that have a particular value."""
 TERMS_MAX = 4096
 TERMS_READ_MAX = 1 << 20
-"""The limit on terms over all steps. Each step creates a set of terms, so a small plan could exhaust an owner's
-memory."""
+"""The limit on terms over all steps. Each step creates a set of them, so a small plan could fill an owner's memory."""
 Term = tuple[int, ...]
 """A product of columns in one row, given as the input numbers of the columns."""
 _NO_COLUMN = frozenset[Term]({()})
@@ -60,6 +58,7 @@ def sum_plan(owners: int, each: PlanInput) -> Plan:
 
 
 def require_closed(circuit: Circuit) -> None:
+    """Raise BadPlan if the circuit opens masked values, or is `silent`: its parties would then check no shares."""
     if any(gate.kind in MASKED for gate in circuit.gates):
         message = (
             "the plan compares or rounds, which reveals masked values that an owner with out-of-range data could unmask"
@@ -75,8 +74,7 @@ def require_closed(circuit: Circuit) -> None:
 
 
 class _Rows(NamedTuple):
-    """A value with one entry along `axis` for each row of `table`. Each entry depends only on these `terms` of its
-    row."""
+    """A value with one entry along `axis` for each row of `table`. An entry depends only on its row's `terms`."""
 
     table: int
     axis: int
@@ -109,8 +107,7 @@ def _require(
 
 
 class _Walk:
-    """Tracks how each gate depends on rows. None in `values` marks a value that depends only on `sums` and public
-    data."""
+    """Tracks how each gate depends on rows. In `values`, None means only on `sums` and public data."""
 
     def __init__(self, gates: Sequence[Gate]) -> None:
         self._gates = gates

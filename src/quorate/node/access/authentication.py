@@ -1,4 +1,5 @@
-"""Authentication and rate limits of callers. The routes call `identify`, and `Endpoint.call` uses the other methods."""
+"""Authentication and rate limits of callers. The routes call `identify`, and `Endpoint.call` uses the other methods. A
+caller's `space` is its tenant's id. Its `party` is the same, except that all ticket holders share one party."""
 
 from __future__ import annotations
 
@@ -30,8 +31,8 @@ OF_ALL_TICKETS = Quotas()
 """The quotas of all ticket holders together. Each also has its own, but one credit can create any number of holders."""
 
 BATCH_ENDPOINTS = frozenset({"network", "node_state", "missing_blobs", "submit", "draws", "wrap", "wait"})
-"""The owner's endpoints for starting a node and running jobs. They gain nothing if the node's loop yields more
-often."""
+"""The owner's endpoints for starting a node and running jobs. Any other request makes the node's loop yield to the API
+more often for a while. That slows a busy node down, and would not speed up these endpoints."""
 
 
 class Pass(NamedTuple):
@@ -133,7 +134,7 @@ class Authenticator:
         return stream
 
     async def _while_valid(self, caller: Caller, items: AsyncGenerator[Any, None]) -> AsyncGenerator[Any, None]:
-        # the keys differ only for tickets
+        # For a tenant both keys are equal, so only its own quotas remain. A ticket holder must stay within both.
         quotas = {caller.party: OF_ALL_TICKETS, caller.space: self.quotas_of(caller)}
         self.streams.update(quotas.keys())
         try:

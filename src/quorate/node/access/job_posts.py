@@ -1,4 +1,5 @@
-"""Validates and stores the posts on jobs. A post is on disk before the response is sent."""
+"""Validates and stores the posts on jobs: shares, comments and copies. A post is on disk before the response is sent. A
+caller's `space` is its tenant's id, and `gate` is the node's `Authenticator`."""
 
 from __future__ import annotations
 

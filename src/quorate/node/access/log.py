@@ -26,7 +26,7 @@ READ_PAGES_MAX = 16
 _KIND = "access_log"
 _COUNT = ("access_pages", b"count")
 _Line: TypeAlias = tuple[bytes, int, str, str, Via, str, str, str]
-"""The id of the tenant, then the fields of an `AccessLine`."""
+"""The id of the tenant (`Caller.space`), then the fields of an `AccessLine`."""
 
 
 class AccessLog:

@@ -1,5 +1,5 @@
-"""The API handler of tenants and sessions. It reloads a tenant after each await, because the tenant may have
-changed."""
+"""The API handler of tenants and sessions. It reloads a tenant after each await, because the tenant may have changed. A
+`space` is a tenant's id, and the `gate` is the node's `Authenticator`."""
 
 from __future__ import annotations
 

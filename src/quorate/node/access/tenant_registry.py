@@ -1,5 +1,5 @@
-"""The registry of tenants and tokens. It stores them, and keeps the `Authenticator` up to date. A change applies at
-once, so that two concurrent requests cannot both pass a check. It is on disk before the response is sent."""
+"""The registry of tenants, each with an id (`space`), and of tokens. It keeps the `Authenticator` up to date. A change
+applies at once, so that two concurrent requests cannot both pass a check. It is on disk before the response."""
 
 from __future__ import annotations
 
@@ -46,8 +46,7 @@ class Registry:
             self._revoke_after_restore()
 
     def _revoke_after_restore(self) -> None:
-        """Revoke all tokens and invitations and pause all tenants, because a restored backup lacks later
-        revocations."""
+        """Revoke all tokens and invitations and pause all tenants, because a backup lacks later revocations."""
         self.end_tokens(lambda token: True)
         for tenant in list(self.gate.tenants.values()):
             self.put(replace(tenant, invitations=(), paused=True))

@@ -54,8 +54,7 @@ class Renewal:
         self._now = node.ports.clock.now_ms
 
     async def before_start(self) -> None:
-        """Get a new certificate if the current one is unusable. Retry for a while: the authority may be starting
-        too."""
+        """Get a new certificate if the current one is unusable. Retry a while: the authority may be starting too."""
         trusted, until = self._trusted, self._node.now() + START_WAIT_MS
         trusted.follow()
         if self._certificates.certificate_pem:

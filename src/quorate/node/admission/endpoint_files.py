@@ -1,5 +1,4 @@
-"""The files in which a process saves the governors' admission endpoints (`Desks`). They can be read without its
-store."""
+"""The files in which a process saves the governors' admission endpoints (`Desks`), readable without its store."""
 
 from __future__ import annotations
 

@@ -41,8 +41,8 @@ USUAL_BOUNDS = AdmissionLimits()
 
 
 class AdmissionListener:
-    """The server. Its constructor binds the port, or raises PortTaken. `home` has the authority's certificate and
-    key."""
+    """The server. Its constructor binds the port, or raises PortTaken. `home` has the authority's certificate and key.
+    With `shared`, the traffic between nodes arrives at the same port, and is passed on."""
 
     def __init__(
         self,

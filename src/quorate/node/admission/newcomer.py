@@ -47,7 +47,7 @@ async def join(invitation: Invitation, newcomer: Newcomer) -> Welcome:
 
 
 async def _require_mesh_route(invitation: Invitation) -> None:
-    """Fail before the invitation is used, if the network has no hubs and can be reached only through a proxy."""
+    """Fail before the invitation is used, if only a proxy reaches the network and it has no hubs (relay nodes)."""
     endpoint = parse_endpoint(invitation.address, "desk")
     proxy = find_proxy(endpoint.host)
     if proxy is None or (await request_terms(invitation)).hubs:

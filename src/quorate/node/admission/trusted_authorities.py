@@ -67,7 +67,7 @@ class TrustedAuthorities:
         self.issuers: tuple[Governor, ...] = ()
         self.changed = asyncio.Event()
         if files.desks:
-            node.ports.transport.require_seals()  # a saved list shows that the network was upgraded
+            node.ports.transport.require_seals()  # a saved list implies protocol 10, which encrypts messages
 
     def addresses_of(self, governor: Governor) -> list[str]:
         """Return the addresses of `governor`. The configured one is first, as the owner may have corrected it."""
@@ -117,9 +117,8 @@ class TrustedAuthorities:
             await asyncio.sleep(FOLLOW_S)
 
     async def catch_up(self) -> None:
-        """Replace the saved list of governors with the ledger's once the node has caught up. The list's count of
-        membership changes comes from a single endpoint. If it were too high, the ledger would never override the
-        list."""
+        """Replace the saved list of governors with the ledger's once the node has caught up. The saved count of
+        membership changes comes from one endpoint. If it were too high, the ledger would never override the list."""
         node = self._node
         query_ledger = partial(node.part(LedgerClient).holdings, node.genesis.joining.treasury)
         while self._known.is_ahead:

@@ -43,7 +43,8 @@ def load_own_endpoint(home: Path) -> Invitation:
 
 
 def check_endpoint(home: Path, address: str, listen: str) -> None:
-    """Validate the new addresses of the admission endpoint, so that errors appear before the node is stopped."""
+    """Validate the endpoint's new addresses before the node is stopped. If the network has *hubs*, the public nodes
+    that relay for the others, only a hub can have an endpoint."""
     config, hubs = _node_config(home), load_genesis(home).hubs
     if any(load_endpoints(one.folder) is None for one in _configs(home)):
         raise no_endpoints_yet()

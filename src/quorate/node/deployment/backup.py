@@ -119,8 +119,8 @@ def write_backup_with(home: Path, target: Path, further: tuple[str, ...]) -> Bac
 def _collect_files(home: Path, copy: Path, *, has_ledger: bool) -> Iterator[tuple[str, Path]]:
     """Yield the archive name and source path of each file. The path `copy` is reused for every generated file.
 
-    The order keeps the backup consistent while processes write: an agent's anchors refer to entries in its store, the
-    entries refer to jobs in the node's store, and blobs and keys are written before the rows that refer to them.
+    The order keeps the backup consistent while processes write. An agent's anchors (the ledger's timestamps of its log)
+    refer to entries in its store, these to jobs in the node's store, and rows to blobs and keys written before them.
     """
     copy.write_bytes(format_of(home).text())
     yield FORMAT_FILE, copy

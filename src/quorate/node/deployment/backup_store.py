@@ -1,5 +1,4 @@
-"""Manages the backups that a running node writes to QUORATE_HOME/backups. Callers cannot choose a path or read a
-file."""
+"""Manages the backups that a running node writes to QUORATE_HOME/backups. Callers cannot pick paths or read files."""
 
 from __future__ import annotations
 

@@ -63,13 +63,13 @@ from quorate.node.deployment.saved_environment import build_environment
 from quorate.node.deployment.shared_home import require_not_running_elsewhere
 
 EXITS_MAX = 3
-CLOCKS_S = 10.0
+CLOCKS_S = 10.0  # how long a start waits for the ledger's clock to be confirmed
 START_TIMEOUT_S = 50.0
 VALIDATOR_START_S = 300.0
 """How long to wait for a new validator, which must load a snapshot and catch up before it can vote."""
 ANSWER_S = 20.0
 """The timeout of a status request. It is long because a provider loads its HTTP server at the first request."""
-QUIET_S = 3.0
+QUIET_S = 3.0  # how long a start waits before it reports, or gives up on missing offers
 
 
 class ProcessStatus(NamedTuple):
@@ -185,7 +185,8 @@ def other_release_runs(home: Path) -> str:
 
 
 def migrate_home(home: Path, carry_over: CarryOver) -> Migrated | None:
-    """Migrate the home without starting it. Return None if it already has the current format."""
+    """Migrate the home without starting it. Return None if it already has the current format, `TODAY`. `FIRST` and
+    `SECOND` are the formats of the earliest releases."""
     if not any((home / name).exists() for name in ("network.cbor", "client/identity.key", CARRIED)):
         raise NoNetwork(
             f"{home} contains neither a network nor keys",

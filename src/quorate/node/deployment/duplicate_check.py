@@ -24,7 +24,7 @@ from quorate.node.deployment.control import is_up
 
 POLL_S = 0.5
 POLLS_MAX = 40
-"""The number of polls. The connections of a machine that lost power stay open until their leases expire."""
+"""The number of polls. It is high because a machine that lost power stays connected until its links time out."""
 
 
 async def await_absence(call: AskAuthority, network: Digest, identity: Identity, now: Callable[[], Millis]) -> None:

@@ -35,7 +35,7 @@ class Extras:
     runs_jobs: bool = False
     device_class: DeviceClass = "Gateway"
     uptime_per_mille: int = 0
-    hardware_enclave: str = ""
+    hardware_enclave: str = ""  # the directory with the chip vendor's files
 
     def check(self, role: str) -> None:
         """Validate the options and test each service, before anything is created or an invitation is used up."""

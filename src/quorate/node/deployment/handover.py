@@ -1,4 +1,4 @@
-"""Prepares the machine of a sequencer to become the first validator (docs/adr/ledger.md)."""
+"""Prepares a sequencer's machine to become the first validator (docs/adr/ledger.md). Its *engine* is CometBFT."""
 
 from __future__ import annotations
 

@@ -50,7 +50,7 @@ class JoinSettings(NamedTuple):
     role: MemberRole = "provider"
     name: str = ""
     listen: str | None = None
-    hub: bool = False
+    hub: bool = False  # whether this node relays traffic for others
     consensus_key: Path | None = None
     extras: Extras = NO_EXTRAS
     buys: bool = False

@@ -1,6 +1,7 @@
-"""Migrates the home of an earlier release to the current format, and keeps a copy of the original.
+"""Migrates the home of an earlier release to the current format (`TODAY`), and keeps a copy of the original.
 
-The file `format` is written last. Until then, a retry infers the progress from the directories that exist.
+The file `format` is written last. Until then, a retry infers the progress from the directories that exist. `FIRST` is
+the format of release 0.1.0, whose home is converted in the directory `CARRIED`.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from quorate.home.paths import FORMAT_FILE, stop_command
 from quorate.model.units import MIB
 
 STEPS: dict[int, Callable[[Path], None]] = {
-    2: lambda home: None,  # release 0.2.0 must be able to use this home until its network is upgraded
+    2: lambda home: None,  # no change: release 0.2.0 must be able to use this home until the network's upgrade
 }
 """The step that converts each format into the next. A step must be safe to repeat after the process was killed."""
 COPY = "copy-of-"

@@ -76,15 +76,15 @@ class Founding(NamedTuple):
     threshold: tuple[int, int] = (7, 10)
     reputation_gate: int = 200
     fee_per_mille: int = 0
-    draw_blocks: int = 0
-    hubs: bool = False
-    puzzle_bits: int = 0
+    draw_blocks: int = 0  # 1 takes an escrow's beacon from the next block, and 0 from its own
+    hubs: bool = False  # whether nodes communicate through a few public nodes
+    puzzle_bits: int = 0  # the proof of work that replaces an invitation; 0 allows none
     validators: bool = False
     consensus_key: Path | None = None
     extras: Extras = NO_EXTRAS
     operators: tuple[str, ...] = ()
     """The operators of the first providers of a local network. The others are numbered."""
-    one_port: bool = False
+    one_port: bool = False  # whether the nodes' traffic shares the admission endpoint's port
 
 
 FOUNDING = Founding()

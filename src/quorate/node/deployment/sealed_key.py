@@ -17,8 +17,8 @@ UNTESTED_TPM = "untested-tpm"
 
 
 def seal_node_key(home: Path, copy: Path, tcti: str) -> None:
-    """Seal the node's key. Replace its file only after a test unsealing succeeds and the plain key is saved in
-    `copy`."""
+    """Seal the node's key to the TPM at `tcti`, a TPM connection string. Replace the key's file only after a test
+    unsealing succeeds and the plain key is saved in `copy`."""
     path = home / NODE_KEY
     if not path.exists():
         raise InvalidField(

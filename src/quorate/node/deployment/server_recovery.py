@@ -1,4 +1,5 @@
-"""Writes a founder's recovery file, and rebuilds a lost server from that file and a member's copy of the ledger."""
+"""Writes a founder's recovery file, and rebuilds a lost *server*, the machine with the sequencer and the founder's
+node, from that file and a member's copy of the ledger."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Validates the settings of the API's TCP listener and opens its socket. Commands also use this as a startup check."""
+"""Validates the settings of the API's TCP listener (the *door*) and opens it. Commands also use this as a check."""
 
 from __future__ import annotations
 

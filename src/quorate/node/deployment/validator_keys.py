@@ -62,8 +62,8 @@ def require_same_kind(key_bytes: int, key_file: Path | None, again: str) -> None
 
 
 def make_validator_keys(folder: Path, key_file: Path | None, *, founds: bool) -> SeatKeys:
-    """Create the keys of a validator that has never run, reusing any from an earlier attempt. Return the public
-    keys."""
+    """Create the keys of a validator that has never run, reusing any from an earlier attempt. Return the public keys.
+    `founds` means that it is among the ledger's first validators."""
     files = EngineFiles(folder)
     if not files.key.exists():
         files.create(as_utf8(read_secret(key_file)) if key_file else b"")

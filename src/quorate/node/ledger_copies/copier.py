@@ -2,7 +2,8 @@
 
 Responses wait for all *keepers*: the members whose copy is up to date. An offline or slow keeper is dropped, and the
 others save that fact before the next response. Every member stores a *notice* that lists the keepers, so it can reveal
-an outdated copy, and show a replaced sequencer that it has a successor (docs/adr/ledger.md).
+an outdated copy, and show a replaced sequencer that it has a successor (docs/adr/ledger.md). A *mark* is the state at
+one save. A recovery starts a higher *generation*, and its *origin* is the copy from which it was rebuilt.
 """
 
 from __future__ import annotations
@@ -110,7 +111,7 @@ class Copier:
         """The newest mark of the lost server that members report, if it is later than the recovered copy."""
         self._is_announcing = False
         self._is_replaced = self._settings.is_replaced
-        self._ahead: set[NodeId] = set()
+        self._ahead: set[NodeId] = set()  # the members that know a newer ledger
         self._links: dict[NodeId, _Link] = {}
         self._chosen: list[_Link] = []
         self._backoffs: dict[NodeId, tuple[int, int]] = {}
@@ -253,7 +254,7 @@ class Copier:
         self._node.put(lambda turn: None)  # an empty turn closes the agreements that became overdue meanwhile
 
     def _list_witnesses(self) -> set[NodeId]:
-        witnesses = set(self.keepers)
+        witnesses = set(self.keepers)  # the members that may know a newer ledger
         if origin := self._settings.origin:
             witnesses = {origin.keeper, *origin.mark.keepers, *(self._last_mark or origin.mark).keepers}
         return witnesses & self._node.members.ids
@@ -496,7 +497,6 @@ def _wake(links: Iterable[_Link]) -> None:
 
 
 def _take_batch(rows: Iterator[Row]) -> tuple[list[Row], bool]:
-    """Return the next rows, and whether they are the last."""
     batch = []
     size_bytes = 0
     for row in rows:

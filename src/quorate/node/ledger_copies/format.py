@@ -1,7 +1,7 @@
-"""The format of a copy of the sequencer's store, and how a store is rebuilt from such a copy.
+"""The format of a copy of the sequencer's store, and how a store is rebuilt from such a copy (a *recovery*).
 
 A copy is a stream of encrypted batches of rows, cut into pieces. Later rows replace earlier ones. An encrypted `Mark`
-holds a hash of all pieces before it, so a member can truncate its copy, but cannot read or change it.
+holds a hash of all pieces before it, so a *keeper* (a member with a copy) can truncate it, but not read or change it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ PIECE = "copy_piece"
 HEAD = ("copy_head", b"head")
 SETTINGS = ("copy_settings", b"settings")
 GENERATIONS_OF_SERVER = 1000
-"""A recovery starts at a multiple of this. A server that overrides a newer copy uses the numbers in between."""
+"""A recovery's generation is a multiple of this. A sequencer that overrides a newer copy uses those in between."""
 _LENGTH_BYTES = 8
 _SAVE_BYTES = 16 * PIECE_BYTES_MAX
 
@@ -43,9 +43,9 @@ class Stream(msgspec.Struct, frozen=True):
 
 
 class Mark(msgspec.Struct, frozen=True):
-    """The sequencer's state at one save. Each recovery starts a higher `generation`. `keepers` maps each member that
-    responses waited for to a position; if its copy is behind that position, it may lack an acknowledged block. A
-    *notice* is a mark without a stream."""
+    """The sequencer's state at one save; `position` counts its saves. Each recovery starts a higher `generation`. The
+    sequencer responds to a transaction only after `keepers` have saved it. Each maps to a position; if its copy is
+    behind that position, it may lack an acknowledged block. A *notice* is a mark without a stream."""
 
     generation: int
     position: int
@@ -64,7 +64,7 @@ class Mark(msgspec.Struct, frozen=True):
 class Head(msgspec.Struct, frozen=True):
     """A member's metadata about its copy. The `complete` stream is kept until the `growing` one is complete."""
 
-    latest: bytes = NO_ID
+    latest: bytes = NO_ID  # the nonce of the sequencer's last request that was saved
     notice: bytes = b""
     mark: bytes = b""
     complete: bytes = NO_ID
@@ -104,7 +104,7 @@ class CopySettings(msgspec.Struct, frozen=True):
     generation: int = 0
     keepers: tuple[NodeId, ...] = ()
     origin: Origin | None = None
-    is_replaced: bool = False
+    is_replaced: bool = False  # whether another sequencer has taken over
     confirmed_origin: Origin | None = None
 
 

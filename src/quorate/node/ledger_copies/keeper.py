@@ -29,7 +29,7 @@ class Keeper:
         self._node = node
         self._head = load_head(node.ports.store)
         self.is_willing = True
-        self.machine: bytes = node.node_id
+        self.machine: bytes = node.node_id  # the same for all nodes on one kernel
         self.summary = ""
         self.fix = ""
         self._next_removal = node.alarm("old copies", self._remove_old)
@@ -50,6 +50,7 @@ class Keeper:
         return "" if self.fix else self.summary
 
     def _on_request(self, message: Message, turn: Turn) -> None:
+        """Save the request if its sender `speaks` for the ledger, and respond with what is stored."""
         node = self._node
         if not node.ports.chain.speaks(message.sender):
             return

@@ -1,4 +1,7 @@
-"""Compares the checkpoint of a receipt with the ledger that this node follows (docs/adr/networks.md)."""
+"""Compares the checkpoint of a receipt with the ledger that this node follows (docs/adr/networks.md).
+
+An *era* is the time of one set of validators, and a *handover* proves the next era's set.
+"""
 
 from __future__ import annotations
 

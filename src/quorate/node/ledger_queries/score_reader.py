@@ -34,7 +34,8 @@ class ScoreReader:
         self._requests.listen(ScoreNews, lambda response: response.nonce)
 
     async def page(self, start: int) -> ScoreFeed:
-        """Return the page at `start`. Raise NoNetwork if the ledger does not respond or does not prove its events."""
+        """Return the page at `start`. The response lists the `places` (log indices) of its events, which arrive
+        separately. Raise NoNetwork if the ledger does not respond or does not prove them."""
         node = self._node
         request = AskScores(node.network, start, node.ports.entropy.draw(DIGEST_BYTES))
         events = self._pages[request.nonce] = FIFOCache[int, bytes](HELD_MAX)

@@ -26,7 +26,7 @@ class ErrorLog:
 
     def __init__(self, now: Callable[[], Millis]) -> None:
         self._now = now
-        self.told: dict[tuple[str, str], tuple[Millis, int]] = {}
+        self.told: dict[tuple[str, str], tuple[Millis, int]] = {}  # last line's time, and errors suppressed since
         self.refused = 0
         self.faults = 0
 

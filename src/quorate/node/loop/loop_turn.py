@@ -46,7 +46,8 @@ class Turn:
     - `signed`: callbacks that receive the signed messages, keyed by the `id()` of their values.
     - `due`, `ended`: called at the end of the turn, to get a state machine's next timer or to record its end.
     - `answers`, `after`: called after the save; `answers` wake waiting users before the messages are signed.
-    - `removed`: blobs to delete before the save. `saves_side_rows` saves `SideRows` even without other rows.
+    - `removed`: blobs to delete before the save.
+    - `saves_side_rows`: forces a save of the buffered rows (`SideRows`) that otherwise wait for the next one.
 
     Each inbox item gets its own Turn, which `take` merges into the loop's on success, and `undo` reverts on error.
     """

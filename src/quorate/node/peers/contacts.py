@@ -17,7 +17,7 @@ from quorate.ports import Transport
 
 _Nodes = frozenset[NodeId]
 FOLLOW_AGAIN_MS = 60_000
-LENDERS_MAX = 16
+LENDERS_MAX = 16  # a lender is a provider from which this node may fetch a package
 _POLL_S = 0.05
 _GREETING_S = 0.7
 """The time within which a newly connected peer reports whether it accepts jobs."""

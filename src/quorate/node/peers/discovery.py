@@ -1,7 +1,8 @@
 """Discovery: a node advertises data on the mesh, and queries what other nodes advertise (docs/adr/market.md).
 
-Responses are unauthenticated, and behind hubs even their sender is unverified. So a response is only a hint: the digest
-of something to request in a message, or a value that the receiver verifies.
+Responses are unauthenticated, and behind *hubs* (nodes that relay messages) even their sender is unverified. So a
+response is only a hint: the digest of something to request in a message, or a value that the receiver verifies. A
+*neighbourhood* is a named group of operators who might collude.
 """
 
 from __future__ import annotations

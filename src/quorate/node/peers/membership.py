@@ -47,7 +47,7 @@ class KnownMember(NamedTuple):
     role: str
     name: str
     operator: str
-    neighbourhood: str
+    neighbourhood: str  # a group of operators who might collude
     joined_ms: int
     removed_ms: int = 0
     user: NodeId | None = None
@@ -173,7 +173,7 @@ class Membership:
         self._ids = None
 
     def hear_governors(self, governors: frozenset[NodeId]) -> None:
-        """Accept messages from governors that an admission endpoint listed, as they can supply the handovers."""
+        """Accept messages from governors that an admission endpoint listed, as they can prove new validator sets."""
         self.heard_governors = governors
         self._ids = None
 

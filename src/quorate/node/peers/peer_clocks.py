@@ -1,4 +1,4 @@
-"""Estimates the clocks of a node's peers from the times in their latest Hello messages."""
+"""Estimates the clocks of a node's peers from the times in their latest Hello messages, which introduce a node."""
 
 from __future__ import annotations
 

@@ -1,5 +1,5 @@
-"""Tracks which peers are connected, have announced a shutdown (*goodbye*), or are unreachable
-(docs/adr/networks.md)."""
+"""Tracks which peers are connected, have announced a shutdown (*goodbye*), or are unreachable (docs/adr/networks.md). A
+*Hello* is the message in which a node introduces itself and says whether it accepts jobs."""
 
 from __future__ import annotations
 

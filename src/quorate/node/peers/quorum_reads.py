@@ -48,8 +48,8 @@ class HearingNode(Protocol):
     envelope_codec: EnvelopeCodec
     members: Membership
     roles: list[Role]
-    heard: dict[NodeId, Millis]
-    skewed: dict[NodeId, int]
+    heard: dict[NodeId, Millis]  # when each peer's last message arrived
+    skewed: dict[NodeId, int]  # the peers whose clocks differ too much from this node's
 
     def now(self) -> Millis: ...
 
@@ -68,7 +68,7 @@ class _Poll:
 
     senders: set[NodeId] = field(default_factory=set)
     checkpoints: dict[NodeId, Signed] = field(default_factory=dict)
-    is_passed: bool = False
+    is_passed: bool = False  # whether the message was dispatched
 
 
 class QuorumReads:
@@ -103,7 +103,7 @@ class QuorumReads:
             type_tag(Hello): self._on_hello,
         }
 
-    # Counting
+    # Counting. A validator set is `vouched_by` senders that have more than a third of its voting power.
 
     def _count(self, sender: NodeId, *parts: bytes) -> _Poll:
         """Count `sender` for a message. A repeat of a dispatched message starts a new count, as it answers a retry."""

@@ -14,7 +14,7 @@ from quorate.node.retention.expiry_index import ExpiryIndex, blob_things
 from quorate.node.retention.sweeper import Sweeper
 from quorate.node.transfers.blob_fetcher import BlobStore
 
-ASKED_DAYS = 1
+ASKED_DAYS = 1  # the lifetime after a `get` or `has`
 
 
 class DatedBlobs:
@@ -23,7 +23,7 @@ class DatedBlobs:
     def __init__(
         self, store: BlobStore, expiry_index: ExpiryIndex, sweeper: Sweeper, save_soon: Callable[[], None]
     ) -> None:
-        self.row_bytes_max = -1  # a put may wait for the sweeper, so its order among saves is not guaranteed
+        self.row_bytes_max = -1  # no blob is put in order with the saves of rows: a put may await the sweeper
         self._store = store
         self._expiry_index = expiry_index
         self._sweeper = sweeper

@@ -78,7 +78,7 @@ class Sequencer(LedgerReplica):
         return self.copier is not None and self.copier.is_held
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        if not self._is_held:  # otherwise the submitter retries it
+        if not self._is_held:  # paused until members confirm its copies, or replaced; the submitter retries
             self._enqueue(tx, submitter)
 
     def _close(self, due: Sequence[Value], turn: Turn) -> None:
@@ -166,6 +166,7 @@ class Sequencer(LedgerReplica):
 
     def _make_blocks(self, now_ms: int, turn: Turn) -> None:
         self._snapshot_if_due(turn)  # a period ends before the first block of the next one
+        # an empty block, to seed draws
         only_draws: list[list[AuthenticatedTx]] = [[]] if self.state.awaits_block else []
         for batch in [*split_into_batches(self._next.transactions)] or only_draws:
             if not self.node.attempt(self.node.node_id, partial(self._make_block, batch, now_ms), turn):

@@ -35,7 +35,7 @@ def bandwidth_of(bytes_per_s: int) -> Bandwidth | None:
 
 
 def cap_of_results(state: JobState | None) -> Bandwidth | None:
-    """Return the limit for a job's results. It expires halfway to the deadline, so it cannot lose a paid result."""
+    """Return the limit for a job's results. It ends halfway to the deadline, so it cannot make a paid result late."""
     if state is None or not (bytes_per_s := state.value.core.resources.bandwidth_bytes_per_s):
         return None
     return Bandwidth(bytes_per_s, state.value.core.timeouts.verify_ms / 2000)

@@ -65,8 +65,6 @@ class KeepTerms(NamedTuple):
 
 
 class KeptSet(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The large files of one result."""
-
     data: Digest
     until_ms: int
     reader: bytes
@@ -97,13 +95,15 @@ class DataStore:
     # Queries
 
     def missing(self, use: DataUse, space: bytes = b"") -> list[int]:
-        """Return the numbers of the chunks that are not on disk, or that the tenant of `space` has not uploaded."""
+        """Return the numbers of the chunks that are not on disk, or that the tenant with the id `space` has not
+        sent."""
         here = self.chunks.numbers(use.digest)
         shown = {number for number in here if self.shows(space, use.digest, number)}
         return [number for number in range(chunk_count(use.size_bytes)) if number not in shown]
 
     def shows(self, space: bytes, data: Digest, number: int) -> bool:
-        """Return whether `space` may see a chunk. A tenant must have uploaded it, since anyone may know its digest."""
+        """Return whether the tenant `space` may see a chunk. It must have uploaded it, as anyone may know its
+        digest."""
         return not space or bool(self._sent.get(data + space, 0) >> number & 1)
 
     def chunk_digest(self, data: Digest, number: int) -> Digest:

@@ -24,7 +24,7 @@ CHAINS = (after_shares(split_over(SEALED)),)
 COMPARED: tuple[Tier, ...] = (*TIERS, *CHAINS)
 """The rows of the comparison table in the quote, `quorate doctor`, the dashboard and docs/guides/privacy/."""
 SHOWN = (*COMPARED, HARDWARE_ENCLAVE)
-"""The rows including the hardware enclave, which is shown only for a job with launch measurements."""
+"""The rows with the hardware enclave, shown only for a job that lists trusted images (launch measurements)."""
 TITLES = ("who sees your data", "one dishonest party", "two together", "hardware", "extra work")
 """The column titles, one for each field of `TierCells`."""
 FOOTNOTE = "Except on shares, the proof method decides how many dishonest parties it takes for a wrong result."

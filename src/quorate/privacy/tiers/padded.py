@@ -24,8 +24,7 @@ from quorate.privacy.tiers.sealed import SEALED, SealedMember, SealedOwner, Seal
 
 INPUT_SIZES = (64 * KIB, MIB, 16 * MIB)
 FRAME_BYTES = 4 * KIB
-"""The allowance for encoding an output. An output at its limit with hundreds of files exceeds it, and is sent
-larger."""
+"""The room for an output's encoding. A full output with hundreds of files needs more, and is then sent larger."""
 STEP_MS = 5_000
 _END = b"\x80"
 

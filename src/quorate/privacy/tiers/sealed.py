@@ -240,8 +240,7 @@ class SealedMember(MemberSide):
         return Sealed(claim(execution, tags, blobs, has_fine_time=job.core.program.has_fine_time), *blobs)
 
     def seal_live(self, job: Job, agreement: Digest, member: NodeId, data: bytes, draw: RandomBytes) -> bytes:
-        """Encrypt live output with a new key, so that no nonce repeats after a restart and no other member can read
-        it."""
+        """Encrypt live output with a new key, so no nonce repeats after a restart and no other member can read it."""
         return seal_to(job.core.result_key, data, output_info(job, agreement, member, "live"), draw)
 
     def self_test(self, draw: RandomBytes) -> bool:

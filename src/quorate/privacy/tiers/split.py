@@ -68,7 +68,8 @@ def _build_cells(inner: Tier) -> TierCells:
 
 
 def after_shares(tier: Tier) -> Tier:
-    """Return a tier of two jobs: a model's first layers run on shares, and `tier` gets their small, noised output."""
+    """Return a tier of two jobs: a model's first layers run on shares, and `tier` gets their small, noised output.
+    Epsilon is the differential-privacy parameter of that noise."""
     compared = TierCells(
         sees="one provider, as up to 16 noised values",
         one_dishonest="learns what epsilon allows",

@@ -1,4 +1,4 @@
-"""The dashboard pages for services. Members and money are read from the ledger, and the rest from the members."""
+"""The dashboard pages for services. Members (*seats*) and money are read from the ledger, the rest from members."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from quorate.products.services.client.services import Services
 from quorate.products.services.client.traffic import ServiceTraffic
 
 MESSAGES = 20
-AGAIN_S = 5
+AGAIN_S = 5  # how often a page refreshes
 MEMBERS_S = 6
 """How long the page waits for the members. It is bounded so that the buttons work even when the members are down."""
 SEARCH_S, SEARCH_S_MAX = 3, 60
@@ -155,7 +155,7 @@ async def _search_log(services: Services, name: str, text: str, before: int | No
 async def _query_members(
     services: Services, name: str, last: int
 ) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
-    """Return the service's head and log as far as the members sent them, and an error message for the rest."""
+    """Return the service's *head* (current version) and log as far as members sent them, and an error for the rest."""
     serving = None
     try:
         async with asyncio.timeout(MEMBERS_S):

@@ -26,7 +26,8 @@ SAMPLED_CELLS = 100_000
 EDGE_ROWS = 100
 """This many rows at the start and at the end are always indexed, because programs tend to print those."""
 THOROUGH_LINES = 20_000
-"""After this many row-like lines, only lines with an identifier and one in every `LINE_STRIDE` are compared."""
+"""After this many row-like lines, only lines with an identifier and one in every `LINE_STRIDE` are compared. A line is
+*row-like* if at least two of its words occur in the table."""
 LINE_STRIDE = 64
 MATCHES_MAX = 100_000
 EVIDENCE_BITS = 12
@@ -37,9 +38,9 @@ rarer than its frequency in the table suggests."""
 IDENTIFIER_LETTERS = 4
 _ORDERED_CELLS_MIN = 6
 _FEW_LINES = 50
-_ANCHORS = 3
+_ANCHORS = 3  # how many of a line's rarest words, or of a table's key columns, are used to look up rows
 _ANCHOR_ROWS_MAX = 500
-_NAMING_WORDS_MAX = 500_000
+_NAMING_WORDS_MAX = 500_000  # the most words of public files that are compared with the keys of rows
 _WORD = re.compile(r"-?\w++(?:[-.:/@+]\w++)*+")
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
 _GAPS = frozenset({"na", "nan", "n/a", "null", "none", "nat"})
@@ -161,7 +162,7 @@ class RowIndex:
         # A word such as a small number may be rare in the table but common in the file, so use the higher frequency.
         # `_FEW_LINES` damps the estimate for a short file.
         bits = -sum(math.log2(max(share, (seen[word] - 1) / (trials + _FEW_LINES))) for word, share in match.shares)
-        # The identifier bonus shrinks with the number of lines, because many lines may just be shuffled cells.
+        # The identifier bonus shrinks with the number of lines, because a long file may consist of shuffled cells.
         is_identified = len(match.shares) > 2 and any(word in self._identifiers for word, _ in match.shares)
         return bits - math.log2(len(self._rows)) + is_identified * IDENTIFIER_BITS / trials
 

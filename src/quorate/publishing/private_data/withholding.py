@@ -90,7 +90,7 @@ def write_opening(path: Path, salts: Mapping[str, str]) -> None:
 
 
 def withhold(run: RecipeRun, salts: Mapping[str, str], *, has_named_seed: bool) -> RecipeRun:
-    """Return the run with a salted digest for each path in `salts`."""
+    """Return the run with a salted digest for each path in `salts`. Unless `has_named_seed`, salt its seed too."""
     if not salts:
         return run
     inputs = tuple(

@@ -1,4 +1,4 @@
-"""Divides the files of a confirmed run into public and private ones, checks the public ones, and reports both."""
+"""Divides the files of a finished run into public and private ones, checks the public ones, and reports both."""
 
 from __future__ import annotations
 
@@ -80,7 +80,8 @@ UNREAD_BYTES_MAX = 64 * MIB
 
 
 class BundleContents:
-    """The files of one bundle. `public` and `private` have their names as the user knows them."""
+    """The files of one bundle. `public` and `private` have their names as the user knows them. `placeholders` are the
+    inputs of which the run checked only the name or the size."""
 
     def __init__(self, run: ProjectRun, recipe: RecipeRun, placeholders: Collection[str], path: Path) -> None:
         assert isinstance(recipe.recipe.runtime, NativeRuntime)
@@ -185,6 +186,7 @@ class BundleContents:
     def review(self, consent: Consent, progress: Progress) -> RecipeRun:
         """Get the author's missing decisions, and return the recipe with salted digests for the withheld inputs.
 
+        On a remote host (`consent.is_hosted`), nothing is asked or saved, because the user's machine does that later.
         Raises a UserError if the bundle would publish something private, or if readers would refuse it.
         """
         recipe = self._salt_inputs()

@@ -105,7 +105,7 @@ class StepChecker:
         self._turn = "a second time"
 
     async def run_early(self, run: ProjectRun, recipe: RecipeRun, engine: NativeScripts, folder: str) -> None:
-        """Speculatively run the step after those of `run` as a reader would, using a guessed `recipe`."""
+        """Start the confirmation of the step after those of `run` during its first run, using a guessed `recipe`."""
         chain = StepChain(replace(build_task(draft_run(recipe)), result_folder=folder))
         for step in run.steps:
             chain.add_step(step.result.done, step.locate)
@@ -214,7 +214,8 @@ async def _confirm_builds(draft: Draft, place: Place, progress: Progress) -> Non
 
 
 def _choose_probed_steps(run: ProjectRun) -> Iterator[StepRun]:
-    """Yield the steps to probe. Of array elements that used the same paths, apart from arguments, only the first."""
+    """Yield the steps to probe. Of the runs of one step for several seeds or inputs (those with a `folder`), skip any
+    that used the same paths as an earlier one, apart from its arguments."""
     seen = set()
     for step in run.steps:
         used = frozenset({*step.result.read, *step.result.tested, *step.result.used}).difference(step.task.args)

@@ -43,7 +43,8 @@ Finding: TypeAlias = Literal["data", "unknown", "earlier result"]
 
 
 class _Choice(NamedTuple):
-    """The files that a probe hides. If a run without a "mixed group" fails, that proves nothing about any one file."""
+    """The files that a probe hides. A "mixed group" has all the data files that get no probe of their own. If a run
+    without it fails, that proves nothing about any one file."""
 
     files: tuple[str, ...]
     kind: Literal["data", "mixed group", "code", "folder"]
@@ -132,7 +133,8 @@ def list_probes(run: ProjectRun, step: StepRun, published: Collection[str]) -> I
 
 
 def _choose_data(step: StepRun, suspects: list[str]) -> Iterator[_Choice]:
-    """Yield the data files to hide. Listed files of one type are hidden together, as a step tolerates one missing."""
+    """Yield the data files to hide. Files of one type that the step found by listing a directory are hidden together,
+    because the step would not miss a single one."""
     listed = set(() if step.name == "make" else step.result.list_matches(suspects))
     groups: dict[tuple[str, ...], list[str]] = {}
     for path in suspects:
@@ -177,7 +179,7 @@ def judge_probe(run: ProjectRun, probe: Probe, done: Execution) -> Finding | lis
         if any(after[path] for path in written):  # SQLite and downloads leave an empty file.
             return "earlier result"
         is_clear = done.status is RunStatus.NONZERO_EXIT and kind != "mixed group"
-        # Code needs no further check: readers can inspect it, and a tool that lacks some searches many other paths.
+        # Code needs no further check: readers can inspect it, and a tool that misses code searches many other paths.
         return (
             "data" if is_clear and (kind == "code" or not _has_sought_other_files(run, probe.step, done)) else "unknown"
         )

@@ -80,12 +80,11 @@ from quorate.scripts.request import RunRequest
 from quorate.scripts.steps.private_packages import refuse_in_bundle
 
 PLACEHOLDER_BYTES_MAX = 4 * MIB
-"""Placeholders are filled with zeros to their real size, unless their total exceeds this. Then all are empty."""
+"""A *placeholder* replaces a file of which the run checked only the name or the size. Placeholders are filled with
+zeros to their real size, unless their total exceeds this. Then all are empty."""
 
 
 class _Candidate(NamedTuple):
-    """A candidate set of files for the bundle. The `placeholders` among them have only a name or a size."""
-
     tree: JobTree
     placeholders: frozenset[str] = frozenset()
 
@@ -257,7 +256,7 @@ class ProjectBundleMaker(BundleMaker):
             earlier = mismatch
             restricted = [candidate]
         if earlier and not earlier.has_bytes_of(run.steps[earlier.step_index].result.done):
-            raise describe_difference(earlier.difference)  # Identical runs differed, so this match is chance.
+            raise describe_difference(earlier.difference)  # Two runs on the same files differed, so this is chance.
         if run is not first and (differences := list(find_differences(first.ran.elements[0], run.ran.elements[0]))):
             message = "the bundle holds a later run, which saw only the published files"
             self._progress("note", ImportantNote(f"{message}; there, {some([*map(quote_difference, differences)], 3)}"))

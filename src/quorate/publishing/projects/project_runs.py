@@ -95,8 +95,8 @@ class ProjectChoices(NamedTuple):
     """The options of a project run.
 
     Without `clock_ms`, the clock is that of the project's first run, unless `has_new_clock` is set. `is_forced` runs
-    unchanged steps too. The steps do not see the `excluded` files. The first step runs once for each element of
-    `array`. `on_drafted` is called once the request has been validated.
+    unchanged steps too. The steps do not see the `excluded` files. The first step runs once for each *element* of
+    `array`, which is a seed or an input file. `on_drafted` is called once the request has been validated.
     """
 
     clock_ms: int | None = None
@@ -130,7 +130,7 @@ class Project:
         self._has_run: set[str] = set()
         self._shares_sandbox = any(request.inputs)  # The steps share one standard input.
         self._remakes_all = True
-        self._accepts_lack = False
+        self._accepts_lack = False  # whether later steps run although an earlier one lacked something
 
     def close(self) -> None:
         self._folders.close()
@@ -159,7 +159,7 @@ class Project:
             recorded = find_recorded_inputs(self._request)
             old = set(filter(self.record.is_own_file, self.record.state.files)).difference(recorded)
             request = dataclasses.replace(request, recorded=recorded, old_results=old)
-        if array := self._choices.array:  # They are not `view.named`: a pattern gives no consent to publish them.
+        if array := self._choices.array:  # Unlike `--file`, a pattern gives no consent to publish these files.
             request = dataclasses.replace(request, files=(*request.files, *array.inputs))
         draft = self._redraft(request, allowance.budget_micro if allowance else None)
         self._choices.on_drafted(draft)
@@ -176,7 +176,8 @@ class Project:
         return self._draft(self._used, budget_micro)
 
     def _attempt(self, draft: Draft) -> ProjectRun:
-        """Run or skip each step once. Raises RunAgain if the run must be discarded and repeated."""
+        """Run or skip each step once. Raises RunAgain if the run must be discarded and repeated, for example because it
+        lacked a hidden *by-product* of TeX, such as a .bbl file."""
         self.runner.announce(draft)
         run = self.runner.follow(partial(self._run_steps, self._prepare(draft)))
         if self._choices.unsent and self._request.needed != "skip":
@@ -255,7 +256,7 @@ class Project:
             raise ContradictoryOptions(message, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
-        if self._remakes_all:  # A later step's seed depends on this argument, so ALWAYS_MAKE cannot replace it.
+        if self._remakes_all:  # A step's seed is derived from its arguments, so using ALWAYS_MAKE would change it.
             steps = (
                 replace(one, arguments=("--always-make", *one.arguments)) if one.kind == "make" else one
                 for one in settings.steps

@@ -58,7 +58,7 @@ class StepRun(NamedTuple):
     """A step of a run: its `task`, the files that it was given, and its result.
 
     `name` is its script. `inputs` has the files that it read and that no earlier step had written. `locate` returns the
-    local path of a large output. The results of an array's element go into its directory `folder`.
+    local path of a large output. If a step runs once for each seed or input, each run has its own result `folder`.
     """
 
     name: str
@@ -94,7 +94,8 @@ class StepInputs:
     def compute_key(self) -> bytes:
         """Return the digest of everything that the step depends on except the user's files.
 
-        Patterns and findings are omitted, as they only affect what is recorded. So is memory, which varies with load.
+        The `patterns` and `findings` from the analysis of the code are omitted, because they affect only what is
+        recorded. The memory limit is omitted too, because it varies with the machine's load.
         """
         settings = replace(self._settings, file_times=(), empty_folders=(), patterns=(), findings=())
         packages = [(path, self._hash(path)) for path in self.tree.files if not is_users_file(path)]

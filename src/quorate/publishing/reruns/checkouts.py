@@ -106,7 +106,7 @@ def find_large_input(checkout: Checkout, path: str) -> StampedFile | None:
 
 
 def matches_placeholder(checkout: Checkout, placeholder: InputFile) -> bool:
-    """Return whether the checkout has a file of the placeholder's name, and of its size unless that is 0."""
+    """Return whether the checkout has this input, of which a bundle keeps only the name, and the size if not 0."""
     source = checkout.folder / name_of(placeholder.path)
     return os.path.isfile(source) and placeholder.size_bytes in (0, source.stat().st_size)
 

@@ -168,7 +168,8 @@ def _require_large_inputs(run: RecipeRun, large_folder: Path) -> None:
 def _open_withheld_files(
     run: RecipeRun, outcome: RunOutcome, files: dict[str, bytes], opening: Path | None
 ) -> dict[str, SaltedDigest]:
-    """Check the withheld inputs among `files`, and return the digests of the withheld outputs with their salts."""
+    """Check the withheld inputs among `files`, and return the digests of the withheld outputs with their salts. The
+    salts come from the author's private `opening` file."""
     withheld = run.recipe.withheld
     if not withheld and not outcome.withheld:
         if opening:

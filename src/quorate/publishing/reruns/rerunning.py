@@ -84,8 +84,8 @@ class RerunEnd(NamedTuple):
 class RerunChoices(NamedTuple):
     """The options of a rerun: where the recipe runs, where its packages come from, and what is kept.
 
-    `network` is a function that runs a recipe on providers. If `keep_signature` is set, it receives the signature
-    instead of the bundle. `report` is the path for the report page. `quorate.rerun_bundle` explains the other fields.
+    `network` is a function that runs a recipe on providers. On a remote host, `keep_signature` receives the signature,
+    and the bundle is not changed. `report` is the path for the report page. `quorate.rerun_bundle` explains the rest.
     """
 
     sign: bool = False
@@ -394,7 +394,7 @@ def _read_bundle(path: Path, options: RerunChoices, progress: Progress) -> _Publ
         if options.network:
             require_room_on_providers(bundle.recipe, bundle.outcome)
         else:
-            # An exported job's limit is its providers' whole memory, not what it needed, so only warn.
+            # A bundle exported from a job has its providers' whole memory as its limit, so only warn.
             is_exported = any(signer.action == "exported" for signer in report.signers)
             may_try = is_exported or "less-memory" in options.allow
             if not options.place.cluster and (warning := check_memory(bundle.recipe, bundle.outcome, may_try=may_try)):
@@ -438,7 +438,7 @@ def _gather_inputs(
         if kept:
             progress("note", f"these {what} are not in the checkout, and come from the bundle: {some(kept)}")
     if checkout := given.checkout:
-        # A placeholder shows only that the author's run did not read the file. A run of the checkout may need it.
+        # A placeholder is an input without content, which the author's run did not read. This run may need it.
         kept_files = (file for file in published.report.placeholders if file.path not in given.changed)
         if names := [
             name_of(one.path) for one in kept_files if given.changed or not matches_placeholder(checkout, one)
@@ -550,7 +550,7 @@ def _add_evidence(
 
 
 def find_array(run: RecipeRun) -> StepArray | None:
-    """Return the array of a run, if it has one. Raises InvalidField."""
+    """Return the run's *array*, if any: the seeds or inputs for which its first step repeats. Raises InvalidField."""
     may_have_one = ARRAY_FILE in run.files and isinstance(run.recipe.runtime, NativeRuntime)
     return step_chain.find_array(build_task(draft_run(run))) if may_have_one else None
 
@@ -573,7 +573,7 @@ def draw_sample(run: RecipeRun, count: int) -> tuple[RecipeRun, tuple[str, ...]]
     )
     settings = run.recipe.runtime.settings
     first, *later = settings.steps
-    # A step never sees the times of the other steps' scripts.
+    # A step never sees the times of the other steps' scripts, so drop those with the later steps.
     others = {step.path for step in later} - {first.path}
     times = tuple(one for one in settings.file_times if one.path not in others)
     run = run.with_native_settings(steps=(first,), file_times=times)

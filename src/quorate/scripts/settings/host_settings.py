@@ -79,7 +79,7 @@ class JobSurroundings(NamedTuple):
     variables: dict[str, str]
     parts: dict[str, Any]
     seed_of_calls: int | None = None
-    """The hidden seed of a function. It is not in `parts`, which identify an unfinished `map` when it is resumed."""
+    """A function's secret seed. It is kept out of `parts`, because those must be the same when a `map` is resumed."""
     large_file_times: tuple[tuple[str, int], ...] = ()
     """The modification times of large inputs. They are not in `parts`, as the first native edition cannot set them."""
 

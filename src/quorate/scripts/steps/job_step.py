@@ -40,7 +40,8 @@ class JobStep(NamedTuple):
 
     `path` is its file's job path, and `source` the local path. `files` holds the sources that are sent without a
     prompt. `texts` holds a command's arguments and inline code, which are searched like files with these names, but not
-    sent. `script`, `start`, `parts` and `read` are for Python; `read` is None if the step cannot run natively.
+    sent. `script`, `start`, `parts` and `read` are for Python. `parts` has the settings of the job's startup code, and
+    `read` is the script with its modules, or None if the step cannot run natively.
     """
 
     kind: str

@@ -1,4 +1,8 @@
-"""Chooses the interpreters of a native job and locks its packages."""
+"""Chooses the interpreters of a native job and locks its packages.
+
+A package of the activated environment is *opened* if a run has tried to use it. A choice of Python `is_root` if it is
+the Python of the jail's root file system. *Carried* packages are sent with the job as files.
+"""
 
 from __future__ import annotations
 

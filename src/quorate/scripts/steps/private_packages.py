@@ -79,7 +79,7 @@ def refuse_in_bundle(private: Sequence[str]) -> None:
 
 
 def refuse_in_service(locked: LockedPackages) -> None:
-    """Raise PolicyRefused if members would have to keep a private wheel in their store, which is not encrypted."""
+    """Raise PolicyRefused if a service's members would have to keep a private wheel in their unencrypted store."""
     unsealed = {normalised(wheel.package) for wheel in locked.lock.wheels}
     if exposed := [name for name in locked.private if name in unsealed]:
         what = f"the members would store {some(exposed)} from your private index unencrypted"

@@ -1,4 +1,5 @@
-"""Adds the packages that a job's steps import or start to the job's `WantedPackages`."""
+"""Adds the packages that a job's steps import or start to the job's `WantedPackages`. The *reach* of an import says how
+surely its failure would stop the run, and is 0 if it is optional."""
 
 from __future__ import annotations
 

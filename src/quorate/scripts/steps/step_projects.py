@@ -25,8 +25,8 @@ from quorate.scripts.steps.named_files import is_mentioned
 class StepProjects:
     """Finds the project files that apply to the steps of a job. Raises a UserError.
 
-    `python` holds the Python project files, found by a search that started in `folder`. If `is_closed` is set, only `#
-    /// script` blocks determine the Python environment.
+    `python` holds the Python project files, found by a search that started in `folder`. If `is_closed` is set, only the
+    scripts' own *blocks* (`# /// script`) determine the Python environment.
     """
 
     def __init__(self, needs: JobNeeds, *, has_python: bool) -> None:

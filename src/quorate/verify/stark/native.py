@@ -16,7 +16,7 @@ from quorate.verify.stark.limits import ProverLimits, run_with_watchdog
 from quorate.verify.stark.wire import WireRefusal, decode_printable, decode_response, encode_request
 
 PROGRAM: Final = Path(sys.executable).with_name("quorate-prover")
-_ABOUT: Final = ProverLimits(time_ms=10_000)
+_ABOUT: Final = ProverLimits(time_ms=10_000)  # for the request "about", which returns the digest of the sources
 
 
 def is_built_from(sources: bytes, program: Path = PROGRAM) -> bool:

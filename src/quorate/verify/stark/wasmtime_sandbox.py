@@ -146,8 +146,8 @@ def _read_span(store: wasmtime.Store, memory: wasmtime.Memory, span: int, size_m
 def _explain_trap(store: wasmtime.Store, exports: Any, trap: wasmtime.Trap, memory_bytes: int) -> Exception:
     """Return the error for a WebAssembly trap in the proof system: out of fuel, out of memory, or a crash.
 
-    Rust traps alike on a panic and when out of memory, so this queries the instance's `exports`. `memory_bytes` is the
-    instance's memory limit.
+    Rust traps alike on a panic and when out of memory, so this asks the instance's `exports` for the bytes that it was
+    `lacking`, and for its panic message (`last_words`). `memory_bytes` is the instance's memory limit.
     """
     if trap.trap_code is wasmtime.TrapCode.OUT_OF_FUEL:
         return WireRefusal("fuel", "the proof system ran out of fuel")

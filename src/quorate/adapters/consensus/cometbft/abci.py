@@ -22,7 +22,8 @@ REJECT_SNAPSHOT, RETRY_CHUNK = 3, 3
 SNAPSHOT_FORMAT = 1
 PRUNED_AT_ONCE = 100
 STALE_S = 2.0
-"""After a longer pause than this, an empty block is proposed first: a block is dated by the previous block's votes."""
+"""A block takes its time from the previous block's votes. If the first new entry arrives more than this long after that
+block, an empty block is proposed first, so that the entry does not get an old time."""
 
 AbciMessage: TypeAlias = Any
 MESSAGE_BYTES_MAX = 128 << 20

@@ -39,7 +39,7 @@ log = logging.getLogger("quorate.cometbft")
 LOOK_S, CALM_LOOK_S = 0.5, 2.0
 SNAPSHOT_S = 60.0
 """The engine can abandon a snapshot without exiting, so it is restarted after this long without progress."""
-FRESH_BLOCKS = 2
+FRESH_BLOCKS = 2  # how many more blocks an engine waits for if it lost the record of its last vote
 PARTING_BLOCKS = 3
 """The engine still counts a removed validator's votes for two blocks after the removal."""
 WAITING_BYTES_MAX = 64 * MIB
@@ -164,7 +164,7 @@ class CometEngine:
             await self._outlive_old_votes(abci)
 
     async def _outlive_old_votes(self, abci: AbciServer) -> None:
-        """Wait for blocks newer than this run, then allow voting. Peers can replay old blocks but not redate them."""
+        """Allow voting after blocks newer than this process. Peers can replay old blocks, but cannot redate them."""
         while abci.time_ms <= self._started_ms:
             await asyncio.sleep(LOOK_S)
         fresh = abci.height + FRESH_BLOCKS

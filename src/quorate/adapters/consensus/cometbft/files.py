@@ -67,8 +67,7 @@ def public_part(key_file: bytes) -> bytes:
 
 
 class EngineFiles:
-    """The paths of the engine's files. `first_block` is the height from which it has all blocks, or 0 if it has
-    none."""
+    """The paths of the engine's files. It has all blocks from the height `first_block`, or none if that is 0."""
 
     def __init__(self, folder: Path) -> None:
         self.key, self.signed = folder / "consensus.key", folder / "consensus.signed"

@@ -1,7 +1,7 @@
-"""A client for CometBFT's JSON-RPC, which listens only on a Unix socket in the node's private directory.
+"""A client for the JSON-RPC of CometBFT (the engine), which listens only on a Unix socket in a private directory.
 
 An engine that starts from a snapshot must request block headers from other engines. It sends these requests to a relay
-on another Unix socket, which forwards them over the mesh. So no machine has an open RPC port.
+on another Unix socket, which forwards them over the nodes' own network. So no machine has an open RPC port.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Writes the engine's genesis and configuration at each start. Both are derived from the node's own."""
+"""Writes the genesis and configuration of CometBFT (the engine) at each start, from those of the node."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.files.private import make_private_folder, replace_file
 from quorate.model.nodes.consensus_port_types import Voter
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS, MIB
 
-IDLE_S = 5
+IDLE_S = 5  # the interval between empty blocks
 EVIDENCE_MS = DAY_MS // 2
 """How long evidence of misbehaviour stays valid. Stake that is being withdrawn can be slashed for longer than this."""
 

@@ -55,7 +55,7 @@ class ContractEmitter(Emitter):
         pass
 
     def cell_at(self, index: int) -> int:
-        """Return the address for ABORT's error code, which is the only cell that a contract passes to the host here."""
+        """Return the address of ABORT's error code, the only cell (64-bit stack value) that is passed to the host."""
         assert index == 0
         return self.places.answer + abi.CODE_AT
 

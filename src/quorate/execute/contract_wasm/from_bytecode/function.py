@@ -1,4 +1,4 @@
-"""Translates one function of a contract. Opcodes that need the host become calls of imports."""
+"""Translates one function of a bytecode contract to WebAssembly. Opcodes that need the host call `mehr_` imports."""
 
 from __future__ import annotations
 

@@ -34,7 +34,7 @@ _KINDS: Final = {"i32": I32, "i64": I64}
 def contract_module(contract: VerifiedContract) -> bytes:
     """Return the WebAssembly module with its declaration. Raise BadContract, with the code position, for an instruction
     that no import implements, TooLarge if the module or its machine code would be too large, and InvalidField for
-    limits that fit no tier."""
+    limits that fit no tier (the standard sets of limits, "light" and "full")."""
     used = _operations(contract)
     names = [name for op, (name, _) in HOSTED.items() if op in used]
     binary, answer = contract.binary, layout.exchange_of(contract.binary)

@@ -1,4 +1,5 @@
-"""Translates i32 arithmetic to operations on 64-bit stack cells, and tracks a lower and upper bound for each result."""
+"""Translates WebAssembly's i32 arithmetic to bytecode, whose stack cells have 64 bits. Each result has a known lower
+and upper bound, so that it is cut back to 32 bits ("narrowed") only when necessary."""
 
 from __future__ import annotations
 
@@ -43,7 +44,7 @@ def bitwise(op: str, code: GrowingCode) -> None:
 def _shift_left(code: GrowingCode) -> None:
     value, count = code.stack[-2:]
     count.keep_bits(31)
-    if count.constant:  # a multiplication costs one row in a proof, a shift about ten
+    if count.constant:  # a STARK proof needs one row for MUL, and about ten for a shift
         count.replace(1 << count.low)
         _wrapping("MUL", operator.mul, code)
         return

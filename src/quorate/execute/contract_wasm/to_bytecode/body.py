@@ -1,4 +1,5 @@
-"""Decodes the body of a function. Untranslatable instructions are kept too, so that errors can name them."""
+"""Decodes a WebAssembly function for translation to bytecode, whose runs can be proved (hence NotProvable).
+Untranslatable instructions are kept too, so that errors can name them."""
 
 from __future__ import annotations
 

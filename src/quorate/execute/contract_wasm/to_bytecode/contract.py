@@ -30,7 +30,7 @@ from quorate.language.opcodes import Trap
 from quorate.language.proof_advice import JobAdvice
 from quorate.language.verify import load
 
-_MARK: Final = (f"PUSH {TRANSLATION_MARK}", "POP")
+_MARK: Final = (f"PUSH {TRANSLATION_MARK}", "POP")  # identifies the code as a translation
 _AS_COMMAND: Final = "build a WASI command and run that"
 _FIX: Final = JobAdvice("avoid that for these arguments", _AS_COMMAND)
 _NO_ROOM: Final = "for which a proof with hidden arguments has no room"
@@ -38,7 +38,7 @@ _LIKELY, _DIRECT, _INDIRECT, _FAILING = range(4)
 """Priorities for including functions, highest first. A function that never returns, such as a panic handler, is the
 least likely to run. Unless a function is known to be likely, its priority is at most that of its caller."""
 _TRIAL_VALUE: Final = 1
-"""The placeholder for each hidden argument in the trial run that finds out which functions are likely to run."""
+"""The trial run, which finds the likely functions, uses this value for each argument that the proof hides."""
 
 
 class _Selection(NamedTuple):

@@ -20,19 +20,18 @@ from quorate.language.opcodes import LOCALS_MAX
 UNREACHABLE: Final = 0
 """The ABORT code that represents `unreachable`."""
 ROOM_CELLS: Final = 768
-"""The stack cells that the frames of all callers may use together. Each function gets the remainder as an extra
-argument.
+"""The stack cells that the frames of all callers may use together. An extra argument tells a function what is left.
 
-Exceeding the bytecode machine's own limits traps, and that trap could be proved although WebAssembly has no such trap.
-So the run must stop earlier. The other 256 cells and 5 frames are for the entry, the innermost function and two
-helpers.
+The bytecode machine traps beyond 1,024 cells or 64 frames. That trap could be proved although WebAssembly has no such
+trap, so the run must *stop* first: it enters an endless loop, which has no proof. The other 256 cells and 5 frames are
+for the entry, the innermost function and two helpers.
 """
-_FRAME_CELLS_MIN: Final = 13
+_FRAME_CELLS_MIN: Final = 13  # each caller is charged at least this, which limits the number of frames
 _FRAME_CELLS_MAX: Final = 192
 _CONTROL: Final = ("else", "end", "br", "br_if", "br_table", "return", "unreachable", "call", "call_indirect")
 _METHODS: Final = frozenset((*_CONTROL, "drop", "select", "global.get", "global.set", "data.drop"))
 
-_ENTRY = -1
+_ENTRY = -1  # the position before the first instruction
 
 
 @dataclass

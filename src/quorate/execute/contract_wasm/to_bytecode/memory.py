@@ -26,7 +26,7 @@ _BITS: Final = {
 ACCESSES: Final = frozenset(_BITS)
 USES_MEMORY: Final = ACCESSES | {"memory.size", "memory.copy", "memory.fill", "memory.grow", "memory.init"}
 _SIZES_BYTES: Final = 40
-"""The bytes reserved for the current size of a growable memory, in the forms that `WIDTHS` describes."""
+"""The bytes reserved for a growable memory's page count and, for each access width, its last valid address."""
 _UPPER_PART_BYTES: Final = 12 * MIB
 """Of a memory that is too large, only this upper part is kept. The lower part is usually a mostly unused stack."""
 _TRAP: Final = ("PUSH -1", "LOAD u8", "POP")
@@ -85,7 +85,7 @@ def place_state(module: ValidModule, *, grows: bool) -> MemoryPlaces:
 
 
 def _require_kept(code: GrowingCode, layout: MemoryPlaces, name: str, push_address: str) -> None:
-    """Emit a check that stops the run if an address is in the omitted part of the linear memory."""
+    """Emit a check that *stops* the run (loops endlessly, so there is no proof) if an address is below `origin`."""
     if layout.origin:
         code.unless((push_address, f"PUSH {layout.base}", "GTE"), f"{STOP}{name} below the last 12 MiB of the memory")
 
@@ -188,8 +188,8 @@ def used_words(image: bytearray) -> Iterator[int]:
 
 
 def first_stores(image: bytearray, words: Iterable[int]) -> Iterator[str]:
-    """Yield code that stores the `words` of `image`. Static data would not do: it starts at address 0, and compilers
-    put their data far higher."""
+    """Yield code that stores the `words` of `image`. A contract's static data cannot hold them, because it starts at
+    address 0, and compilers put their data far higher."""
     for at in words:
         yield from (f"PUSH {at}", f"PUSH {int.from_bytes(image[at : at + WORD_BYTES], 'little', signed=True)}")
         yield "STORE i64"

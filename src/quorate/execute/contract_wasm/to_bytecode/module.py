@@ -1,4 +1,4 @@
-"""Validates a module, and reads what the translation needs beyond its outline: globals, data, tables and names."""
+"""Validates a WebAssembly module for translation to bytecode, and reads its globals, data, tables and names."""
 
 from __future__ import annotations
 
@@ -129,8 +129,8 @@ class ValidModule:
         self._sections = sections.sections_of(data)
         _validate(data)
         self.outline = sections.outline(data)
-        # wasmtime also accepts two-byte reference types. Parsing such a type as one byte would shift everything after
-        # it, so an attacker could make the translation see different functions than an engine does.
+        # wasmtime also accepts two-byte reference types, which `outline` parses only for SECOND_ENGINE (version 2).
+        # Read as one byte, they shift what follows, so the translation could see other functions than an engine does.
         if self.outline.imports != sections.outline(data, SECOND_ENGINE).imports:
             raise _unsupported("an import whose type has the long encoding")
         self.imported_functions = [item for item in self.outline.imports if item.kind == "func"]

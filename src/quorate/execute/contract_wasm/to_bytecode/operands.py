@@ -140,7 +140,7 @@ class GrowingCode:
         return [f"LOAD local {self.scratch + place}" for place in range(count)]
 
     def arrive(self, kinds: Sequence[str]) -> None:
-        """Record unsigned cells that are already on the stack. Reload them so that each has its `BoundedCell.lines`."""
+        """Record unsigned cells that are already on the stack. Reload them, so that each can be converted in place."""
         loads = self.spill(len(kinds) - 1) if len(kinds) > 1 else []
         for place, kind in enumerate(kinds):
             if place:

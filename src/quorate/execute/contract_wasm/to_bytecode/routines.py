@@ -8,7 +8,7 @@ from quorate.execute.contract_wasm.to_bytecode.operands import MASK, SIGN, STOP
 from quorate.language.opcodes import CELL_MIN
 
 WIDTHS: Final = (0, 1, 2, 4, 8)
-"""If the memory can grow, the u32 at address 4 * width is the last address at which `width` bytes fit."""
+"""Access sizes. If the memory can grow, the u32 at address 4 * width is the last address where `width` bytes fit."""
 PAGES_ADDRESS: Final = 12
 """The address of the current number of pages, if the memory can grow."""
 

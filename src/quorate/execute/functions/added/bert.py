@@ -19,7 +19,7 @@ _PACKAGE = re.compile(r"^sentence_transformers\.(models|(base|sentence_transform
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the encoder, the steps after it and the tokenizer."""
+    """Check the encoder, its later steps and the tokenizer. The variant V2 reads sentence-transformers 5.4's layout."""
     config.choice("architectures", ["BertModel"])
     width = config.integer("hidden_size", 1, WIDTH_MAX)
     if width % config.integer("num_attention_heads", 1, 64):

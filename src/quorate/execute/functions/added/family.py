@@ -10,8 +10,8 @@ from quorate.execute.functions.catalogue import PublishedFile
 
 WEIGHTS = "model.safetensors"
 V2 = "v2"
-"""The variant for models that a family's original class cannot run. That class cannot be changed: its code is part of
-the build digest, so buyers and providers of earlier releases would no longer match newer ones."""
+"""The variant for models that a family's original class in `quorate_models` cannot run. That class cannot change:
+buyers and providers match by a digest of its code, so earlier releases would no longer match newer ones."""
 OTHER_MODEL = "choose another model; docs/guides/models/adding.md lists what is supported"
 WITHOUT_EFFECT = (
     "_name_or_path",
@@ -108,7 +108,7 @@ class Description(NamedTuple):
     """The result of checking a model's files."""
 
     files: tuple[str | PublishedFile, ...]
-    """The files that `convert` reads besides config.json and model.safetensors. A PublishedFile has another origin."""
+    """What the model's conversion reads besides config.json and WEIGHTS. A PublishedFile is from another repository."""
     parameters: int
     """The approximate number of weights, computed from the configuration."""
     variant: str = ""
@@ -135,7 +135,7 @@ class Family(NamedTuple):
     recognises: Callable[[Config], bool]
     """Returns whether a config.json belongs to this family."""
     describe: Callable[[Config, ModelFiles], Description]
-    """Checks config.json and the other files, and refuses what the class would compute unlike the reference library."""
+    """Checks config.json and the other files. It refuses a model that would give other results than in its library."""
     needs: Callable[[int, str], Needs]
     """Estimates resources from the parameter count in millions (rounded up) and the variant, which a buyer can read
     from the model's name. It raises ValueError for a variant that `describe` never returns."""

@@ -1,4 +1,4 @@
-"""Checks that all text-generating model families share: the generation settings and the tokenizer's options."""
+"""The checks that the families of text-generating models share. Their *reference library* is transformers."""
 
 from __future__ import annotations
 

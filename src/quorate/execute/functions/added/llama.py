@@ -15,7 +15,7 @@ TEMPLATE = "chat_template.jinja"
 OPTIONAL = (GENERATION, TEMPLATE, "special_tokens_map.json")
 TEMPLATE_TOKENS = {"bos_token", "eos_token", "unk_token", "sep_token", "pad_token", "cls_token", "mask_token"}
 CACHE_STEP_BYTES = 64 * MIB
-"""The unit in which the variant (`k` and a number) gives the size of the key-value cache for a full context."""
+"""The *variant*, a part of the model's name such as `k3`, gives the size of a full key-value cache in this unit."""
 PARSED = (*llama_config.Config._fields, "head_dim", "rope_theta", "rope_scaling", "rope_parameters")
 
 
@@ -66,7 +66,7 @@ def _check_template(files: ModelFiles, options: Config) -> None:
 
 
 def _check_tokenizer(files: ModelFiles) -> None:
-    """Refuse a tokenizer that the reference library would use differently from what tokenizer.json specifies."""
+    """Refuse a tokenizer that transformers would use differently from what tokenizer.json specifies."""
     options = check_tokenizer_options(files)
     _check_template(files, options)
     classes = ("PreTrainedTokenizerFast", "TokenizersBackend", "GPT2Tokenizer", "GPT2TokenizerFast")
@@ -74,7 +74,7 @@ def _check_tokenizer(files: ModelFiles) -> None:
     if not kind.startswith("Llama"):
         options.choice("add_prefix_space", False, None)
         return
-    # For this class, transformers replaces the two steps below with its own.
+    # For a Llama tokenizer class, transformers replaces the normalizer and the pre-tokenizer with its own.
     tokenizer = files.config("tokenizer.json")
     tokenizer.choice("normalizer", None)
     scheme = "never" if options.get("add_prefix_space") is False else "always" if options.get("legacy") else "first"

@@ -1,5 +1,5 @@
-"""Derives and parses the name of an added model, such as `bert-34m-DIGEST`. The name depends only on the content of the
-model's files, so all providers agree on it. It also encodes everything that a buyer needs to prepare a job."""
+"""Derives and parses the name of a model that an operator adds: `FAMILY-MILLIONSm-[VARIANT-]DIGEST`. It depends only on
+the model's files, so all providers agree on it. The variant encodes what else a buyer needs to prepare a job."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def derive_name(family: Family, millions: int, variant: str, files: Iterable[Pub
 
 
 def find_model(name: str) -> CatalogueModel | None:
-    """Return the catalogue's entry, a partial entry (no files or answer) parsed from an added model's name, or None."""
+    """Return the entry in Quorate's catalogue, or else one parsed from the name (without files or answer), or None."""
     if name in catalogue():
         return catalogue()[name]
     parts = _NAME.fullmatch(name) if len(name) == NAME_LENGTH else None
@@ -62,5 +62,5 @@ def find_model(name: str) -> CatalogueModel | None:
 
 
 def names_one_model(name: str) -> bool:
-    """Return whether `name` identifies a model of the catalogue, an added model or a model of the hub."""
+    """Return whether `name` identifies a model of the catalogue, an added model or a model on Hugging Face's hub."""
     return name.startswith(HUB_PREFIX) or find_model(name) is not None

@@ -1,4 +1,4 @@
-"""Stores the origin and self-test answer of each added model, beside the conversions that a user's homes share."""
+"""Stores the origin and self-test answer of each model that an operator has added, beside its converted files."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class _Record(msgspec.Struct, frozen=True):
     revision: str = ""
     files: tuple[PublishedFile, ...] = ()
     answers: dict[str, str] = {}
-    """The expected self-test result by conversion name, because different code may give a different result."""
+    """The expected self-test result by `conversion_name`, which changes with the model's code, as the result may."""
     directory: bytes = b""
     """The operator's source directory, for converting again after an upgrade. It is bytes, as it may not be UTF-8."""
 

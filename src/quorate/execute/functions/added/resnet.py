@@ -9,7 +9,7 @@ from quorate.execute.functions.added.family import Config, Description, Family, 
 from quorate.execute.functions.catalogue import PublishedFile, catalogue
 from quorate.model.units import MIB
 
-LIKE = "resnet18"
+LIKE = "resnet18"  # the model of Quorate's catalogue whose task, class and wheels these models share
 TRUNKS = {
     "resnet18": (11_180_000, 512),
     "resnet26": (13_950_000, 2048),
@@ -33,7 +33,7 @@ FOR_TRAINING = ("drop_rate", "drop_path_rate", "drop_block_rate", "zero_init_las
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the architecture, labels and image preprocessing. The variant encodes the preprocessing for buyers."""
+    """Check the architecture, labels and image preprocessing. Buyers read the last from the *variant* in its name."""
     if "architecture" not in config.values:
         raise unsupported("this ResNet has the layout of transformers, but only that of timm is supported")
     trunk, features = TRUNKS[config.choice("architecture", *TRUNKS)]
@@ -93,7 +93,7 @@ def needs(millions: int, variant: str) -> Needs:
     if not found or not SIDE_MIN <= int(found[1]) <= min(SIDE_MAX, int(found[3])) or int(found[3]) > SCALED_MAX:
         raise ValueError(variant)
     side, scaled = int(found[1]), int(found[3])
-    # The half pixel keeps the client's division from falling just short of the scaled side.
+    # The client computes int(size / crop_fraction). The half pixel keeps rounding from making that `scaled` - 1.
     photo: dict[str, int | float | str] = {"size": side, "crop_fraction": side / (scaled + 0.5)}
     photo["interpolation"] = INTERPOLATIONS[found[2]]
     weights_bytes, area = 4_100_000 * millions, max(1, (side / 224) ** 2)

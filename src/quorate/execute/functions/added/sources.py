@@ -1,5 +1,5 @@
-"""Builds the catalogue entry of a model from a revision in the model hub or from a directory. It reads only text files
-of bounded size, and downloads no weights, because the hub reports their hash."""
+"""Builds the catalogue entry of a model from a revision in Hugging Face's hub or from a directory. It reads only text
+files of bounded size, and downloads no weights, because the hub reports their hash."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ TOKENS = {"decoder_start_token_id": 0, "pad_token_id": 0, "eos_token_id": 1}
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the architecture, the tasks that the model was trained for, and the tokenizer."""
+    """Check the architecture, trained tasks and tokenizer. One that pads or truncates needs the model's variant V2."""
     for key, value in (FIXED | TOKENS).items():
         config.choice(key, value)
     width, layers = config.integer("d_model", 1, 4096), config.integer("num_layers", 1, 48)

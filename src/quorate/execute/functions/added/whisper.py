@@ -34,7 +34,7 @@ SET_BY_DECODER = ("bos_token_id", "pad_token_id", "forced_decoder_ids", "begin_s
 
 
 def describe(config: Config, files: ModelFiles) -> Description:
-    """Check the architecture, the special tokens and the spectrogram."""
+    """Check the architecture, special tokens and spectrogram. The variant V2 runs what the original class cannot."""
     if config.get("vocab_size") != VOCABULARY:
         raise config.refused("vocab_size", f"{VOCABULARY}, as in the multilingual models before large-v3,")
     config.choice("architectures", ["WhisperForConditionalGeneration"])

@@ -1,4 +1,4 @@
-"""Strips the comments from a model's code, so that rewording a comment does not change the build digest."""
+"""Strips the comments from a model's code, so that rewording one does not change the digest that identifies it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Downloads a model's files from the model hub through huggingface_hub, into that library's cache."""
+"""Downloads a model's files from Hugging Face's hub through huggingface_hub, into that library's cache."""
 
 from __future__ import annotations
 

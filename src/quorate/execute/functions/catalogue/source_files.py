@@ -1,4 +1,4 @@
-"""Gets a model's original files from the hub or from a directory, and verifies them against the catalogue."""
+"""Gets a model's original files from Hugging Face's hub or a directory, and verifies their size and hash."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""A model split into head, middle and tail: computes what is sent to the provider, and tests what that reveals."""
+"""A model split into head, middle and tail. A provider runs the middle; the client runs the rest, and may add noise to
+what it sends. This computes what is sent, and runs the *inversion test*, which tries to recover the input from it."""
 
 from __future__ import annotations
 
@@ -70,7 +71,8 @@ class CutModel:
     # The data that is sent to the provider
 
     def outgoing(self, given: NamedArrays, narrow: NamedArrays) -> tuple[dict[str, Any], TailNeeds]:
-        """Return the middle's input before noise, and the tail's needs. `narrow` is the result from shares, if any."""
+        """Return the middle's input before noise, and the tail's inputs that stay here. If the first layers ran on
+        secret shares, `narrow` is their result."""
         for name in () if self.is_text else self.crossings.inputs:
             if (shape := given[name].shape)[1:] != (tested := self._samples[0][name].shape)[1:]:
                 message = f"{name} is {list(shape)}, and the cut was tested with {list(tested)}"
@@ -140,8 +142,9 @@ class CutModel:
         return inversion.on_all_words(self._texts, self._activations)
 
     def recovery(self) -> Recovery:
-        """Run the inversion test. Without noise, a low score is trusted only for arrays that the user supplied, at a
-        cut smaller than the input. Otherwise it mostly reflects a weak attack, so full recovery is reported."""
+        """Run the inversion test. Without noise, a low score mostly reflects a weak attack, so full recovery is
+        reported. The exception is a cut smaller than the input, tested with the user's arrays (`_are_own` means
+        built-in ones)."""
         percent = self._attack.percent(self._deviation)
         room = min(inversion.VALUES_MAX, sum(self._samples[0][name].size for name in self.crossings.inputs))
         is_weak = not self._deviation and (self.is_text or self._are_own or prod(self.shape) >= room)

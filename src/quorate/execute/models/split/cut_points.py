@@ -35,7 +35,7 @@ class Crossings:
         self.masks = [name for name in given[1:] if "mask" in name.lower()]
         self.inputs = [name for name in given if name not in self.masks]
         self.outputs = [value.name for value in graph.output]
-        self.carrying = self.after(self.inputs)
+        self.carrying = self.after(self.inputs)  # the tensors whose values depend on the input
         self.depths = dict(self._crossed())
         self.ends = {depth: name for name, depth in self.depths.items()}
 
@@ -58,7 +58,7 @@ class Crossings:
         self.layers = 0
         has_weights = False
         attends = False
-        is_open = False
+        is_open = False  # the last layer was attention, so the next section belongs to it
         for left, node in reversed(list(enumerate(path))):
             if node.op_type in PRODUCTS:
                 mixes = sum(name in self.carrying for name in node.input) > 1

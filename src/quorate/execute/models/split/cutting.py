@@ -1,4 +1,4 @@
-"""Cuts a model into head, middle and tail, with the package `onnx`. Each part has only the weights that it uses."""
+"""Cuts a model into head, middle (which a provider runs) and tail. Each part has only the weights that it uses."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class _Stretch(NamedTuple):
 
 
 class Cutter:
-    """Builds the parts of a model. `shapes` holds the shapes of cut points and product tensors, for `sample`."""
+    """Builds the parts of a model. `shapes` has, for `sample`, the shapes at cut points and at matrix products."""
 
     def __init__(self, model: Any, crossings: Crossings, sample: NamedArrays) -> None:
         self.model, self.crossings = model, crossings

@@ -1,8 +1,7 @@
-"""The inversion test, which simulates a provider that knows the whole model and tries to recover inputs from a cut.
-
-The attack is a linear regression. It trains on half of the samples and on synthetic inputs, and is scored on the other
-half. The score is a lower bound: a provider can recover at least as much, and a better attack may recover more.
-"""
+"""The inversion test simulates a provider that knows a whole model, and tries to recover inputs from the activations
+that it gets at the *cut*, where the model is split. The attack is a linear regression. It trains on half of the samples
+and on synthetic inputs, and is scored on the other half. The score is a lower bound: a provider can recover at least as
+much, and a better attack may recover more."""
 
 from __future__ import annotations
 

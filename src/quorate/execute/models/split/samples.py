@@ -1,7 +1,5 @@
-"""The sample inputs for the inversion test, either supplied by the user or built in.
-
-Built-in samples never depend on a job's input, because the test's score is public.
-"""
+"""The sample inputs, the user's or built in, for the *inversion test*: an attempt to recover a split model's input from
+what its provider sees. Built-in samples never depend on a job's input, because the test's score is public."""
 
 from __future__ import annotations
 

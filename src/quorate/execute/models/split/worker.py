@@ -1,4 +1,4 @@
-"""Handles a client's requests to split a model, inside the jail."""
+"""Handles, in a jail, a client's requests to split a model into head, middle (for a provider to run) and tail."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The messages between a client and the worker that splits its model into head, middle and tail."""
+"""The messages between a client and the worker that cuts its model into head, middle and tail. A provider runs the
+middle. The *inversion test* is a simulated attack that tries to recover the input from what the provider gets."""
 
 from __future__ import annotations
 

@@ -61,7 +61,7 @@ U32_MAX, U64_MAX = 2**32 - 1, 2**64 - 1
 SOCKETS = "sockets"
 """No job can grant sockets. A module may still import these calls, as Go and Python do without using them."""
 
-# The calls, grouped by the facility that a job must grant for them, with their operands: "i" is i32, "I" is i64.
+# The calls by the facility that a job must grant for them ("" for none), with their operands: "i" is i32, "I" is i64.
 _OPERANDS = {
     "": {
         "args_get": "ii",

@@ -16,7 +16,8 @@ from quorate.model.runs.workspace import FILES_MAX, PATH_BYTES_MAX, RunFile, pat
 
 
 def changed_files(tree: FileTree, task: Task, printed_bytes: int) -> tuple[tuple[RunFile, ...], str]:
-    """Return the files, sorted by path, and a log line about omitted links. Raises GuestStopped above a limit."""
+    """Return the files that are new or changed, sorted by path, and a log line about omitted links. Read-only (`fixed`)
+    files never count. Raises GuestStopped above a limit."""
     sent = {file.path: file.content for file in task.workspace.files}
     found: dict[str, FileInode] = {}
     link = ""

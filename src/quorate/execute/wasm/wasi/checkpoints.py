@@ -1,4 +1,4 @@
-"""Reports the saves of a stoppable guest. A save is its file `/resume`, with its output and files at that moment.
+"""Reports the saves of a guest that can be stopped and resumed. A save is its file `/resume`, its output and its files.
 
 A guest saves by closing `/resume` after writing it, so no save is half written, and the next run repeats no output.
 """
@@ -28,7 +28,7 @@ class SaveTaker(Protocol):
 
 
 def hand_out_save(taker: SaveTaker, task: Task, tree: FileTree, streams: GuestStreams, fuel_used: int) -> None:
-    """Pass a save to `taker`. Raises GuestStopped if it is too large, so that the user finds out before a stop."""
+    """Pass a save to `taker`. Raises GuestStopped if it is too large, so the user learns that before it is needed."""
     resume = tree.resume
     if not resume.size or not taker.wants_save():
         return

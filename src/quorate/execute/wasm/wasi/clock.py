@@ -8,7 +8,7 @@ from quorate.execute.wasm.wasi.abi import U64_MAX, CallRefused, Errno, Right
 from quorate.execute.wasm.wasi.meter import VECTOR_FUEL, FuelMeter
 from quorate.execute.wasm.wasi.session import WasiSession
 
-CIVIL, MONOTONIC, PROCESS, THREAD = range(4)
+CIVIL, MONOTONIC, PROCESS, THREAD = range(4)  # WASI's clock ids; CIVIL is the wall clock
 MONOTONIC_START_NS = 10**9
 """Go's runtime crashes if the monotonic clock returns 0."""
 RESOLUTION_NS = 1_000

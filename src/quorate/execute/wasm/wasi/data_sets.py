@@ -38,7 +38,7 @@ class RecentBlocks:
         self._kept: dict[tuple[int, int], bytes] = {}
 
     def mount(self, data: Sequence[DataSet], fetch: BlockFetcher, meter: FuelMeter) -> Iterator[tuple[str, Content]]:
-        """Yield the files of the data sets. With `data` and `fetch` bound, this method is a `Mount`."""
+        """Yield the files of the data sets. With `data` and `fetch` bound, this method is a `file_content.Mount`."""
         self.forget()
         for place, one in enumerate(data):
             start, block = 0, partial(self._block, fetch, meter, place)

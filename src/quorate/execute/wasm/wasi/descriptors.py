@@ -19,7 +19,7 @@ class OpenFile:
 
     offset = listing_bytes = 0
     listing: Sequence[bytes] = ()
-    preopened_as = b""
+    preopened_as = b""  # the name of a directory that is already open when the guest starts
 
     def __init__(self, inode: Inode, rights: int, inherited: int, flags: int) -> None:
         self.inode = inode

@@ -30,7 +30,7 @@ _OK: int = Errno.OK
 
 
 def answer_call(session: WasiSession, name: str, operands: Sequence[int]) -> int:
-    """Handle the guest's call `name`, and return its error number."""
+    """Handle the guest's call `name`, and return its error number. `session.tank` is the engine's fuel counter."""
     if session.ending is not None:
         return Errno.IO
     meter, errno = session.meter, _OK

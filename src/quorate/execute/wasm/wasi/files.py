@@ -1,4 +1,5 @@
-"""The WASI calls that work on an open file, directory or stream."""
+"""The WASI calls that work on an open file, directory or stream. An operand named `X_at` is the guest's address of
+X."""
 
 from __future__ import annotations
 
@@ -66,6 +67,7 @@ def fd_tell(session: WasiSession, number: int, offset_at: int) -> None:
 
 
 def fd_close(session: WasiSession, number: int) -> None:
+    """Close a descriptor. In a job that can be resumed, closing `/resume` after a write saves its state to `taker`."""
     opened = session.descriptors.get(number)
     session.descriptors.close(number)
     if session.taker and opened.inode is session.tree.resume and opened.rights & Right.WRITE:
@@ -127,7 +129,7 @@ def fd_filestat_set_times(session: WasiSession, number: int, accessed_ns: int, m
 
 
 def fd_prestat_get(session: WasiSession, number: int, stat_at: int) -> None:
-    """Describe a preopened directory. A guest without `files` gets it too, so that `path_open` reports the error."""
+    """Describe a preopened directory, even if the job has not granted file access. `path_open` reports that later."""
     session.write(stat_at, _VECTOR.pack(0, len(_preopened_as(session, number))))
 
 

@@ -52,7 +52,7 @@ class Inode:
 
 
 class StreamInode(Inode):
-    """One of the `streams`. Its type is reported as unknown, because libc would flush each line to a terminal."""
+    """A standard stream or a device. Its type is reported as unknown: libc would flush a terminal after each line."""
 
     fixed = True
 

@@ -26,7 +26,8 @@ PRICES = (CALL_FUEL, VECTOR_FUEL, NAME_FUEL, ENTRY_FUEL, ENTRY_BYTES, BLOCK_FUEL
 FUEL_RESERVE = 1
 """The engine gets this much more fuel than the budget, so that 0 means exceeded and not just exactly used up."""
 FIXED_DATE_NS = 1_577_836_800 * 10**9
-"""The timestamp of read-only files, 2020-01-01. It is the same in every job, because runtime images cache it."""
+"""The timestamp of read-only files, 2020-01-01. It is the same in every job, as a runtime's memory snapshot holds
+it."""
 PIECE_BYTES = MIB
 """The host copies at most this much at once, so that a large buffer is never duplicated."""
 
@@ -78,7 +79,7 @@ class FuelMeter:
 
     @property
     def civil_ns(self) -> int:
-        """The wall-clock time. It is constant for a guest without a clock, which could read it from file times."""
+        """The wall-clock time. It is constant if the job grants no clock, as file times would otherwise provide one."""
         return min(self.started_ns + self.worked_ns + self.slept_ns, U64_MAX) if self._has_clock else FIXED_DATE_NS
 
     def allow(self, fuel: int) -> None:

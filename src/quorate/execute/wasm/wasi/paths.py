@@ -115,7 +115,8 @@ def path_readlink(session: WasiSession, *operands: int) -> None:
 def _find(
     session: WasiSession, number: int, rights: int, path_at: int, size: int, lookup: int | None = None
 ) -> PathEnd:
-    """Resolve a guest's path. If `lookup` is None, a final symlink is never followed, even before a slash."""
+    """Resolve a guest's path. If `lookup` is None, a final symlink is never followed, even before a slash. If the job
+    is about to be stopped (`has_notice`), first create the file that tells the guest so."""
     folder, path = session.descriptors.get(number).folder(rights), _path(session, path_at, size)
     if session.taker is not None and session.taker.has_notice():
         session.tree.show_notice()

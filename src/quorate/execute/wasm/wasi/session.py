@@ -23,14 +23,14 @@ class WasiSession:
 
     ending: RunEnd | None = None
     fault: BaseException | None = None
-    taker: SaveTaker | None = None
+    taker: SaveTaker | None = None  # receives the saved states of a job that can be stopped and resumed
     on_signal: Callable[[WasiSession, int], bool] | None = None
-    """Called with each size to which the guest truncates a file. It returns whether that was a signal to the host."""
+    """Called with each size to which the guest truncates a file. Returns whether the size was really a message."""
     hint = ""
     seed = b""
     seed_task: Task | None = None
     """The task from which the random seed is derived, if that is not `task`."""
-    drawn_bytes = 0
+    drawn_bytes = 0  # how many random bytes the guest has read
 
     def __init__(
         self,
@@ -94,7 +94,7 @@ class WasiSession:
                 status = status if exit_code else stop.status
         if last_line := remark if status is RunStatus.SUCCESS else self.hint:
             streams.remark(last_line)
-        # The traceback of a trap may keep this session alive for a while.
+        # Free the files now, because the traceback of a trap may keep this session alive for a while.
         self.tree.forget()
         self.descriptors.forget()
         output = b"" if status in FAILURES or status is RunStatus.OUTPUT_LIMIT else bytes(streams.output)

@@ -10,7 +10,7 @@ from quorate.execute.wasm.wasi.session import WasiSession
 
 
 class SessionSnapshot:
-    """A session's saved state. It is restored in place, so that works during a guest's call, and costs `fuel`."""
+    """A session's saved state. Restoring it costs `fuel`, and reuses the objects, so it works during a WASI call."""
 
     def __init__(self, session: WasiSession) -> None:
         opened = list(session.descriptors)

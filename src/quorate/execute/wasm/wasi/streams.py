@@ -41,7 +41,6 @@ class GuestStreams:
         self.log = bytearray()
 
     def feed(self, stdin: bytes) -> None:
-        """Replace the standard input."""
         self._stdin, self._read_bytes = stdin, 0
 
     def read(self, stream: int, size: int) -> bytes:

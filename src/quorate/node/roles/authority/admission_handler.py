@@ -1,4 +1,5 @@
-"""Handles unauthenticated requests to the admission endpoint. Only a signed, valid join reaches the node's loop."""
+"""Handles unauthenticated requests to the admission endpoint (*desk*). Only a signed, valid join reaches the node's
+loop. `authority` is this governor's role, and its `office` holds the local settings."""
 
 from __future__ import annotations
 
@@ -30,8 +31,8 @@ STRANGER = bytes(4)
 
 
 async def answer(authority: AuthorityRole, question: bytes) -> bytes:
-    """Return the encoded response or refusal, and never raise. In every protocol, an empty request asks for the
-    terms."""
+    """Return the encoded response or refusal, and never raise. In every protocol, an empty request asks for the terms
+    of joining, which include the network's `hubs` (nodes that relay messages)."""
     try:
         return encode(await _dispatch(authority, question))
     except Exception as error:

@@ -86,7 +86,7 @@ class _SavedTable(Generic[R]):
 
 class AuthorityRole(Role):
     name = "authority"
-    gives_way = True
+    gives_way = True  # other tasks may run between two messages of a turn
 
     def __init__(self, node: Node, office: AuthoritySettings) -> None:
         self.node = node
@@ -94,7 +94,7 @@ class AuthorityRole(Role):
         self._governance.remove_alone = self.remove
         self.office = office
         self._now = node.ports.clock.now_ms
-        self._grants = _SavedTable(node.ports.store, "invitation", Grant)
+        self._grants = _SavedTable(node.ports.store, "invitation", Grant)  # a `Grant` is an invitation's record
         self._joining = _SavedTable(node.ports.store, "owed_register", Register)
         self._removing = _SavedTable(node.ports.store, "owed_remove", Remove)
         self._refused = _SavedTable(node.ports.store, "refused_newcomer", _Refused)
@@ -230,7 +230,7 @@ class AuthorityRole(Role):
             register = msgspec.structs.replace(register, invitation=grant.key.hex())
         rules.check_single_validator(register, present)
         taken = len(self.node.members.ids) + len(self._joining.rows)
-        self.office.check_room(taken if grant else 2 * taken)  # joins by puzzle must leave room for invited machines
+        self.office.check_room(taken if grant else 2 * taken)  # joins without an invitation may fill only half the room
         if grant is not None:
             self._grants.put(grant.key, grant.spent(account), turn)
         self._refused.drop(account, turn)

@@ -55,7 +55,7 @@ class Grant(msgspec.Struct, frozen=True):
     secret_digest: bytes
     roles: tuple[str, ...]
     operator: str
-    neighbourhood: str
+    neighbourhood: str  # a named group of operators who might collude
     machines: int
     expires_ms: int
     used_by: tuple[NodeId, ...] = ()
@@ -92,9 +92,9 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 def new_grant(order: InvitationOrder, secret: bytes, neighbourhoods: Mapping[str, str], now_ms: int) -> Grant:
-    """Validate `order` and build an invitation. `neighbourhoods` maps each known operator to its neighbourhood. The
-    default is one new operator for all its machines, as one holder could use them all; `EACH_MACHINE` overrides
-    this."""
+    """Validate `order` and build an invitation. `neighbourhoods` maps each known operator to its neighbourhood. By
+    default all its machines count as one new operator, because one person could use the invitation for all of them. The
+    operator `EACH_MACHINE` makes each machine its own operator."""
     for field, number, maximum in (("machines", order.machines, MACHINES_MAX), ("minutes", order.minutes, MINUTES_MAX)):
         if not 1 <= number <= maximum:
             raise InvalidField(

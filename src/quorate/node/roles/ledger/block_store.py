@@ -33,8 +33,9 @@ PART_BYTES = MIB
 
 class Marks(msgspec.Struct, frozen=True):
     """The progress of checking and pruning. `base` and `checked` are heights of snapshots, or 0 for the genesis.
-    `failed` means that the blocks after `checked` did not reproduce the next snapshot. Archive rows that expired before
-    `swept_ms` are deleted. No new block may be dated before `floor_ms`, as deleted rows would apply to it."""
+    `failed` means that the blocks after `checked` did not reproduce the next snapshot. The *archive* has the ledger's
+    rows that never change again; those that expired before `swept_ms` are deleted. No new block may be dated before
+    `floor_ms`, because a deleted row would not yet have expired at that time."""
 
     base: int = 0
     checked: int = 0

@@ -1,4 +1,4 @@
-"""Responds to queries about disputes and scores, and notifies a node whose job was refuted.
+"""Responds to queries about disputes (*cases*) and scores, and notifies a node whose job a jury has refuted.
 
 The log has only the digests of events. So each event that changes a score is stored for as long as its block.
 """
@@ -28,7 +28,7 @@ CASES_PER_S = 2
 
 
 class DisputeQueries:
-    """A replica's dispute and score queries. `state` and `prove` are as in `LedgerQueries`."""
+    """A replica's dispute and score queries. `state` returns its state, and `prove` proves an event at a log index."""
 
     def __init__(
         self, node: Node, records: LedgerRecords, state: Callable[[], State], prove: Callable[[bytes, int], Proven]

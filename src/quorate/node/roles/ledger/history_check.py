@@ -1,8 +1,8 @@
-"""Verifies that replaying the stored blocks reproduces each snapshot, and the rows and Merkle tiles of the archive.
+"""Verifies that replaying the stored blocks reproduces each snapshot, and the *archive*: the ledger's final rows and
+Merkle tiles, which it keeps on disk.
 
-The check runs in the background, one block at a time, and saves its progress at each snapshot. If it fails, the
-sequencer exits, because its state may be wrong and it could pay somebody twice. Each later start repeats the failed
-check before the sequencer responds to anybody.
+The check runs in the background, block by block, and saves its progress at each snapshot. If it fails, the sequencer
+exits, as its state may be wrong and it could pay twice. Each later start repeats the failed check before responding.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Deletes old history in small batches: the blocks before a checked snapshot, and expired rows of the archive.
+"""Deletes old history in small batches: the blocks before a checked snapshot, and the ledger's expired rows on disk.
 
-No response of the ledger changes, and the remaining blocks can be replayed from the oldest snapshot:
+No response of the ledger changes, and the remaining blocks can be replayed from the oldest snapshot, `marks.base`:
 
 - A row is deleted only if it had expired before every block that is kept.
 - It must also be expired for every future block, even if the clock is set back, or a job could be paid twice. So the

@@ -65,14 +65,14 @@ from quorate.ports import Row
 ROLL_AGAIN_MS = 1_000
 CANNOT_APPLY = "the ledger cannot apply it"
 
-WORK_BYTES = 4 * KIB
+WORK_BYTES = 4 * KIB  # replaying this many bytes counts as one small transaction
 
-LENT = "posted_result"
+LENT = "posted_result"  # the kind of row that lets a requester's node download a posted result
 
 
 class Submissions(NamedTuple):
-    """Transactions that wait for a block, with their stamps by digest. `submitters` maps each transaction's signer and
-    id to the nodes that sent it, which receive the response."""
+    """Transactions that wait for a block, with their stamps (batch signatures) by digest. `submitters` maps each
+    transaction's signer and id to the nodes that sent it, which receive the response."""
 
     transactions: list[AuthenticatedTx]
     stamps: dict[bytes, Stamp]
@@ -93,7 +93,7 @@ class LedgerReplica(Role, ABC):
 
             load_network_system(node.genesis.verifier)
         self._unsaved: dict[int, tuple[Final, ...]] = {}
-        """The archive rows that stay in the in-memory state until their block is saved, by block height."""
+        """By block height, the archive (final) rows that stay in the in-memory state until their block is saved."""
         self._awaiting: dict[bytes, set[NodeId]] = {}
         """The submitters of transactions whose response depends on the draw in the next block."""
         self.pace = pace

@@ -1,4 +1,8 @@
-"""The checks that a provider makes on a job assignment (protocol message 6) before it spends any work on the job."""
+"""The checks that a provider makes on a job assignment (protocol message 6) before it spends any work on the job.
+
+The *brief* holds the signed job, agreement and escrow proof, and the *roster*: the providers that may be drawn. A
+contract's *panel* is the providers that run its next call. In a *split vote*, the members' results differ.
+"""
 
 from __future__ import annotations
 

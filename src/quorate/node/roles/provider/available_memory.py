@@ -19,7 +19,7 @@ from quorate.model.network import LIMITS_MAX
 from quorate.model.nodes.device_profiles import NODE_BYTES, profile_named
 from quorate.model.units import MIB
 
-EVERYDAY_BYTES = 1024 * MIB
+EVERYDAY_BYTES = 1024 * MIB  # enough memory for an ordinary guest
 
 
 def memory_of_provider(config: NodeConfig, sold: Iterable[str] = ()) -> int:

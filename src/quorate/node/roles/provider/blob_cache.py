@@ -16,8 +16,6 @@ SEEN_MAX = 1024
 
 
 class BlobCache:
-    """Reads a node's blobs through an in-memory cache."""
-
     def __init__(self, node: Node) -> None:
         self._node = node
         self._held = LRUCache[bytes, bytes](HELD_MAX, lambda data: max(1, len(data) / INLINE_BYTES_MAX))
@@ -28,7 +26,6 @@ class BlobCache:
         return digest in self._held or digest in self._seen or self._node.ports.blobs.small(digest) is not None
 
     def hold(self, digest: bytes, data: bytes) -> None:
-        """Cache a blob if it is small."""
         if len(data) <= INLINE_BYTES_MAX and digest not in self._held:
             self._held[digest] = data
 

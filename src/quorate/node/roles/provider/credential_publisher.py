@@ -23,7 +23,7 @@ class CredentialPublisher:
     def __init__(self, node: Node, folder: TrustStore) -> None:
         self._node = node
         self._folder = folder
-        self._stored: tuple[tuple[Digest, ...], int] = (), 0
+        self._stored: tuple[tuple[Digest, ...], int] = (), 0  # the digests, and the offer's date
 
     async def digests(self, offer_ms: int = 0) -> tuple[Digest, ...]:
         """Store the credentials, again for each new offer so they do not expire. On error, return the last digests."""

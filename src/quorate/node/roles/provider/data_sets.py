@@ -45,8 +45,8 @@ class DataUnavailable(Exception):
 
 
 class WantedSet(NamedTuple):
-    """A data set to fetch for one job. `is_wanted` returns whether the job still needs it. The requester's node fetches
-    the large files of a result in the same way, but without a `cipher`."""
+    """A data set to fetch for one job. `is_wanted` returns whether the job still needs it, and `cap` limits the
+    bandwidth. The requester's node fetches the large files of a result in the same way, but without a `cipher`."""
 
     use: DataUse
     address: Digest

@@ -130,7 +130,7 @@ class FunctionStore:
 
 
 class SoldFunctions:
-    """The stored functions that currently load on this machine. With `templates`, each stays loaded after its test."""
+    """The stored functions that load here. `templates` keeps each one loaded in a process after its test."""
 
     def __init__(self, store: FunctionStore, settings: PoolSettings, templates: Templates | None = None) -> None:
         self.offered: tuple[FunctionOffer, ...] = ()

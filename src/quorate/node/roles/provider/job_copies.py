@@ -36,7 +36,7 @@ class JobCopyStore:
         is_kept = index.rows.load(COPY, key) is not None
         if not is_kept and self._reserve(message.sender, len(sealed) + ROW_BYTES):
             turn.save(COPY, key, sealed)
-            # Keep it an extra hour, because copies of the next half hour may depend on its rows.
+            # Keep it an extra hour, because copies made in the next half hour may need the rows that it holds.
             index.plan([(COPY, key)], COPY_DAYS, index.hour() + 1)
             is_kept = True
         turn.send(message.sender, JobCopyNews(name, is_kept, b""), after_save=True)

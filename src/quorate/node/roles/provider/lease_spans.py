@@ -24,6 +24,6 @@ class LeaseSpans:
             span_key = own + f"{before.stage} {before.since_ms}".encode()
             span = Span(before.terms.job, span_key, own, before.stage, before.since_ms, self._node.now())
             turn.after.append(partial(telemetry.add, [span]))
-        # The job description of a new or refused lease is unvalidated.
+        # Do not trace a new or refused lease, because its job description has not been validated.
         if state.stage not in ("new", "done") and not state.refusal and telemetry.traces(state.terms.job):
             turn.put(self._entered, key, state)

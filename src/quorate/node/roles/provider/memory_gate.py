@@ -6,7 +6,8 @@ limit is all of the provider's memory, which it rarely needs. Any other guest wa
 out, the newest large script is evicted, and restarts once its whole limit is free. That does not change its result, and
 the evicted run is not billed.
 
-Native apps are counted by their last measured use. Idle ones are stopped before a job has to wait or is evicted.
+Native apps (*residents*) keep memory between calls, and are counted by their last measured use. Idle ones are stopped
+before a job has to wait or is evicted.
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ async def convert_in_child(name: str) -> str:
 
 
 def convert_again(name: str) -> None:
-    """Convert the model `name` from the directory that it was added from, or else from the hub."""
+    """Convert the model `name` from the directory that it was added from, or else from Hugging Face's hub."""
     found = find_model(name)
     assert found is not None
     model = recall_model(found)

@@ -104,7 +104,7 @@ class OfferPublisher(Asker):
         return NO_STAKE if self.status == "stake_too_low" else f"the ledger to take its offer{refused}"
 
     def is_in(self, roster: Roster) -> bool:
-        """Return whether the roster lists this provider with an offer that is recorded in this store."""
+        """Return whether the roster (who may be drawn) lists this provider with an offer recorded in this store."""
         return any(entry.offer in self._made for entry in roster.entries if entry.provider == self.offer.provider)
 
     def has_made(self, offer: Digest) -> bool:
@@ -205,7 +205,6 @@ class OfferPublisher(Asker):
         self._node.discovery.show("offer", subjects, card_of(self.offer), self.offer.region)
 
     def asked(self, message: Message, turn: Turn) -> None:
-        """Send the offer to a node that requests it."""
         if decode(message.body, AskOffer).offer == value_digest(self.offer) and not self._is_off:
             turn.send(message.sender, self.offer, after_save=False)
             self._requesters = dict.fromkeys([*self._requesters, message.sender][-ASKERS_MAX:])

@@ -90,7 +90,7 @@ class ProofQueue:
     async def _prove(self, state: LeaseState, ran: ClaimBody) -> ProvedClaim | str:
         if self.prover is None:
             return "it makes no proofs"
-        # Take the core before the lock: a proof that waits for the lock may still hold the only core from its run.
+        # Take the core first: the lock's holder must not wait for a core that a queued proof has kept from its run.
         async with self._cores.hold(name=state.agreement_id), self._lock:
             files = await self._files(state, b"")
             return "blob_missing" if files is None else await self.prover.prove(files, self._node.node_id, ran)

@@ -125,6 +125,7 @@ class Provider(Role):
         self.prices = OwnPrices(node, self._busy, lambda prices, turn: self.publisher.offer_prices(prices, turn))
         self.answers = Answers(node, self._seller, lambda offer: self.publisher.has_made(offer))
         self.briefs = Briefs()
+        # the ways in which it sells work
         self.ways = SaleModes(node, self.leases.live, self.earning, self.answers, lambda: self.publisher.offer)
         self.pulses = JobHeartbeats(
             node, self.leases.live, lambda key: self.runs.glimpse(key), lambda key: self.runs.is_fetching(key)
@@ -243,7 +244,7 @@ class Provider(Role):
             self.publisher.check_age_soon()
 
     def on_members_changed(self, turn: Turn) -> None:
-        self.publisher.publish()  # a newcomer learns its neighbourhood with its admission
+        self.publisher.publish()  # discovery needs the neighbourhood (operator group) from a newcomer's admission
 
     def may_download(self, peer: NodeId, digest: Digest) -> bool:
         return self._job_blobs.may_download(peer, digest)
@@ -581,7 +582,6 @@ class Briefs:
 
     @property
     def size(self) -> int:
-        """The total size of the briefs in bytes."""
         return self._held.size
 
     def hold(self, sender: NodeId, agreement: Digest, brief: HeldBrief) -> None:

@@ -115,7 +115,7 @@ class Runs:
         enclave: EnclaveHost | None,
     ) -> None:
         self.arrays = arrays
-        self.holds = SlotScheduler(node, arrays)
+        self.holds = SlotScheduler(node, arrays)  # gives slots to runs
         self.enclave = enclave
         self.wheels = MemberWheels(node, resources.native) if resources.native else None
         self._awaiting_data: set[bytes] = set()

@@ -63,8 +63,8 @@ page of the first 256 MiB, but only to the last page of each further 256 MiB, as
 
 
 class Passed(NamedTuple):
-    """The self-test's results: the capabilities and tiers that passed, the memory that a guest got, the engine's
-    version, the isolation `layers` of the jail, and a guest's speed on a whole core."""
+    """The self-test's results: the capabilities and tiers (WebAssembly's light and full sets of limits) that passed,
+    the memory that a guest got, the engine's version, the jail's isolation `layers`, and a guest's speed on a core."""
 
     capabilities: tuple[str, ...]
     memory_bytes: int
@@ -74,7 +74,6 @@ class Passed(NamedTuple):
 
 
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
-    """Run every test program. `engine` must already be started."""
     engine_version = await _engine_name(engine)  # first, because a worker caches only its first machine code
     capabilities, layers = await _test_capabilities(engine)
     tiers, memory_bytes, fuel_per_s = await _test_tiers(config, engine)
@@ -86,7 +85,7 @@ def _known() -> list[KnownProgram]:
 
 
 def tested_words() -> tuple[str, ...]:
-    """Return all capabilities that have a self-test."""
+    """Return the names (*words*) of all capabilities that have a self-test."""
     return (*(known.word for known in _known()), RUNS_SECOND_ENGINE, *(f"tier:{tier}" for tier in TIER_LIMITS))
 
 

@@ -80,7 +80,7 @@ class MemberWheels:
         return AsyncExitStack()
 
     async def _finish_unpaid(self, lock: Digest, task: asyncio.Future[AsyncExitStack]) -> None:
-        """Finish preparing for a stopped job. Otherwise a slow provider would be stopped early in every such job."""
+        """Finish preparing for a stopped job. Otherwise a slow provider would never have these packages in time."""
         has_place = lock not in self._unpaid and len(self._unpaid) < UNPAID_MAX
         self._unpaid.append(lock)
         try:

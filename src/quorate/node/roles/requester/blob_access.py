@@ -33,7 +33,7 @@ class BlobAccess:
         return (state.job_id for state in states if state and self._may_work(state, peer))
 
     def _may_work(self, state: JobState, peer: NodeId) -> bool:
-        """Return whether `peer` works on the job. After a restart its draw may be unsaved, so use the whole roster."""
+        """Return whether `peer` works on the job. After a restart its draw may be lost, so accept all candidates."""
         if state.roster and state.submitted_ms < self._began_ms:
             return any(entry.provider == peer for entry in state.roster.entries)
         return any(slot.member == peer for one in state.rounds for slot in one.slots)

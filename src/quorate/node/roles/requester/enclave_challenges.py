@@ -20,7 +20,7 @@ from quorate.verify.methods import method_of
 
 RETRY_MS = 1_000
 STRAGGLERS_MS = 10_000
-"""Once enough providers respond, the rest get until this long after the request, as an enclave may be starting."""
+"""Once enough providers respond, the rest are awaited until the request is this old, as an enclave may be starting."""
 
 
 class _Gathering(NamedTuple):

@@ -1,4 +1,4 @@
-"""Collects the ledger signers' signatures for an EVM contract. Each signer signs and is queried separately."""
+"""Collects signatures for an EVM contract from each *signer* of the ledger: its sequencer, or its validators."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ _REFUSALS: dict[str, tuple[type[errors.QuorateError], str, str]] = {
 
 @dataclass
 class _Gathering:
-    """The latest response of each signer to one request. Each has a valid signature or a known refusal."""
+    """Each signer's latest signature or refusal. A signature needs over 2/3 of the voting power, a refusal over 1/3."""
 
     ask: AskEvmSignature
     answers: dict[NodeId, EvmSignatureGiven] = field(default_factory=dict)

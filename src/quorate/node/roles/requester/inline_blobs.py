@@ -31,9 +31,9 @@ class InlineBlobs:
         self._scripts = FIFOCache[Digest, bytes](SCRIPTS_MAX)
 
     def keep_script(self, job: Job, submitted: Mapping[Digest, bytes]) -> None:
-        """Mark a script's input for inlining, although the script's startup code puts it over the usual size limit.
-        Skip public jobs, because a third party's jury may need the copies that a download leaves on the providers'
-        disks."""
+        """Mark a script's input for inlining even above the usual size limit, which it exceeds because it also holds
+        the code that starts the script. Skip public jobs: a third party's jury may need their input from the providers'
+        disks, and only a download stores it there."""
         if job.core.resources.bandwidth_bytes_per_s:
             return  # only a download respects the bandwidth limit
         data = submitted.get(job.input_digest, b"")

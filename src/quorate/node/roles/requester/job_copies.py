@@ -490,7 +490,7 @@ def build_update(base: JobState, state: JobState) -> Update:
 
 
 def narrow_roster(state: JobState) -> JobState:
-    """Return the state with its roster reduced to the drawn providers, for listing only the rows its receipt needs."""
+    """Return the state with only the drawn providers in its roster of candidates, as its receipt needs no others."""
     if state.roster is None:
         return state
     drawn = list_drawn_members(state)
@@ -501,8 +501,8 @@ def narrow_roster(state: JobState) -> JobState:
 def list_early_holders(state: JobState) -> tuple[NodeId, ...]:
     """Return the providers that can store the job's copy before its result has arrived.
 
-    If all revealed the same result, the verdict is final, and each has saved what the copy lacks. Encrypted results
-    differ between providers, so a restored node could acknowledge a second one, which would cost its bond.
+    If all revealed the same result, the verdict is final, and each has saved what the copy lacks. If the results
+    differ, as encrypted ones do, a restored node could acknowledge a second one, which would cost its bond.
     """
     if state.stage != "delivering" or state.settlement or state.current.tally is None:
         return ()

@@ -86,7 +86,7 @@ class JobHandler:
     # Submission
 
     async def submit(self, submission: Submission) -> Accepted:
-        """Validate, save and start all jobs, or none. A repeated key and body return the earlier job (R14)."""
+        """Validate, save and start all jobs, or none. A repeated idempotency key and job return the first job (R14)."""
         if submission.orders and all(_is_local(job_of(order.job.body).core) for order in submission.orders):
             self._node.disk.require_room()  # jobs that run on this node need no ledger
         else:
@@ -108,7 +108,7 @@ class JobHandler:
 
     async def _admit_all(self, submission: Submission) -> list[Job]:
         """Validate all orders in batches, and return their jobs. Other tasks run in between and may evict the
-        submission's stamps, so each job's stamp is added again if needed."""
+        submission's stamps (batch signatures) from the cache, so each job's stamp is added again if needed."""
         stamps, jobs = {value_digest(stamp): stamp for stamp in submission.stamps}, list[Job]()
 
         def admitted(order: Order) -> Job:
@@ -250,7 +250,8 @@ class JobHandler:
         self._node.expiry_index.use([("client_key", key)], YEAR_DAYS)
 
     async def draws(self, request: JobIds) -> Draws:
-        """Return the draws of the jobs that need wrapped keys. If no job has been drawn yet, wait for the first."""
+        """Return the draws of the jobs whose input key must be *wrapped* (encrypted) for each drawn provider. If no job
+        has been drawn yet, wait for the first."""
         live = self._jobs.live
         early = [job for job in request.jobs if job in live and not _past_draw(live[job])]
         if len(early) == len(request.jobs):

@@ -1,7 +1,7 @@
 """Handles disputes at a requester's node, and records which of its own jobs were refuted.
 
-The node requests the disputed job's case from the ledger, downloads its program and input, and builds the jury's
-agreement. The jury itself is an ordinary job, which is run by `jobs/requester/lifecycle.py`.
+The node requests the *case* (what a jury needs to know of the job) from the ledger, downloads the *exhibits* (program
+and input), and builds the jury's agreement. The jury is an ordinary job, run by `jobs/requester/lifecycle.py`.
 """
 
 from __future__ import annotations

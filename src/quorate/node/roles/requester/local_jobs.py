@@ -56,7 +56,7 @@ class OwnWorkers:
         self._node = node
         self._jobs = jobs
         self._device_class = device_class
-        self._own: tuple[Offer, Arrays] | None = None
+        self._own: tuple[Offer, Arrays] | None = None  # its own offer and workers, if not a provider
         self._own_sealer = ResultSealer(node.data, None)
         self._usual_ms = FIRST_USUAL_MS
 

@@ -73,7 +73,7 @@ def _build_offer_row(requester: Requester, listing: Listing, wanted: Wanted) -> 
 
 
 def ranking(requester: Requester, state: JobState) -> tuple[RankedNode, ...]:
-    """Return the providers of the job's roster, by descending weight."""
+    """Return the providers that could be drawn for the job (its roster), by descending weight in the draw."""
     drawn = {entry.provider: place for place, entry in enumerate(state.order, 1)} if state.escrow else {}
     rows = []
     for entry in state.roster.entries if state.roster else ():

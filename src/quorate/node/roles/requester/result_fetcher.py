@@ -178,7 +178,7 @@ class LargeResults:
             pause_ms = min(2 * pause_ms, RETRY_MS_MAX)
         if not is_whole:
             await self._store.drop_kept(job)
-        # Delete the row before the release. A download resumed afterwards would get lists only from dishonest members.
+        # Delete the row first: once honest members drop their copies, a resumed download would reach only liars.
         await self._node.ports.store.save([Row(_ROW, job, None)])
         del self._downloads[job]
         download.announce()

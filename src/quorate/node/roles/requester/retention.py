@@ -61,7 +61,7 @@ def _receipt_needs(market: MarketState, state: JobState) -> Needs:
 
 
 def drop_unused_wraps(state: JobState) -> JobState:
-    """Return the state with only the wrapped keys that the receipt needs: those of the assigned members."""
+    """Return the state with only the wrapped (encrypted) input keys that the receipt needs: the assigned members'."""
     asked = {slot.member for past in state.rounds for slot in past.slots}
     wraps = tuple(wrap for wrap in state.wraps if wrap.member in asked)
     return msgspec.structs.replace(state, wraps=wraps)

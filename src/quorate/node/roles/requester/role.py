@@ -103,7 +103,7 @@ class Requester(Role):
     """Executes the effects of the state machine in `jobs/requester/lifecycle.py`."""
 
     name = "requester"
-    gives_way = True
+    gives_way = True  # other tasks may run between two messages of a turn
 
     def __init__(
         self,
@@ -215,7 +215,7 @@ class Requester(Role):
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         self.paying.on_peer_connected(peer, turn)
-        # A validator that has not noticed this node's restart sends no Hello, so request the offers now.
+        # A validator that missed this node's restart does not greet it, so request the offers now.
         if peer == self.node.ports.chain.address or peer in self.node.validator_history.newest.accounts:
             self.offers.ask_soon()
         self.finder.search_soon()
@@ -354,7 +354,7 @@ class Requester(Role):
         if briefs:
             self.inline_blobs.send_along(self.jobs.live[key], briefs, turn)
             if not self.node.presence.departed.isdisjoint(brief.to for brief in briefs):
-                self.node.put(partial(self.jobs.tick, key))  # a member left after the roster was built
+                self.node.put(partial(self.jobs.tick, key))  # a member left after the candidates were chosen
         for effect in effects:
             if isinstance(effect, Send):
                 turn.send(effect.to, effect.value, after_save=effect.after_save)
@@ -426,6 +426,7 @@ class Requester(Role):
         self.jobs.step(job_id, event, turn)
 
     def _build_tick(self) -> Tick:
+        """Build a job's timer event. `island` has the reachable peers, but only while the ledger is unreachable."""
         reachable = self.node.peers() | {self.node.node_id}
         island = None if self.node.validator_history.newest.carried_by(reachable) else reachable
         return Tick(self.node.heard, self.node.presence.departed, island, reachable)

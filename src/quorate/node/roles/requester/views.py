@@ -1,4 +1,8 @@
-"""Builds the read-only views of a requester's API: draws, results, receipts, jobs and the network."""
+"""Builds the read-only views of a requester's API: draws, results, receipts, jobs and the network.
+
+A *roster* lists the providers that may be drawn, a *wrap* is an input key encrypted for one of them, and a *stamp* is a
+batch signature.
+"""
 
 from __future__ import annotations
 

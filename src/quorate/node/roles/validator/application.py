@@ -1,4 +1,4 @@
-"""The ledger as the application of a consensus engine (`ports.Application`).
+"""The ledger as the application of a consensus engine (`ports.Application`). An *era* is the time of one validator set.
 
 The ledger numbers its blocks separately, because an empty engine block produces no ledger block. `finalize` changes the
 state in memory and collects rows and messages in a turn, and `commit` passes that turn to the node. Random draws use a

@@ -29,7 +29,7 @@ class EngineLink:
         self._answering: Counter[NodeId] = Counter()
 
     def known(self) -> frozenset[NodeId]:
-        """Return the other validators. A removed one counts until its handover, which may need its votes."""
+        """Return the other validators. A removed one counts until the next set takes over, which may need its votes."""
         node = self._node
         members = (one.account for one in node.members.all() if one.role == VALIDATOR and not one.removed_ms)
         return frozenset((*members, *node.validator_history.newest.accounts)) - {node.node_id}

@@ -120,7 +120,7 @@ class Validator(LedgerReplica):
         super().__init__(node, pace)
         self.consensus = consensus
         self.clock_guard = ClockGuard(node, lambda: self.state.time_ms, kernel)
-        # Block time is the median of over two thirds of the votes, so only a clock with over a third can set it.
+        # Block time is the median of over 2/3 of the votes, so only a validator with over 1/3 can set it alone.
         seats = {seat.account: seat.power for seat in node.validator_history.newest.seats}
         self.clock_guard.holds = 3 * seats.get(node.node_id, 0) > sum(seats.values())
         self.application = LedgerApplication(self, draw_seed, self._committed)
@@ -154,8 +154,9 @@ class Validator(LedgerReplica):
     # Transactions
 
     def _order(self, tx: AuthenticatedTx, submitter: NodeId, turn: Turn) -> None:
-        """Queue a transaction for the engine. Those with one stamp form one entry, which is equal on all validators. A
-        retry has a new stamp, and is dropped while the original is pending, or slow blocks would add ever more work."""
+        """Queue a transaction for the engine. Those with one stamp (batch signature) form one entry, which is equal on
+        all validators. A retry has a new stamp, so it would be a new entry. It is dropped while the original is
+        pending, or slow blocks would add ever more work."""
         if self.clock_guard.leap_ms:
             turn.send(submitter, answer_to(tx, NOT_NOW, self.clock_guard.trouble), after_save=False)
             return
@@ -260,7 +261,7 @@ class Validator(LedgerReplica):
             node.transactions.post(self, b"", Post(Endorse(node.network, validator_set.chosen.era, signature)), turn)
         period, self._roll_period = self._roll_period, self.state.time_ms // ROLL_AGAIN_MS
         if self.rolls and period != self._roll_period:
-            self._call_again(b"", turn)  # on a busy ledger, timers would fire at different checkpoints
+            self._call_again(b"", turn)  # resend roll calls by block, so all validators use one checkpoint
 
     def on_peer_connected(self, peer: NodeId, turn: Turn) -> None:
         if peer != self.node.ports.chain.address:

@@ -43,8 +43,8 @@ def member_secret(content_key: bytes, number: int) -> bytes:
 def share_proof(part_key: bytes, status: str, share: bytes) -> bytes:
     """Return a MAC that proves which member produced a share of the result.
 
-    It is needed because anybody can encrypt to the result key, and two forged shares of zeros would pass the integrity
-    check under any key.
+    Anybody can encrypt to the result key. Without this MAC, a forger could send two shares of zeros, which pass the
+    result's integrity check whatever the key of that check is.
     """
     return keyed(hkdf(part_key, "shares result"), "result share", status.encode(), share)
 
@@ -62,8 +62,7 @@ def parts_digest(parts: Sequence[InputPart]) -> Digest:
 
 
 def open_part(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInput:
-    """Decrypt a member's part. Raises BadSeal or BadCommitment unless `wrapped` and `blob` are meant for this
-    member."""
+    """Decrypt a member's part. Raises BadSeal or BadCommitment if `wrapped` or `blob` is not meant for it."""
     info = input_info(job, place.agreement, place.member, place.seal_key.public)
     return opened_with(job, place.number, unwrap(place.seal_key, wrapped, info), blob)
 

@@ -1,9 +1,10 @@
 """Validates a job on secret shares that has several data owners, and decrypts a member's part of its input.
 
-A member's input blob has the encrypted part of each owner that joined, followed by the proposer's part, which contains
-only the key that authenticates the result. Each owner encrypts its own keys for the members. The seed that two members
-share is the digest of one seed from each owner. So no owner knows it, and two members that received keys from different
-sets of owners cannot communicate.
+The *proposer* submits the job, whose program is a `Gathering`: the proposal and the owners' consents. A member's input
+blob has the encrypted part of each owner that joined, followed by the proposer's part, which contains only the key that
+authenticates the result. Each owner encrypts its own keys for the members. The seed that two members share is the
+digest of one seed from each owner. So no owner knows it, and two members that received keys from different sets of
+owners cannot communicate.
 """
 
 from __future__ import annotations
@@ -197,6 +198,6 @@ def open_parts(job: Job, place: Place, wrapped: bytes, blob: bytes) -> OpenedInp
 
 
 def _merge_by_prime(pieces: Sequence[bytes], primes: int) -> bytes:
-    """Merge `pieces` that each have one equal block per prime, so that all blocks for a prime are adjacent."""
+    """Merge `pieces` that each have one equal block per prime modulus, so that a prime's blocks are adjacent."""
     views = [(memoryview(piece), len(piece) // primes) for piece in pieces]
     return b"".join(view[prime * size : (prime + 1) * size] for prime in range(primes) for view, size in views)

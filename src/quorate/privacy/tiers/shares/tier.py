@@ -1,4 +1,4 @@
-"""The steps of the client, of a member and of a public verifier in a job on secret shares."""
+"""The steps of the client, of a member and of a public verifier in a job on secret shares. Its program is a *plan*."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from quorate.privacy.tier import Dealing, JobKeys, OpenedInput, Place, PlanInput
 from quorate.privacy.tiers.sealed import HiddenInput, SealedMember, SealedOwner, SealedPublic, output_info
 from quorate.privacy.tiers.shares import input_parts
 
-RESULTS = 2
+RESULTS = 2  # how many members' shares the client needs
 
 
 class SharesOwner(SealedOwner):
@@ -82,8 +82,8 @@ def _deal_shares(given: PlanInputs, seed: bytes) -> Sequence[bytes]:
 def _redact_for_proposer(execution: Execution, record: SessionRecord) -> Execution:
     """Remove an unchecked result share and the message digests from the run of a job with several data owners.
 
-    A proposer that colludes with one operator could otherwise read other owners' numbers from the share of a falsified
-    product, and test guesses against the digests. A single owner may see both, because all data is its own.
+    Otherwise the proposer, who receives both, could have one operator falsify a product and read other owners' numbers
+    from the share. It could also test guesses against the digests. A single owner may see both: all data is its own.
     """
     share = execution.output if execution.opened else b""
     log = encode(msgspec.structs.replace(record, lines=()))

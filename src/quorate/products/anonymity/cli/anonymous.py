@@ -40,6 +40,7 @@ class AnonymousSender:
 
 
 def describe_anonymity_set(client: AnonymousClient) -> str:
+    """Describe the *crowd*: the accounts that could have paid with such a note or ticket (`client.paper`)."""
     age_ms = now_ms() - client.bought_ms
     is_note = client.paper == "note"
     crowd = "added such notes" if is_note else "bought such tickets at this node"

@@ -1,4 +1,5 @@
-"""`quorate note`: puts money and results into a shielded pool, from which they can be spent anonymously."""
+"""`quorate note`: puts money and results into a shielded pool, from which they can be spent anonymously. A note's
+*crowd* (anonymity set) is all notes of its kind; it `hides` the owner only if it is large enough."""
 
 from __future__ import annotations
 

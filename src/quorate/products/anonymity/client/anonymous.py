@@ -97,7 +97,7 @@ def require_nameless(draft: Draft, key: str = "") -> None:
 
 
 async def paid_identity(notes: Notes, tickets: Tickets, least_micro: int = 0, *, buy: bool = False) -> TakenHolder:
-    """Fund an identity with a note, which needs no issuer, or else a ticket. If notes are refused, buy none."""
+    """Fund an identity with a note (which needs no issuer), or else a ticket. Buy no ticket if a note is refused."""
     try:
         taken = await notes.take(least_micro)
     except (NoCrowd, PolicyRefused):

@@ -34,6 +34,7 @@ from quorate.model.signing.identity import DEFAULT_SUITE, Suite
 from quorate.model.transaction import TransferCredits
 from quorate.model.units import MicroCredits, Millis, NodeId
 
+# the other marks are explained in `notes/files.py`
 Mark = Literal["shown", "redeemed", "closed", "named", "refused", "seen", "used"]
 _LOCK = "ticket"
 _LOCKED_OUT = errors.NotSignedIn, errors.WrongNetwork
@@ -121,7 +122,7 @@ class Holding:
 
     @property
     def suite(self) -> Suite:
-        """The signature suite for new identities. It is the default, since the user's own could link the two."""
+        """The signature suite for new identities: the default, since the user's own could link them to the user."""
         suites = self._draw_verifier.genesis.suites
         return DEFAULT_SUITE if DEFAULT_SUITE in suites else Suite(suites[0])
 

@@ -14,7 +14,7 @@ from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 
 HOLDERS_AN_HOUR = REGISTRATIONS.most // 2
-"""Half of the network's account registrations. Holders could otherwise use them all by recycling one credit."""
+"""Half of the registrations that the network allows. Holders could otherwise use all by passing one credit along."""
 _TERMS = ("ticket_terms", b"own")
 
 

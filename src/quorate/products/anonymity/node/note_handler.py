@@ -53,7 +53,7 @@ _RETRY = "try again; no note is lost"
 
 
 class NoteHandler:
-    """Handles requests about notes. `holders` is None except at a requester's node."""
+    """Handles requests about notes. `holders` admits the identities that notes fund; only a requester's node has it."""
 
     def __init__(self, node: Node, ledger: LedgerClient, holders: HolderGate | None) -> None:
         self._node = node
@@ -167,7 +167,8 @@ class NoteHandler:
         return self._holders.terms if self._holders else TicketTerms()
 
     def _lets_in(self, caller: Caller) -> bool:
-        """Return whether to admit a note's holder. Anyone can have a note, so the owner must allow strangers."""
+        """Return whether to admit a note's holder. Anyone can have a note, so strangers need the node owner's
+        consent."""
         return self._holders is not None and (caller is OWNER or self._terms.takes_notes)
 
     # The ledger

@@ -47,8 +47,8 @@ PROOF_TRIES, PROOF_WAIT_S = 40, 0.05
 LAG_MS = 60_000
 """For this long after a transaction, the node accepts responses only from validators that have applied it."""
 RENEWALS_AN_HOUR = HOLDERS_AN_HOUR // 2
-"""The limit on purchases by anonymous holders, whom the owner cannot remove. Without it they could use up the
-redemption limit until other people's tickets expire, and then receive a share of their value."""
+"""The limit on purchases by *holders* (one-time identities), whom the owner cannot remove. Otherwise they could use up
+the redemption limit until other people's tickets expire, and then receive a share of their value."""
 RETURNS_AN_HOUR = HOLDERS_AN_HOUR // 4
 """The limit on refunds of other nodes' tickets. Each opens an account before the ledger has verified it."""
 _RETRY = "try again; no ticket is lost"

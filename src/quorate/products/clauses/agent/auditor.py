@@ -1,4 +1,4 @@
-"""Searches and verifies an agent's log, and traces its cases. Long operations yield, so that cases keep running."""
+"""Searches and verifies an agent's log, whose checkpoints are *anchored* on the ledger. Long operations yield."""
 
 from __future__ import annotations
 

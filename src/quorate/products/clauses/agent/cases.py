@@ -34,7 +34,7 @@ class Cases:
         self.live: dict[str, CaseState] = {}
         self.open: set[str] = set()
         self.waiting: set[str] = set()
-        self._early: list[tuple[int, str]] = []
+        self._early: list[tuple[int, str]] = []  # waiting cases by their start time; due ones move to `_queue`
         self._queue: list[tuple[int, str]] = []
         self._changed: dict[str, asyncio.Event] = {}
         for key, _ in tools.store.scan(LIVE):

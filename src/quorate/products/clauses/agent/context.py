@@ -61,7 +61,7 @@ class AgentContext:
 
     def undo_leap(self, anchor_of: Callable[[int], Anchored | None]) -> bool:
         """Set the time back after a false forward jump of the clock, and return whether it did so. A jump is false if
-        the ledger anchored an entry long before its date, or if the monotonic clock has advanced much less."""
+        the ledger recorded (*anchored*) an entry long before its date, or if the monotonic clock advanced much less."""
         now_ms, passed_ms = self.clock.now_ms(), self.clock.monotonic_ms()
         if self._latest_ms - now_ms <= LEAP_MS:
             return False

@@ -29,7 +29,8 @@ NOWHERE = Path("/dev/null")
 """The directory of a step's script. It is a placeholder, so that no unsigned module next to the script is used."""
 CALL_INSTEAD = "deploy the contract, and make the step a `call`"
 MAY_DIFFER = frozenset({"cause", "demands", "call"})
-"""Fields that may differ between agents, which may see other policies, offers or states. The first job wins."""
+"""Fields that may differ between agents that run one case, as they may see other policies, offers or states. If they
+do, the job that was submitted first counts."""
 
 
 def run_builder(step: Step, program: bytes, inputs: Mapping[str, bytes], wheels: bytes = b"") -> Builder:

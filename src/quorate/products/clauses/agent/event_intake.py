@@ -26,7 +26,7 @@ from quorate.products.clauses.rules.takeover import occasion_of, refusal_of_take
 
 log = logging.getLogger("quorate.agent")
 
-SEEN, UNFOLLOWED = "event", "unfollowed case"
+SEEN, UNFOLLOWED = "event", "unfollowed case"  # the second has ended cases whose follow-ups have not started
 CONFLICTS_KEPT = 8
 """The number of conflicting versions kept of one event. More would prove nothing new."""
 

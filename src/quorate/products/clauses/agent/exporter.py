@@ -38,7 +38,7 @@ class Exporter(ExportHandler):
         self._scanned = 0
 
     async def export(self, caller: Caller, options: ExportOptions) -> bytes:
-        """Return a case's export as a zip file. The log is anchored first if no anchor covers the case's entries."""
+        """Return a case's export as a zip. First *anchor* the log (record it on the ledger) if the case needs that."""
         tools, chain = self._tools, self._chain(self._cases.named(options.case))
         await tools.journal.saved()
         case, last = chain[0], chain[0].entries[-1]

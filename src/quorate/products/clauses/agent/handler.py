@@ -1,4 +1,4 @@
-"""Serves the endpoints for signed texts, events and cases. Responses report only state that is already saved."""
+"""Serves the endpoints for signed texts (clauses, policies, orders), events and cases. It reports only saved state."""
 
 from __future__ import annotations
 

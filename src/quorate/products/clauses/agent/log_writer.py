@@ -1,7 +1,7 @@
 """Maintains an agent's audit log: copies entries from the journal, anchors them on the ledger, and serves them.
 
-A log that was restored from an old backup would reuse the indexes of its lost entries. So the log is compared with its
-last anchor before it accepts a new entry, and the agent does not start if they differ.
+An *anchor* records the log's size and root. A log restored from an old backup would reuse the indexes of lost entries.
+So the log is compared with its last anchor before any new entry, and the agent does not start if they differ.
 """
 
 from __future__ import annotations

@@ -48,7 +48,7 @@ OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
 def payment_asked(
     case: CaseState, step: Step, event: Event, outputs: Outputs, entries: Sequence[bytes], now_ms: int
 ) -> PaymentAsked | StepGivenUp:
-    """Return the event for a run in the stage `asking`. `entries` are all of the case's entries so far."""
+    """Return the event for the stage `asking`. Its *trail* is a digest of `entries`, the case's entries so far."""
     amount = amount_of(step, event, outputs)
     if isinstance(amount, Fault):
         is_private = any(output.private for output in case.outputs.values())
@@ -103,7 +103,7 @@ class Payer:
         case = self._cases.apply(case.id, WitnessesCounted(len(cover.terms.witnesses)))
         files, entries = CaseFiles(self._tools, clause, case), list(map(self._tools.journal.entry, case.entries))
         asked = payment_asked(case, step, files.event, files.seen, entries, self._tools.now_ms())
-        # Fail before requesting what the cover would refuse. After a request, no newer version could take over.
+        # Do not request what the cover would refuse: after a request, no newer clause version can take the case over.
         if isinstance(asked, PaymentAsked) and not cover.paid((payout := payout_of(asked)).event):
             return StepGivenUp(step.name, "failed", refusal) if (refusal := cover.refusal(payout)) else asked
         return asked

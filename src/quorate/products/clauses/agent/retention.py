@@ -49,7 +49,7 @@ class Retention(RetentionHandler):
             log.warning("old files are not deleted while this machine's clock disagrees with most of its peers")
             return
         async with self._auditor.index() as index:
-            # Skip fresh files, because the entries that refer to them may not be saved yet.
+            # Skip `fresh` (just stored) files, because the entries that refer to them may not be saved yet.
             free = files.names() - self._list_needed_files() - files.fresh
             files.fresh.clear()
             uses = [use for use in self._uses(index) if use.name in free]

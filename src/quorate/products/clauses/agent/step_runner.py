@@ -1,4 +1,6 @@
-"""Runs the steps of cases: does the work of each step's current stage, and reports the outcome to its case."""
+"""Runs the steps of cases: does the work of each step's current stage, and reports the outcome to its case. After
+`judging` by the policy, a job is `starting`, `running` and perhaps `cancelling`. A payment is `asking` until its
+request is logged, and then `owed` until witnesses approve it."""
 
 from __future__ import annotations
 
@@ -22,8 +24,8 @@ from quorate.products.clauses.rules.log_entries import Entry
 log = logging.getLogger("quorate.agent")
 
 JOBS_AT_ONCE = 64
-"""More jobs would only queue at the providers, where their timeouts run and the case's rank is ignored."""
-AGAIN_S, AGAIN_S_MAX = 0.5, 30.0
+"""More jobs would only queue at the providers, where their timeouts run and a case's `rank` (urgency) is ignored."""
+AGAIN_S, AGAIN_S_MAX = 0.5, 30.0  # the first and the longest pause before a stage is retried
 UNREACHED = "the node or the ledger does not respond"
 _WITH_JOB = ("starting", "running", "cancelling")
 
@@ -111,7 +113,8 @@ class StepWorkers:
             _leave(semaphores, place)
 
     def _list_semaphores(self, run: StepRun) -> list[JobPlaces]:
-        """Return the semaphores that a step needs. Calls of one contract are serialized, or one would conflict."""
+        """Return the semaphores that a step needs. Calls of one contract take turns, as they would race to update
+        it."""
         if run.step.contract:
             return [self._callers[run.step.contract], self.places]
         return [] if run.step.pays else [self.places]
@@ -128,7 +131,7 @@ class StepWorkers:
         try:
             return await self._run_stage(case, run, prepared)
         except (WorldError, TooFast) as error:
-            # Once submission has begun the job may exist, so retry instead of holding the step.
+            # Once submission has begun the job may exist, so retry. `StepHeld` would say that it has no job yet.
             message = error.message if isinstance(error, TooFast) else UNREACHED
             return None if run.stage in _WITH_JOB else StepHeld(run.step.name, message)
         except QuorateError as error:

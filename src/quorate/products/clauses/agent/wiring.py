@@ -72,7 +72,7 @@ class Agent:
         """Run until cancelled. Call `ready` once the handlers can accept requests."""
         async with asyncio.TaskGroup() as duties:
             duties.create_task(self.tools.journal.keep_saving())
-            await self.log_writer.open()  # first, as it writes entry 0 and rejects an outdated backup
+            await self.log_writer.open()  # first, as it writes entry 0 and rejects a log from an outdated backup
             duties.create_task(self.log_writer.run())
             duties.create_task(self.retention.run())
             self.workers.start(duties)

@@ -26,7 +26,7 @@ A = TypeVar("A")
 
 
 class _Relayed(msgspec.Struct, frozen=True):
-    verb: str
+    verb: str  # the endpoint's name
     caller: Caller
     question: msgspec.Raw
 

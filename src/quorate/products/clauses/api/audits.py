@@ -28,7 +28,7 @@ _Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**53 - 1)]
 
 class EntryFilter(Parameters, frozen=True):
     """Filters that an entry must all match. `clause` is a name or name@version. `case`, `job` and `digest` may be id
-    prefixes. `until_ms` is exclusive. For the next page, pass the lowest `place` received as `before`."""
+    prefixes. `until_ms` is exclusive. For the next page, pass the lowest `place` (log index) received as `before`."""
 
     kind: EntryKind = "any"
     clause: _Label = ""

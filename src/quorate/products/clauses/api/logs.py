@@ -1,5 +1,5 @@
-"""The endpoints of an agent's log, which anyone may read. `/v1/log/` has the format tlog-tiles, so standard tools can
-read it. Entries hold only labels and digests, and private files are never served."""
+"""The public endpoints of an agent's log and of its *anchors*, the ledger's records of its size and root. `/v1/log/`
+has the standard format tlog-tiles. Entries hold only labels and digests, and private files are never served."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The API plugin for clauses. The node handles anchors itself, and relays all other requests to its agent."""
+"""The API plugin for clauses. The node handles anchors (log roots on the ledger), and relays the rest to its agent."""
 
 from contextlib import AsyncExitStack
 from pathlib import Path

@@ -2,19 +2,19 @@
 
 The owner is called the *office*. Each of these checks is a *link*, and the first that fails ends the verification:
     log        in entry 0, the owner has signed the key of the log
-    clause     enough of its authorities signed it, and it was in force when the case started
+    clause     enough of the authorities that it names signed it, and it was in force when the case started
     takeover   a case that this one replaces had the same event, failed, and requested no payment
     trigger    a listed sender signed the event; its region, time, condition and the case's id are right
     policy     the decision is the same when repeated with the policies and credentials of that time
     run        the receipt is valid, and matches this case, step, program, proof method and privacy
     members    the policy allows the providers that were assigned
     input      the job's input equals the one rebuilt from the clause's sources
-    result     the output won the vote, and `go_on` gives the same answer again
-    amount     the recomputed amount, contract, receiver, event and trail match
+    result     the output won the vote, and `go_on`, the step's condition to continue, gives the same answer again
+    amount     the recomputed amount, contract, receiver, event and trail (a digest of the case's entries) match
     payment    the witnesses' receipts prove the approvals and the transfer
     end        the case's ending follows from its entries, unless the case is still open
 
-A link that needs an undisclosed private value cannot be verified, and is reported as *stated by the office*.
+A verified link is *shown*. One that needs an undisclosed private value is reported as only *stated by the office*.
 """
 
 from __future__ import annotations

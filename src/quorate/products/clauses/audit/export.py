@@ -28,7 +28,7 @@ Described = dict[str, tuple[bytes, str]]
 
 
 class Backing(NamedTuple):
-    """A log and the evidence for it. The `anchor` covers all entries of the case."""
+    """A log and the evidence for it. The `anchor`, the ledger's record of the log's root, covers the whole case."""
 
     log: AuditLog
     genesis: Genesis

@@ -1,8 +1,9 @@
 """Verifies the export of a case offline, trusting only a network id and a log key.
 
-The files are checked against the manifest, the entries against the checkpoint, and the checkpoint against the ledger's
-anchor. `case_check.py` then verifies the entries' contents. Unless the reader supplies both trusted values, a zip is at
-best `unauthenticated`, because anyone can create a network and a log of their own.
+The files are checked against the manifest, the entries against the checkpoint, and the checkpoint against its *anchor*,
+the ledger's record of it. `case_check.py` then verifies the entries' contents. Unless the reader supplies both trusted
+values, a zip is at best `unauthenticated`, because anyone can create a network and a log of their own. A `CaseLink` is
+one line of the report, the *office* is the agent's owner, and the *seal* is an optional long-term signature.
 """
 
 from __future__ import annotations

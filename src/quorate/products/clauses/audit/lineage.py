@@ -11,7 +11,7 @@ from quorate.products.clauses.rules.log_entries import Entry
 
 
 def links_of(entries: Iterable[tuple[int, Entry]]) -> list[LineageLink]:
-    """Return the links for one case's (log index, entry) pairs. Each link comes after its parents."""
+    """Return the links (nodes of the lineage graph) for one case's (log index, entry) pairs, each after its parents."""
     walk = _Walk()
     for place, entry in entries:
         walk.read(place, entry)

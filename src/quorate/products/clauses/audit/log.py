@@ -1,7 +1,8 @@
 """An agent's audit log: an append-only directory in the tlog-tiles format. It is not thread-safe.
 
-The checkpoint defines the log's contents. It is written last, once bundles and tiles are durable, and nothing beyond it
-is ever served. So a crash cannot make the log sign two histories. Only the tree stays in memory, 64 bytes per entry.
+A *bundle* is here a file of up to 256 entries, and a *tile* a file of hashes from their Merkle tree (a `Journal`). The
+checkpoint defines the log's contents. It is written last, once bundles and tiles are durable, and nothing beyond it is
+ever served. So a crash cannot make the log sign two histories. Only the tree stays in memory, 64 bytes per entry.
 """
 
 from __future__ import annotations
@@ -103,11 +104,11 @@ class AuditLog:
         return self.signer.checkpoint(self.head(size))
 
     def inclusion(self, index: int, size: int | None = None) -> tuple[Digest, ...]:
-        """Return the proof for `signed_checkpoints.check_inclusion`."""
+        """Return the proof that the entry at `index` is in the log, for `signed_checkpoints.check_inclusion`."""
         return self._tree.path(index, size)
 
     def growth(self, old_size: int, size: int | None = None) -> tuple[Digest, ...]:
-        """Return the proof for `signed_checkpoints.check_growth`."""
+        """Return the proof that the log has only grown since `old_size`, for `signed_checkpoints.check_growth`."""
         return self._tree.growth(old_size, size)
 
     def tile(self, path: str) -> bytes:

@@ -1,4 +1,4 @@
-"""An export's manifest lists the SHA-256 of every other file. The log's key signs it, so any change is located."""
+"""An export's manifest lists every other file's SHA-256. The log's key signs it, so a changed file can be named."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class ListedFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The manifest of an export. `archive_key` is the public key of its SLH-DSA signature, or empty."""
+    """The manifest of an export. `archive_key` is the public key of its long-term signature (`SEAL`), or empty."""
 
     format: Literal["quorate export 1"] = "quorate export 1"
     network: FileName

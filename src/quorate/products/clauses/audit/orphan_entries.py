@@ -8,11 +8,11 @@ from quorate.products.clauses.audit.entry_files import kept_files, kind_of
 from quorate.products.clauses.rules import log_entries as kinds
 from quorate.products.clauses.rules.log_entries import Entry, FileName
 
-Fact = tuple[str, ...]
+Fact = tuple[str, ...]  # what an entry establishes, such as ("stands", digest) for a text that is not withdrawn
 
 
 class OrphanSearch:
-    """The state of a scan. `files` (must exist) and `deleted` map each file to the index of its last entry."""
+    """The state of a scan. `files`, which must still exist, and `deleted` map each file to its last entry's index."""
 
     def __init__(self) -> None:
         self.findings: list[str] = []

@@ -1,8 +1,8 @@
 """Signed checkpoints of a log, in the formats of C2SP: signed-note, tlog-checkpoint and tlog-cosignature.
 
 A note is a text, an empty line, and one line for each signature. The log signs the text itself. A witness signs the
-text together with a time. These formats have no hybrid keys, so logs and witnesses have an Ed25519 key for this use
-alone. Signatures of other keys and types, such as ML-DSA-44, are ignored.
+text together with a time. These formats have no hybrid (classical plus post-quantum) keys, so logs and witnesses have
+an Ed25519 key for this use alone. Signatures of other keys and types, such as ML-DSA-44, are ignored.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ class NoteSigner:
         return self._line(_WITNESS, at_s.to_bytes(8, "big"), _cosigned_text(head, at_s))
 
     def envelope(self, payload_type: str, payload: bytes) -> SignedText:
-        """Return a standard DSSE envelope. It cannot be confused with a note, whose first line has no space."""
+        """Return a DSSE envelope. The signed bytes cannot pass for a note, because their first line has a space."""
         text = SignedText(payload_type, payload)
         return text.with_signature(TextSignature(self.key, self._private.sign(text.signed_bytes()).signature))
 

@@ -26,7 +26,7 @@ from quorate.texts.strict_parsers import time_text
 
 CaseId = Annotated[str, Parameter(help="The id of the case, or its first digits.")]
 
-OWED_QUIET_S = 10
+OWED_QUIET_S = 10  # how long a payment may be owed before a hint is printed
 app = App(
     name="case",
     help="Show, export and repeat cases. A case is one run of a clause for one event.",

@@ -1,4 +1,5 @@
-"""`quorate clause new`, `check` and `sign`: the commands that work on a clause's file before it is published."""
+"""`quorate clause new`, `check` and `sign`: the commands that work on a clause's file before it is published. To *pin*
+a file is to write its digest into the clause. A name is *unbound* until the table [names] defines it."""
 
 from __future__ import annotations
 
@@ -211,7 +212,7 @@ def _print_first_events(tried: list[TriedEvent]) -> None:
 
 
 def _check_files(file: Path, clause: Clause, unwritten: dict[str, bytes], *, pin: bool = False) -> dict[str, str]:
-    """Check each program as `quorate run` would, and return the digests of the clause's public files by path."""
+    """Check each program as `quorate run` would. Return the public files' digests. `unwritten` has new wheel lists."""
     from quorate.products.clauses.cli.wheels import files_of_script
 
     wheels = {step.wheels for step in clause.all_steps}  # wheel lists were checked in their signed form

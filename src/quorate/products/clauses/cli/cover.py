@@ -1,4 +1,4 @@
-"""`quorate cover`: creates, funds and shows the contract that holds the money of a clause."""
+"""`quorate cover`: creates, funds and shows a clause's cover. `term_words` describes the dates that it pays for."""
 
 from __future__ import annotations
 

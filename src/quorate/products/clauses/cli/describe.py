@@ -79,7 +79,8 @@ def _buy_answer(home: Path, data: bytes, arguments: tuple[str, ...]) -> bytes:
     async def buy() -> bytes:
         async with await aconnect(home) as client:
             model = await _choose_model(client)
-            # The fuel limit caps the price. Counting one token per input byte leaves a margin for slow providers.
+            # The fuel limit caps the price. One token per input byte overestimates, which leaves room for slow
+            # providers.
             fuel = round((len(data) + ANSWER_TOKENS_MAX) * model.cpu_ms_per_unit * FUEL_PER_CPU_MS)
             limits = AskedLimits(memory_bytes=model.call_memory_bytes, fuel=fuel, run_ms=RUN_MS)
             fitted = await client.fit(Builder().function(model.name, *arguments, data=data).everyday(limits).build())

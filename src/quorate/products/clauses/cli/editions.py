@@ -18,7 +18,7 @@ _MEANING = "so 3 / 4 is 0.75, and int(3 / 4) is 0"
 
 
 def read_draft(file: Path, data: bytes, unbound: list[str]) -> Clause:
-    """Parse the clause under the edition that it will have after `clause sign`."""
+    """Parse the clause under the edition that `clause sign` will give it. Undefined names are added to `unbound`."""
     if _is_signed(file, data):
         return read_clause(data, str(file), unbound)
     clause = read_clause(data, str(file), unbound, NEWEST_EDITION)

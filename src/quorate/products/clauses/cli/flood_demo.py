@@ -1,7 +1,6 @@
-"""`quorate demo flood`: runs the commands of an office, its authorities and its witnesses, and shows their output.
-
-Each command and each witness is a process. In the demo, all parties share one machine and one key directory.
-"""
+"""`quorate demo flood`: runs the commands of an *office* (an agent's owner), of the *authorities* that sign its clause,
+and of its witnesses, and shows their output. Each command and each witness is a process. In the demo, all parties share
+one machine and one key directory."""
 
 from __future__ import annotations
 
@@ -48,7 +47,7 @@ version = 1
 name = "four providers vote on each step"
 allow = "job.replicas >= 4"
 """
-TRUST_LINES = ("What you still trust", "- ", "  ")
+TRUST_LINES = ("What you still trust", "- ", "  ")  # the beginnings of the lines of `verify` that the demo omits
 PAUSE_S, STOP_S = 0.2, 5
 
 

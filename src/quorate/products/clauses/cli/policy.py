@@ -1,4 +1,5 @@
-"""`quorate policy`: checks, tries out, signs and publishes a policy, and compares it with past decisions."""
+"""`quorate policy`: checks, tries out, signs and publishes a policy, and compares it with past decisions. An emergency
+*order* raises a policy's quotas for a time. A *place* is one of the four points where policies apply."""
 
 from __future__ import annotations
 
@@ -176,7 +177,7 @@ def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: Ou
 
 
 def _read_to_publish(file: Path, of: str) -> bytes:
-    """Return the text to publish. A text that is already in force gets no edition line, so its meaning is kept."""
+    """Return the text to publish. One already in force gets no `conditions = 2` line, so its meaning is kept."""
     data = text_at(file)
     with suppress(errors.QuorateError):  # publishing reports node errors later, after errors in the text
         if of or has_no_user(home_path()):

@@ -1,4 +1,4 @@
-"""`quorate clause publish`, `list`, `show` and `withdraw`: manage the documents that are in force at an agent."""
+"""`quorate clause publish`, `list`, `show` and `withdraw`: manage an agent's clauses, policies and emergency orders."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
     from quorate.products.clauses.rules.cover import unnamed_operators
     from quorate.products.clauses.rules.parser import read_clause
 
-    signed = signed_at(file, CLAUSE_TYPE)
+    signed = signed_at(file, CLAUSE_TYPE)  # the clause with the signatures that are stored beside its file
     clause = read_clause(signed.payload, str(file))
     names = (*clause.public_paths, *clause.sealed_paths, *clause.salt_paths)
     files = {name: named_file(file, clause, name) for name in names}

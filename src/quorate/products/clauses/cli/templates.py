@@ -1,4 +1,4 @@
-"""The templates of `quorate clause new`, and the keys and the cover that they name."""
+"""The templates of `quorate clause new`, and the keys and cover that they name. A *pseudonym* is a named key."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from quorate.products.clauses.rules.cover import CoverTerms, KeyedTerms
 from quorate.products.clauses.rules.name_bindings import pinned
 
 COVER, COVER_NEEDS, COVER_PAYS_MICRO_MAX, COVER_HOLDS_MICRO = "cover", 2, 500_000, 5_000_000
-COVER_KEY = ("day", "event.source")
+COVER_KEY = ("day", "event.source")  # `once_for`: events that agree in these fields are paid only once
 
 
 class Template(NamedTuple):

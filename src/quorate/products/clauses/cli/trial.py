@@ -34,7 +34,7 @@ class TriedCase(msgspec.Struct, frozen=True):
     event: str
     step: str
     end: TrialEnd
-    words: str
+    words: str  # the reason or result, as it is printed
 
 
 class Trial:
@@ -43,7 +43,7 @@ class Trial:
     def __init__(self, file: Path, clause: Clause, unwritten: Mapping[str, bytes], event: Event) -> None:
         self._file, self._clause, self._unwritten, self._event = file, clause, unwritten, event
         self._stdout: dict[str, bytes] = {}
-        self._seen: dict[str, Any] = {}
+        self._seen: dict[str, Any] = {}  # each step's output, as conditions read it
 
     def run(self, paid: dict[bytes, str]) -> TriedCase:
         """Run the steps. `paid` maps the payment keys of earlier trials to their event ids, and is updated."""

@@ -1,4 +1,4 @@
-"""The client API for an agent: signed clauses and policies, events and cases."""
+"""The client API for an agent: signed clauses, policies and emergency *orders* (raised quotas), events and cases."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from quorate.products.clauses.rules.cover import CoverState, CoverTerms, KeyedTe
 
 FOLDER = "covers"
 TRIES = 5
-GRACE_MS = 30 * DAY_MS
+GRACE_MS = 30 * DAY_MS  # how long a cover keeps its money after its end date
 _ID, _NAME = re.compile(r"[0-9a-f]{64}"), re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
@@ -60,7 +60,7 @@ async def retract_vote(client: Client, contract: str, event: bytes) -> None:
 
 
 def ending(client: Client, keyed: KeyedTerms, until_ms: int, grace_ms: int = GRACE_MS) -> KeyedTerms:
-    """Return the terms with an end date. The grace period is rounded up, since contracts count time in epochs."""
+    """Return the terms with an end date. The grace period for late claims is rounded up to the ledger's epochs."""
     return keyed._replace(until_ms=until_ms, end_epoch=-(-(until_ms + grace_ms) // client.genesis.epoch_ms))
 
 
@@ -123,7 +123,7 @@ def name_cover(home: Path, name: str, contract: str, once_for: tuple[str, ...] =
 
 
 def key_called(home: Path, name: str) -> tuple[str, ...] | None:
-    """Return the locally stored `once_for` fields of a cover, or None if no cover has this name."""
+    """Return the event fields for which a cover pays only once (`once_for`), or None if no cover has this name."""
     if not (path := name_file(home, name)).exists():
         return None
     path = path.with_name(f"{cover_called(home, name)}.once-for")

@@ -33,7 +33,7 @@ def verify_case(
         export: The bytes or the path of the zip file.
         network_id: The id of the network that you trust, in hexadecimal.
         log_key: The public key of the agent's audit log, from a source that you trust.
-        archive_key: The digest of the key that must have signed the archive, in hexadecimal. Default: none.
+        archive_key: The public key that must have signed the archive, in hexadecimal. Default: none.
 
     Returns:
         A report. Check its `outcome`, because an invalid case raises no error.
@@ -48,7 +48,7 @@ def verify_case(
 
 
 def history_claims(export: bytes) -> list[HistoryClaim]:
-    """Return the claims about the ledger's history made by the anchor and the receipts of a verified export."""
+    """Return what a verified export's receipts and anchor (the ledger's record of its log) claim about that ledger."""
     files = contents_of(unzipped(export)).files
     genesis, anchor = read_genesis(files[GENESIS]), decode(files[ANCHOR], AnchorProof)
     claims = list_history_claims(genesis, anchor.handovers, anchor.anchored)

@@ -46,7 +46,7 @@ def approval_in(receipt: Receipt, asked: PaymentAsked, network: Digest) -> Appro
             "the witness's approval is for a different event, receiver, amount or trail than the requested payment",
             field="approval",
         )
-    # The result "read" means that the contract had already recorded the same vote.
+    # The result "read" is a call that changed nothing, because the contract already had the same vote.
     if settlement is None or settlement.call is None or settlement.call.result not in ("applied", "read"):
         raise BadCommitment(
             "the witness's approval call had no effect on the cover contract, so it does not count for the payment",

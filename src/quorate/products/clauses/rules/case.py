@@ -42,8 +42,8 @@ from quorate.products.clauses.rules.events import Event
 from quorate.products.clauses.rules.triggers import start_ms
 
 PATIENCE_MS = DAY_MS
-"""How long a step without `within` waits for providers or money."""
-TRIES_MAX = 16
+"""How long a step without a deadline of its own (`within`) waits for providers or money."""
+TRIES_MAX = 16  # how often a contract call that lost a race is retried
 ATTEMPTS_MAX = 100
 AGEING_MS = 60_000
 """A waiting case gains one priority level per interval of this length."""
@@ -145,7 +145,8 @@ def _edit_run(case: CaseState, run: StepRun, **changes: Any) -> CaseState:
 
 
 def _end_run(case: CaseState, run: StepRun, end: CaseEnd | None = None, reason: str = "") -> CaseState:
-    """Remove a finished run, then start the next step or end the case. The `late` step never decides the outcome."""
+    """Remove a finished run, then start the next step or end the case. The `late` step, which runs after a missed
+    deadline, never decides the outcome."""
     case = replace(case, runs=tuple(each for each in case.runs if each.step != run.step))
     if run.step == case.late or case.end:
         return case

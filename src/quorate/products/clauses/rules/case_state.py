@@ -71,19 +71,19 @@ class CaseState(_Frozen, frozen=True):
     last_ms: int
     due_ms: int = 0
     sealed: dict[str, log_entries.FileName] = {}
-    witnesses: int = 0
+    witnesses: int = 0  # how many the cover has
     attempt: int = 1
-    is_waiting: bool = True
+    is_waiting: bool = True  # still in the queue
     runs: tuple[StepRun, ...] = ()
     outputs: dict[str, StepOutput] = {}
     objectors: tuple[str, ...] = ()
-    has_breach: bool = False
+    has_breach: bool = False  # a deadline was missed in this attempt
     last_step: str = ""
     paid_micro: int = 0
     end: CaseEnd | None = None
     reason: str = ""
     ended_ms: int = 0
-    changes: int = 0
+    changes: int = 0  # counts the changes, so that a client can wait for the next
     entries: tuple[int, ...] = ()
 
     @property
@@ -130,7 +130,7 @@ class Voted(_Frozen, frozen=True):
     """A step's job has ended. `verdict` is how its result affects the case."""
 
     entry: log_entries.StepVoted
-    verdict: Literal["go on", "not met", "failed", "again"]
+    verdict: Literal["go on", "not met", "failed", "again"]  # "again" retries a contract call
     private: bool = False
     reason: str = ""
 

@@ -33,8 +33,8 @@ class Trigger(msgspec.Struct, frozen=True, kw_only=True):
     source: str
     senders: tuple[str, ...] = ()
     when: Condition | None = None
-    late_ms: int
-    missed: Literal["last", "none"] = "last"
+    late_ms: int  # the greatest age at which an event is still accepted
+    missed: Literal["last", "none"] = "last"  # whether the last missed run of a schedule is made up
     ends: tuple[str, ...] = ()
     at: str = ""
     lead_ms: int | None = None
@@ -87,9 +87,9 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     budget_micro: int | None = None
     fuel: int | None = None
     memory_bytes: int | None = None
-    go_on: Condition | None = None
-    show: str = ""
-    within_ms: int | None = None
+    go_on: Condition | None = None  # the case continues only if this is true
+    show: str = ""  # a template that formats the output for people
+    within_ms: int | None = None  # the step's deadline
     data_class: str = ""
     purpose: str = ""
     credentials: tuple[Demand, ...] = ()
@@ -122,12 +122,12 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     domain: str
     risk: str
     priority: int
-    authorities: Authorities
+    authorities: Authorities  # who must sign the clause
     on: Trigger
-    keep_ms: int
+    keep_ms: int  # how long the files of an ended case are kept
     steps: tuple[Step, ...]
     late: Step | None
-    show: str
+    show: str  # a template that formats the event for people
     names: Mapping[str, str]
     files: Mapping[str, FileName]
     fork_of: str
@@ -159,7 +159,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sealed_paths(self) -> tuple[str, ...]:
-        """The owner's private files. The clause has no unsalted digest of them, as that would confirm a guess."""
+        """The owner's private files. The clause has no unsalted digest of them, so no one can test a guess of one."""
         return tuple(sorted(self._paths(SEALED_SOURCE)))
 
     @property

@@ -60,12 +60,12 @@ def is_met(clause: Clause, event: Event) -> bool:
     if isinstance(answer, Fault):
         raise BadEvent(answer.reason, field="data", fix=f"send the fields that the condition of {clause.id} reads")
     if answer:
-        payment_key(clause.steps[-1], event)  # rejects an event that lacks the fields of the payment key
+        payment_key(clause.steps[-1], event)  # rejects an event without the fields that identify a payment
     return answer
 
 
 def goes_on(step: Step, event: Event, outputs: Outputs) -> bool | Fault:
-    """Evaluate the step's `go_on` condition. `outputs` must include the output of `step` itself."""
+    """Evaluate `go_on`, the step's condition for continuing. `outputs` must include the output of `step` itself."""
     return _evaluate(step.go_on, {**_facts(step, event, outputs), "output": outputs.get(step.name)})
 
 

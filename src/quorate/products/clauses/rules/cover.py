@@ -1,4 +1,5 @@
-"""The terms, state and approval arguments of the contracts `contracts/cover` and `contracts/keyed_cover`."""
+"""The terms, state and approval arguments of the contracts `contracts/cover` and `contracts/keyed_cover`. A cover pays
+once per *key*: the event's id or, in a *keyed* cover, the values of the event fields that `once_for` names."""
 
 from __future__ import annotations
 
@@ -271,7 +272,7 @@ def steps_behind(clause: Clause) -> list[Step]:
 
 
 def office_choice(clause: Clause) -> str:
-    """Describe how the agent's owner alone could influence the payment through a private step, or return ""."""
+    """Describe how the agent's owner (the *office*) alone could sway the payment by a private step, or return ""."""
     for step in (step for step in steps_behind(clause) if step.private):
         if clause.steps[-1].discloses != "inputs":
             return f"witnesses see neither the program nor the input of step {step.name}"

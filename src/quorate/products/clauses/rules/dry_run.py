@@ -18,7 +18,7 @@ class TriedEvent(msgspec.Struct, frozen=True):
     line: int
     id: str
     outcome: Literal["starts", "not met", "known", "refused"]
-    words: str
+    words: str  # the reason for the outcome, as it is printed
 
 
 def tried_events(clause: Clause, lines: bytes, now_ms: int) -> Iterator[TriedEvent]:

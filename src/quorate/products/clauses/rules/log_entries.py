@@ -77,7 +77,7 @@ class LogOpened(_Entry, frozen=True, kw_only=True, tag="log"):
 
 
 class TextPublished(_Entry, frozen=True, kw_only=True, tag="published"):
-    """A clause, policy or order was published. `envelope` is its signed file, and `digest` the hash of the text."""
+    """A clause, policy or emergency order was published. `envelope` is its signed file, `digest` the text's hash."""
 
     text: Literal["clause", "policy", "order"]
     name: str
@@ -114,7 +114,7 @@ class CaseStarted(_OfCase, frozen=True, kw_only=True, tag="started"):
 class StepJudged(_OfStep, frozen=True, kw_only=True, tag="decision"):
     """A policy decision on a step. `policies` are the digests of the policies in force, and `question` is their input.
     `left_out` counts the providers that each rule rejected. `credentials` are those that the step relied on. `policy`
-    is the name@version that contains `rule`. `shadow` holds the decisions of policies in shadow mode."""
+    is the name@version that contains `rule`. `shadow` holds the decisions of trial policies, which enforce nothing."""
 
     allowed: bool
     rule: str
@@ -181,7 +181,7 @@ class PaymentAsked(_OfStep, frozen=True, kw_only=True, tag="owed"):
     event: str
     to: str
     amount_micro: int
-    trail: str
+    trail: str  # see `trail_of`
 
 
 class PaymentApproved(_OfStep, frozen=True, kw_only=True, tag="approval"):

@@ -1,9 +1,9 @@
-"""Computes the payment key, for which a cover pays only once.
+"""Computes the payment key, for which a cover pays only once. A step's `once_for` lists the event fields in that key.
 
 The key excludes the clause, version, log and attempt, because the agent's owner controls them. Without `once_for`, its
-32 bytes are a digest of the event's source and id. With it, they are a digest of the field names (8 bytes), a digest of
-their values (16), and the event's signed time (8). A keyed cover needs that time for caps and end dates, so a step
-without `once_for` pays from a keyed cover as if it had named `ID_FIELDS`.
+32 bytes are a digest of the event's source and id. With it, they are a digest of the field names (the *rule*, 8 bytes),
+a digest of their values (16), and the event's signed time (8). A *keyed* cover has caps per period and end dates, and
+needs that time. So a step without `once_for` pays from a keyed cover as if it had named `ID_FIELDS`.
 """
 
 from __future__ import annotations

@@ -20,9 +20,9 @@ STDIN = "stdin"
 
 
 class KeptOutput(NamedTuple):
-    """A step's stored output. `canonical` is what the members voted on. `out_key` is the job's output key K_out (empty
-    if public), and also salts the file. The file thus proves that this output won the vote, and decrypts nothing
-    else."""
+    """A step's stored output. `canonical` is what the members voted on. `out_key` is the key of the job's output (empty
+    if public), and also salts the file. With both, a reader can check against the receipt that this output won the
+    vote. The key decrypts nothing else."""
 
     out_key: bytes
     canonical: bytes

@@ -1,4 +1,4 @@
-"""The client with which a witness calls an agent's node. All responses are untrusted until they are verified."""
+"""The client with which a witness calls the *office*, an agent's node. No response is trusted until it is verified."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from quorate.products.clauses.rules.log_entries import file_name
 
 ANSWER_BYTES_MAX = 64 * MIB
 ANSWER_S_MAX = 120.0
-NOTES_MAX = 256
+NOTES_MAX = 256  # the most cosigned checkpoints that are read
 
 Q = TypeVar("Q")
 A = TypeVar("A")

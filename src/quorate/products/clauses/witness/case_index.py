@@ -62,7 +62,7 @@ class CaseIndex:
         self.envelopes: dict[str, str] = {}
         self.published: dict[str, int] = {}
         self.unread: set[str] = set()
-        self.places: dict[str, list[int]] = {}
+        self.places: dict[str, list[int]] = {}  # the log indexes of each accepted case's entries
         self.open: dict[str, None] = {}
         self.owing: dict[str, int] = {}
         self.unproven: dict[tuple[str, int], int] = {}

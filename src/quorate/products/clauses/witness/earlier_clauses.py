@@ -1,7 +1,8 @@
 """Tracks the clauses that predate the rule that a paying clause must name its operators (docs/adr/clauses.md).
 
 Dates in a log prove nothing, because the agent writes them. The accepted evidence is the witness's own copy of the log
-from an earlier release, or an anchor or receipt that the ledger signed under an earlier protocol.
+from an earlier release, or a receipt or *anchor* (a record of the log) that the ledger signed under an earlier
+protocol.
 """
 
 from __future__ import annotations

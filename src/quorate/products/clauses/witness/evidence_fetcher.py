@@ -1,5 +1,5 @@
-"""Fetches from the agent the evidence that a witness needs, and checks it as an auditor would. The evidence is the
-policy input of a step, or all files of a case that requests a payment."""
+"""Fetches from the agent (the `office`) the policy input of a step, or all files of a case that requests a payment, and
+checks them as an auditor would. A *link* of the report is `shown` if it was verified without trusting the agent."""
 
 from __future__ import annotations
 
@@ -99,7 +99,7 @@ class Examiner:
         return settlement is not None and is_before_rule(settlement)
 
     async def refusal_of_sender(self, case: SeenCase) -> str:
-        """Refuse a verified case if its senders' keys were all replaced. A key thief could backdate an event."""
+        """Refuse a verified case if its senders' keys were all replaced, as a thief of an old key could backdate it."""
         clause = self._policy.clauses[case.start.clause]
         if not clause.on.senders or case.start.event in self._policy.trusted_events:
             return ""

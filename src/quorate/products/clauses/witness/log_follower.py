@@ -1,6 +1,7 @@
 """Runs a witness. One task follows the log, cosigns and objects. Another approves payments, which takes longer.
 
-Pending work is derived from the log: a statement is resent until it is logged, so a restart loses nothing.
+Pending work is derived from the log: a statement is resent until it is logged, so a restart loses nothing. The `office`
+is the agent's node. *The rule* says that a paying clause must name its operators; older clauses are excused from it.
 """
 
 from __future__ import annotations
@@ -59,11 +60,11 @@ from quorate.products.clauses.witness.policy import WitnessPolicy, refusal_of_en
 from quorate.products.clauses.witness.replaced_keys import replaced_among
 
 POLL_S = 0.5
-AGAIN_MS, AGAIN_MS_MAX = 500, 30_000
+AGAIN_MS, AGAIN_MS_MAX = 500, 30_000  # the first and the longest retry delay
 COSTLY_AGAIN_MS_MAX = 600_000
 """The longest retry delay for costly work: a failed call costs a fee, and a failed check costs time."""
 CONFLICT_AGAIN_MS_MAX = 4_000
-ANCHOR_MS = 10_000
+ANCHOR_MS = 10_000  # how often the anchor, the ledger's record of the log, is fetched
 KEY_FILE, SINCE_FILE, NOTE_FILE = "cosigning.key", "since", "checkpoint"
 INHERITED_FILE = "inherited"
 """Stores the size of the log's copy when it was first opened by a release that requires clauses to name operators."""
@@ -99,7 +100,7 @@ class WitnessContext:
 
 class _ExternalHead(NamedTuple):
     head: TreeHead
-    shown: str
+    shown: str  # the checkpoint or proof as text, for evidence of a fork
     found_in: str
     is_before_rule: bool = False
 
@@ -176,7 +177,7 @@ class Witness:
                     await self._judge(self._case(case))
 
     async def _follow(self) -> None:
-        """Update the log's copy. Others' checkpoints are fetched first, so that an honest agent's is never older."""
+        """Update the log's copy. Others' checkpoints are fetched first, so an honest agent's is at least as new."""
         history, is_consistent = self.history, False
         try:
             others = await self._fetch_external_heads()
@@ -380,7 +381,7 @@ class Witness:
         return await self._examiner.refusal_of_sender(case)
 
     def _first_with_key(self, cover: CoverState, asked: PaymentAsked, index: int) -> str:
-        """Return an earlier case with the same payment key. Votes split between such cases would pay neither."""
+        """Return an earlier case with the same payment key. If witnesses voted for different ones, none would pay."""
         key = cover.key_of(payout_of(asked).event).hex()
         earlier = (at for at in self._case_index.owing.values() if at < index and at not in self._refused)
         for other in (entry_of(self.history.entry(at)) for at in earlier):

@@ -1,4 +1,4 @@
-"""The witness's own append-only copy of an audit log. It accepts only entries that a signed checkpoint covers."""
+"""The witness's append-only copy of the log of an agent (the *office*). A signed checkpoint must cover each entry."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.ports import Row, Store
 from quorate.products.clauses.audit import tiles
 from quorate.products.clauses.audit.signed_checkpoints import TreeHead, checked_head
 
-ENTRY, STANDING = "entry", "log"
+ENTRY, STANDING = "entry", "log"  # the tables for the entries, and for the checkpoint and any fork
 DOWNLOAD_BYTES_MAX = 1 << 28
 """Limits one download, whose entries cannot be verified until all have arrived. It protects the witness's memory."""
 

@@ -48,7 +48,7 @@ class WitnessPolicy:
     log_key: str
     clauses: Mapping[str, Clause]
     policies: tuple[Policy, ...] = ()
-    corrections: bool = True
+    corrections: bool = True  # whether it approves a higher amount after a rewind
     trust: Callable[[], TrustFiles] = TrustFiles
     trusts_sealed: bool = False
     trusts_providers: bool = False
@@ -125,7 +125,7 @@ def _refusing_rule(policy: WitnessPolicy, question: JobQuestion, theirs: Sequenc
 
 
 def warning_of_operators(clause: Clause, members: Iterable[MemberView]) -> str:
-    """Return a warning about operators that are not members. A refusal would let one stop all payments by leaving."""
+    """Warn of operators that are not members. Refusing instead would let one stop all payments by leaving."""
     named = {name for step in clause.steps for name in step.operators}
     free = ", ".join(sorted(named - {one.operator for one in members if one.state != "removed"}))
     return free and f"{clause.id} names operators that are not members: {free}; whoever gets such a name can vote"
@@ -153,7 +153,7 @@ def refusal_of_end(clause: Clause, cover: CoverState, witness: bytes, epoch_ms: 
 def refusal_of_money(policy: WitnessPolicy, cover: CoverState, asked: PaymentAsked, entries: Sequence[Entry]) -> str:
     """Return why the cover must not pay, or "". Only a later attempt of the case that paid an event may add to it."""
     payout = payout_of(asked)
-    # The audit accepts both formats of an event id's key, and a plain cover would pay the event once for each.
+    # The audit accepts an event id's key in the format of either kind of cover. A plain one would pay once for each.
     if payout.event.startswith(rule_of(ID_FIELDS)) != is_keyed_by_id(cover):
         return "the payment is requested under the key of another kind of cover"
     if refusal := cover.refusal(payout):

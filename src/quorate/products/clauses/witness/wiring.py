@@ -29,7 +29,7 @@ async def run_witness(
     peers: Callable[[], dict[str, bytes]],
     since_ms: int | None,
 ) -> None:
-    """Run until cancelled. Raise LogForked if the log forks."""
+    """Run until cancelled, following the agent's node at `office`. Raise LogForked if the log forks."""
     make_private_folder(folder := witness_folder(client, policy.log_key))
     store = SqliteStore(folder / "store.db")  # its lock keeps other processes out of this directory
     try:

@@ -1,4 +1,4 @@
-"""The API endpoints for contracts, and the guards that isolate the contracts of different tenants."""
+"""The endpoints for contracts, and the guards that keep tenants' contracts apart. A `space` is a tenant's id."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands of `quorate contract` that need a network: deploy, call, state."""
+"""`quorate contract deploy`, `call` and `state`. A contract's *head* is its current record on the ledger."""
 
 from __future__ import annotations
 
@@ -134,7 +134,6 @@ def deploy(
 
 
 def example_of(function: FunctionSignature) -> str:
-    """Return example arguments with which `quorate contract call` calls this function."""
     return " ".join((function.name, *(f"--arg {parameter.name}=..." for parameter in function.parameters)))
 
 

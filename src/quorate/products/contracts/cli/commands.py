@@ -91,7 +91,7 @@ def assemble(
 
 
 def _save(program: bytes, source: Path, out: Path | None, output: OutputOptions, suffix: str = "") -> int:
-    """Validate the contract as every engine will, write it to a file, and print its address."""
+    """Validate and write the contract, and print its address (digest) and any WebAssembly tier (class of limits)."""
     from quorate.execute.kinds import kind_of
 
     contract = contract_of(program)

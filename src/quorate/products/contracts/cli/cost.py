@@ -130,7 +130,6 @@ def _tariffs_of_network(contract: VerifiedContract) -> list[Tariff]:
 
 
 def _show_all(contract: VerifiedContract, tariffs: list[Tariff], output: OutputOptions) -> None:
-    """Print each function's minimum and maximum cycles, and then their price range under each tariff."""
     most = contract.binary.max_cycles
     least = least_cycles(contract)
     if output.json:

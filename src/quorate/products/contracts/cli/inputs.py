@@ -21,7 +21,7 @@ from quorate.language.verify import VerifiedContract, load
 from quorate.model.contracts.contract import FunctionSignature, Parameter
 
 FILE_BYTES_MAX = 32 << 20
-NO_ONE = "0x" + bytes(16).hex()
+NO_ONE = "0x" + bytes(16).hex()  # the default sender
 _COMPILERS = {
     ".rs": "rustc --target wasm32-unknown-unknown --crate-type cdylib -O",
     ".c": "clang --target=wasm32 -O2 -nostdlib -Wl,--no-entry",

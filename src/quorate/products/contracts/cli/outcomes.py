@@ -31,7 +31,7 @@ def show(outcome: CallOutcome, unresolved: str, reason: str = "", line: str = ""
             why = f'"{reason}"' if reason else f"code {outcome.code}"
             where = f"{why} {where}" if line else why
         render.say(f"{outcome.trap.replace('_', ' ')}, {where}: nothing was changed")
-        if (outcome.trap, outcome.code, outcome.pc) == ("aborted", 0, 0):  # only WebAssembly aborts at pc 0
+        if (outcome.trap, outcome.code, outcome.pc) == ("aborted", 0, 0):  # only WebAssembly aborts at position 0
             render.note("in Rust or C, this is a panic, a trap, or an argument or result that does not fit its type")
     elif outcome.status == "unresolved":
         render.say(f"unresolved: the contract read a balance that was not provided; {unresolved}")

@@ -1,4 +1,4 @@
-"""Deploys contracts, and reads their heads and states. `Client` has the public methods, with their documentation."""
+"""Deploys contracts, and reads their states and *heads* (current ledger records). `Client` documents the methods."""
 
 from __future__ import annotations
 
@@ -51,7 +51,8 @@ class Contracts:
         self._quote = quote
 
     async def head(self, contract: str, *accounts: bytes) -> ContractHead:
-        """Fetch a contract's head, and verify that it is the right one, because a call's deposit goes to it."""
+        """Fetch and verify a head, since deposits go to it. A contract `carried` over in the genesis keeps an old
+        id."""
         key = digest_named(contract, "contract")
         answer = await self._api.ask(endpoints.contract, AskContract(self._parties.network, key, accounts))
         carried = next((value_digest(one.deployment) for one in self._genesis.contracts if one.contract == key), None)

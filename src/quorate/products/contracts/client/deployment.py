@@ -51,7 +51,7 @@ def deployment_of(parties: Parties, contract: Contract, proof: Proof, nonce: byt
 
 
 def call_before_deployment(parties: Parties, contract: Contract, proof: Proof) -> Draft:
-    """Draft a call of a contract that is not deployed yet, to find out what calls cost and who could run them."""
+    """Draft a call of an undeployed contract, with an empty panel (its providers), to learn prices and candidates."""
     head = Head(
         deployment=deployment_of(parties, contract, proof),
         state=contract.state,

@@ -1,5 +1,5 @@
-"""Handles contracts on a requester's node: queries the ledger for heads, fetches programs and states, posts
-deployments, and stores the new states of its own calls.
+"""Handles contracts on a requester's node: queries the ledger for *heads* (current records), fetches programs and
+states, posts deployments, and stores the new states of its own calls. A *hold* keeps a blob from expiring.
 
 A contract whose state no reachable node has is never treated as empty: the user gets StateUnresolved and can retry.
 """
@@ -50,11 +50,11 @@ PANELS_MAX = 1_000
 DEPLOYING = b"deploying "
 DEPLOYED = ("ok", "already_deployed")
 HOLDER_ABSENCE_S = 5.0
-"""How long to wait for an absent holder. It is short because a user is waiting, and the holder may never return."""
+"""How long to wait for an absent node that has the state. It is short: a user waits, and the node may never return."""
 
 
 def _with_deposit(head: ContractHead) -> ContractHead:
-    """Add the pseudo-account DEPOSIT_ID to the balances. In a call, it makes the members expose the deposit."""
+    """Add the pseudo-account DEPOSIT_ID to the balances. The members then let the contract read the call's deposit."""
     others = [one for one in head.balances if not head.contract.startswith(one.account)]
     if len(others) > BALANCES_MAX - 2:
         limit = f"{BALANCES_MAX - 2} for a contract that calls deposit()"
@@ -123,7 +123,7 @@ class ContractHandler(ContractPlugin, Asker):
         raise ledger_timeout_error()
 
     def _on_head(self, message: Message, turn: Turn) -> None:
-        """Handle a contract head, if the ledger sent it."""
+        """Handle a contract head, if the sender `speaks` for the ledger."""
         if not self._node.ports.chain.speaks(message.sender):
             return
         head = decode(message.body, ContractHead)

@@ -1,7 +1,6 @@
-"""Retains the program and the newest known state of each contract that a node has dealt with, without a time limit.
-
-The ledger stores only their digests, so a contract is lost if all nodes delete these blobs.
-"""
+"""Retains the program and the newest known state of each contract that a node has dealt with, without a time limit. The
+ledger stores only their digests, so a contract is lost if all nodes delete these blobs. A contract's *head* is its
+current version and state, and a *hold* keeps blobs from expiring."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Prints the input, price, progress and response of a model run."""
+"""Prints the input, price, progress and response of a model run. The input is split into *pieces*, one for each job. A
+*favour* is a job that a friend's provider runs."""
 
 from __future__ import annotations
 

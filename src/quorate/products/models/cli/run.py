@@ -1,4 +1,5 @@
-"""`quorate run`, `submit` and `quote` for a model of the catalogue."""
+"""`quorate run`, `submit` and `quote` for a model of the built-in *catalogue*, or one that providers have *added*. A
+*build* is a digest of a model's files and code. `Purchase` buys one job for each *piece* of the input."""
 
 from __future__ import annotations
 
@@ -247,7 +248,7 @@ def given_input(task: str, words: Sequence[str], options: JobOptions) -> Saved:
     named = [word for word in words if task in MEDIA or _names_file(word, is_alone=len(words) == 1)]
     typed = [word for word in words if word not in named]
     paths = [*named, *(str(placed(file)[1]) for file in options.file), *map(str, filter(None, [options.input]))]
-    # If a file is named, only chat also reads stdin: in `ls | while read`, the command would consume the loop's pipe.
+    # If a file is named, only chat also reads stdin. In `ls | while read`, others would use up the loop's pipe.
     if "-" not in paths and (task == "chat" or not paths) and _has_standard_input(may_be_empty=not (paths or typed)):
         paths.append("-")
     sources: list[Saved] = [sys.stdin.buffer if path == "-" else path for path in paths]

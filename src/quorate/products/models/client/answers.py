@@ -18,13 +18,14 @@ _CUT = re.compile(_CUT_LINE.pattern + rb'|\A\{"text".*"finish_reason": ?"length"
 
 
 class Bought(NamedTuple):
-    """The job of one piece. `paid_micro` includes failed attempts, and is None while the job is not settled."""
+    """The job of one chunk of the input. `paid_micro` includes failed attempts, and is None until the job is
+    settled."""
 
     view: JobView
     paid_micro: int | None
-    check_line: str
+    check_line: str  # how the result was checked
     is_checked: bool
-    is_doubted: bool
+    is_doubted: bool  # its provider has been found wrong since its last correct result
 
 
 @dataclass(frozen=True)
@@ -89,7 +90,7 @@ class Answer:
 
     def json(self) -> Any:
         """Parse the output as JSON. Raises MalformedBytes unless it is JSON, as with `format="json"`."""
-        if self.is_cut and _CUT_LINE.search(self.output):  # the first digits of a number would parse
+        if self.is_cut and _CUT_LINE.search(self.output):  # a number that was cut off would still parse
             raise MalformedBytes("the reply was cut off", field="result", fix="increase max_tokens")
         try:
             return json.loads(self.text)

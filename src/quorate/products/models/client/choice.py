@@ -1,4 +1,4 @@
-"""Chooses a model for a task, based on what providers sell."""
+"""Chooses a model for a task from what providers sell. A *build* is a digest of a model's files and code."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Sellers(NamedTuple):
 
     def means_other(self, name: str) -> bool:
         """Return whether `name` refers to a function outside the catalogue. The majority of operators decides, so that
-        none can hijack a name. In a tie, a task's name refers to that function, as the model also has its own name."""
+        none can hijack a name. In a tie, a task's name means that function: the model can be bought by its own name."""
         if find_model(name):
             return self.others[name] > self.models[name]
         return self.others[name] >= max(1, *(self.models[model.name] for model in models_of(name)))

@@ -1,4 +1,4 @@
-"""Gets a model's small files, such as its tokenizer, for checks that the buyer makes before it pays."""
+"""Gets a model's small files, such as its tokenizer, from disk or the Hugging Face hub, for checks before payment."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Buys a job for each piece of a plan, several at a time.
+"""Buys a job for each piece of a `Plan`, which splits a model's input, several at a time.
 
 Each attempt at a piece has its own idempotency key, derived from the purchase's key. The node's jobs are thus the only
 record of progress, and a later run with the same key finds them again.
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 ATTEMPTS = 3
 AT_ONCE_MAX = 16
-SETTLING_S = 5.0
+SETTLING_S = 5.0  # how long to wait for a job's settlement, to learn its price
 FUEL_MARGIN = 2
 """The budget must cover this multiple of the catalogue's CPU time, because a job that runs out of fuel still costs."""
 

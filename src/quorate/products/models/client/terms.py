@@ -1,4 +1,5 @@
-"""The terms on which the pieces of an input are bought, and the job draft for each piece."""
+"""The terms on which the pieces of an input are bought, and the job draft for each piece. A *build* is a digest of a
+model's files and code. A draft's `hold` is "named" if the user set its budget."""
 
 from __future__ import annotations
 
@@ -13,7 +14,7 @@ from quorate.model.demands import OTHER_BUILD
 from quorate.model.units import DAY_MS
 from quorate.products.models.client.tasks.plan import Piece, Plan
 
-START_MS = 60_000
+START_MS = 60_000  # the time allowed for a job to start, on top of its work
 SLOWDOWN = 12
 """The factor by which a provider may be slower than the catalogue's figure. Local providers share a few cores."""
 
@@ -49,7 +50,7 @@ def cpu_ms_of(plan: Plan, piece: Piece) -> int:
 
 
 def run_ms_of(plan: Plan, piece: Piece) -> int:
-    """Return a piece's time limit. It is at least the audio's length, as the ledger bills no seconds beyond it."""
+    """Return a piece's time limit. It is at least the audio's length, as no more seconds than the limit are billed."""
     return min(DAY_MS, max(piece.sound_ms, START_MS + SLOWDOWN * cpu_ms_of(plan, piece)))
 
 

@@ -1,4 +1,4 @@
-"""`quorate request new`: runs a script on an owner's mock data, and writes the signed request."""
+"""`quorate request new`: runs a script on an owner's mock (invented) data, and writes the signed request."""
 
 import contextlib
 import dataclasses

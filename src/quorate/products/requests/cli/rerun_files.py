@@ -1,4 +1,4 @@
-"""`quorate rerun` for a request, which runs on its mock data, and for an answer, which needs the real files."""
+"""`quorate rerun` of a request on its mock data, or of an answer on the real files with its *opening* (seed, salts)."""
 
 from __future__ import annotations
 

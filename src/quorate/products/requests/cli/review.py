@@ -1,4 +1,5 @@
-"""`quorate request review`: serves the web page on which a checker decides which outputs to release."""
+"""`quorate request review`: serves the web page on which a checker decides which outputs to release. It shows a *held
+run* (a run on the real data, not yet released), or an *INTERNAL file* (a draft answer that needs more signatures)."""
 
 import os
 from pathlib import Path

@@ -1,4 +1,5 @@
-"""`quorate request show` and `quorate request run`: the owner reads a request, and runs it on the real data."""
+"""`quorate request show` and `run`: the owner reads a request and runs it on the real data. The run is then *held*: its
+outputs stay on this machine until checkers release them. A *flag* is a finding of the automatic output checks."""
 
 import os
 from collections.abc import Callable, Iterable

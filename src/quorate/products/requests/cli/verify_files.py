@@ -1,4 +1,4 @@
-"""`quorate verify` for a request, an answer or a record, and `quorate request audit`. Nothing is run."""
+"""`quorate request audit`, and `quorate verify` for a request, an answer or a *record* (an owner's decisions)."""
 
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path

@@ -52,7 +52,8 @@ def require_equal_tables(descriptions: Sequence[Description]) -> None:
 
 
 def require_only_mocks(recipe: Recipe, description: Description) -> None:
-    """Raise PolicyRefused if another file replaces a mock table, or if the recipe has code the owner cannot review."""
+    """Raise PolicyRefused if a file replaces a mock (invented) table, or the recipe has code that cannot be
+    reviewed."""
     inputs = {file.path: file.sha256 for file in recipe.inputs}
     for table in description.tables:
         if inputs.pop(find_job_path(recipe, table.path), None) != table.mock_sha256:

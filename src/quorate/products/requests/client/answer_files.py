@@ -51,7 +51,8 @@ NOTICE = b"These files are NOT RELEASED. Pass this zip only to the owner's check
 
 
 class OpenedAnswer(NamedTuple):
-    """A verified answer, or an internal file if `entry` is empty. `confirmers` got the same bytes in a rerun."""
+    """A verified answer, or an internal file if `entry`, the digest of its entry in the owner's record, is empty.
+    `confirmers` got the same bytes in a rerun. A decision with `into` goes to a secure sum, and not to the analyst."""
 
     request: OpenedRequest
     decision: SignedDecision
@@ -107,7 +108,7 @@ def check_answer(files: Mapping[str, bytes]) -> OpenedAnswer:
     expected |= set() if is_sealed else files.keys() & {OBJECTION_FILE}
     expected |= {SUM_SALT_FILE} if decision.into else set()
     files = {**select_members(files, expected), **request.files}
-    if decision.into and len(files[SUM_SALT_FILE]) != SUM_SALT_BYTES:  # or bytes could move between salt and output
+    if decision.into and len(files[SUM_SALT_FILE]) != SUM_SALT_BYTES:  # the hash does not show where the salt ends
         raise BadBundle("the file has the wrong length", field=SUM_SALT_FILE, fix="get a new copy")
     outputs = {file.name: files[name_member(file.name)] for file in decision.files}
     for file in decision.files:

@@ -1,7 +1,7 @@
 """Drafts the TOML description that a data owner edits: the layout, names and types of real files, but no values.
 
 The table reader in `tables/` detects the dialect, header and decimal mark. Missing-value markers, spellings of booleans
-and formats are chosen only from its fixed lists and those in this file.
+and formats are chosen only from fixed lists, so no real cell is copied. Analysts get a *mock*: invented rows.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Checks the outputs of a run that awaits review. A script can write gigabytes, so only a bounded amount is read."""
+"""Checks the outputs of a *held* run, which awaits review. They may be gigabytes, so only a bounded amount is read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes a mock table in the format and dialect of its real file, so that the same code reads both the same way."""
+"""Writes a *mock* (a table of invented rows) in the format and dialect of its real file, so one script reads both."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from quorate.products.requests.rules.description import Column, DraftTable, Layo
 
 _ARROW_TYPES = {"integer": "int64", "number": "double", "text": "string", "boolean": "bool", "date": "date32"}
 
-_TEXTS = 5
+_TEXTS = 5  # how many different values a text column gets by default
 _ATTEMPTS = 200
 
 

@@ -9,7 +9,7 @@ from itertools import pairwise
 from typing import NamedTuple
 
 CELL_CHARS_MAX = 200
-SHARE = r"\( *+[<>]?[\d.,]++ *+%? *+\)"
+SHARE = r"\( *+[<>]?[\d.,]++ *+%? *+\)"  # a percentage in parentheses
 NUMBER = re.compile(r"[-+]?(\d[\d,]*+\.?\d*+|\.\d++)(e[-+]?\d++)?", re.I)
 _MASK = r"[\[(</*]*+(?i:redact|suppress|mask|hidden|withh[eo]ld)\w*+[\])>/*]*+|(?:<=?|≤) ?\d\d?(?![\d.])|\[[cx]\]"
 MASK = re.compile(rf"(?:{_MASK}|\*++|[xX]++|\[[A-Za-z ]++\])(?: *+\(.*\))?")

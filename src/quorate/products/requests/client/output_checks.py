@@ -56,7 +56,7 @@ FLAGS_MAX = 1000
 """The number of flags that are kept for each rule."""
 _TOO_LARGE = "small groups, masked counts and extremes, because there is too much to compare"
 _PATH_CHARS_MAX = 300
-_VALUE_WORDS_MAX = 6
+_VALUE_WORDS_MAX = 6  # only the first words of an identifying value are searched for
 _SAME_TYPES = {"": "txt", "log": "txt", "tsv": "csv", "jpg": "jpeg"}
 _NOUNS = {
     "small-count": "small count",
@@ -409,13 +409,13 @@ def _has_phrase(text: str, phrases: frozenset[str]) -> bool:
     return not phrases.isdisjoint(map(" ".join, chain.from_iterable(islice(runs, len(words)))))
 
 
-# Checks the cells of an output that are not plain numbers: sentences, dates, names and masks.
+# Checks the cells that are not plain numbers: sentences, dates, names, and masks that stand for hidden numbers.
 
 
 def check_texts(
     tables: Sequence[OutputTable], real: Sequence[RealTable], few: int, budget: Budget
 ) -> Iterator[Finding]:
-    """Yield findings for texts and masks that describe few people, and for texts whose numbers were not checked."""
+    """Yield findings for texts and masks about at most `few` people, and for texts whose numbers were not checked."""
     dates = [text for source in real for text, rows in source.end_dates.items() if rows <= few]
     for table in tables:
         yield from _check_table(table, dates, real, few, budget)
@@ -451,7 +451,7 @@ def _check_table(
 
 
 def _has_unread_number(cell: Cell, *, is_label: bool) -> bool:
-    """Return whether a text has a number that is not a stated count or average, harmless, or a label such as 18-39."""
+    """Return whether a text has a number other than a named count or average, a `_HARMLESS` one, or a label (18-39)."""
     if (is_label or is_numeric(cell.text)) and not re.search(r"\d,? (?!year)[^\W\d]{3}|[:=] ?\d", cell.text):
         return False
     rest = _HARMLESS.sub("", STATED.sub(" count", cell.text))

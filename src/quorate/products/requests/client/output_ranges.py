@@ -21,9 +21,11 @@ from quorate.products.requests.client.output_tables import Budget, Finding, Outp
 from quorate.products.requests.client.personal_statistics import names_extreme
 from quorate.products.requests.client.small_counts import STATED
 
+# words for statistics of many people
 _OF_MANY = re.compile(
     r"\b([lu]?c[rl]?i\d*|conf|confidence|credible|9[059]|iqr?|q[13]|\w+tiles?|mean|median|sd|se|bands?|categor\w+)\b"
 )
+# words for either end of a range
 _END = re.compile(
     r"\b(lo|hi|low(er)?|high|upper|least|most|bottom|top|nadir|peak|floor|ceiling|from|to|first|last|mn|mx|best|worst"
     r"|poorest|richest)\b|\b(min|max)|(min|max)\b"

@@ -1,4 +1,4 @@
-"""Interprets an output's table as groups of people and numbers about them, so that tables can be compared."""
+"""Interprets an output's table as groups of people and numbers about them. A *mask* is a text that hides a number."""
 
 from __future__ import annotations
 

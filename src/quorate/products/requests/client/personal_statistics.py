@@ -1,4 +1,4 @@
-"""Finds statistics that describe one person or a few: those of small groups, and minima and maxima."""
+"""Finds statistics of at most `few` people: those of small groups, and extremes. A *mask* hides a count."""
 
 from __future__ import annotations
 
@@ -282,7 +282,7 @@ def _judge_statistic(
             sizes = [summary.size for summary in summaries if any(map(number.matches, summary.statistics))]
             is_named_small |= is_certain and 1 <= size <= few and all(label in labels for _, label in group)
             is_small |= bool(number.value) and any(found <= few for found in sizes)
-            # Matching a statistic of all rows does not clear a group that some output shows to be small.
+            # A match with a statistic of the whole table does not acquit a group that some output shows to be small.
             if group or shown != "small":
                 is_large |= any(found > few for found in sizes) or size == number.value > few
     words = split_words(f"{cell.label} {cell.heading} {cell.text[:CELL_CHARS_MAX]}")

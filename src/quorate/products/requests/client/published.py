@@ -21,7 +21,7 @@ TABLE_BYTES_MAX = 256 * MIB
 
 
 class Published(NamedTuple):
-    """A verified description, with the content of each mock by its path in the job."""
+    """A verified description, with the content of each *mock* (a table of invented rows) by its path in the job."""
 
     description: Description
     signed: SignedText

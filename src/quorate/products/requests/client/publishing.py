@@ -1,4 +1,4 @@
-"""Turns a data owner's TOML file into a directory for analysts, with a signed description and mock tables."""
+"""Turns an owner's TOML file into a directory for analysts: a signed description, and *mocks* (invented tables)."""
 
 from __future__ import annotations
 

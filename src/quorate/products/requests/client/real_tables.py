@@ -73,7 +73,7 @@ class RealTable:
                 }
                 for row, text in enumerate(texts):
                     rows[text].append(row)
-        # The sum of a column of zeros and ones is a count.
+        # The columns that hold measurements. One of zeros and ones is left out, because its sum is a count.
         self.measures = {split_words(name) for name, values in self.frequencies.items() if values.keys() - {0, 1}}
         self.bounds = {name: (min(values), max(values)) for name, values in self.frequencies.items()}
 

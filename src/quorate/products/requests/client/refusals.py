@@ -14,7 +14,8 @@ from quorate.products.requests.client.record import Entry, list_decisions
 
 
 def list_released(record: Sequence[Entry], request_sha256: str) -> set[str]:
-    """Return the outputs of a request that the analyst has received. Releases into a secure sum do not count."""
+    """Return the outputs that the analyst has received. Those released `into` a sum over several owners do not
+    count."""
     about = (entry.decision for entry in record if entry.decision.document.request == request_sha256)
     return {file.name for decision in about if not decision.into for file in decision.files}
 
@@ -46,13 +47,13 @@ def find_refusals(record: Sequence[Entry], request_sha256: str, digests: Mapping
 
 
 def find_held_refusals(record: Sequence[Entry], held: HeldRun) -> dict[str, str]:
-    """Return a sentence for each refused output of a held run."""
+    """Return a sentence for each refused output of a *held* run, whose outputs are kept for the checkers' review."""
     digests = {name: output.sha256 for name, output in held.outputs.items()}
     return find_refusals(record, held.facts.request_sha256, digests)
 
 
 def find_draft_refusals(record: Sequence[Entry], draft: OpenedAnswer) -> dict[str, str]:
-    """Return a sentence for each refused output that a draft would release."""
+    """Return a sentence for each refused output that a draft answer would release."""
     digests = {name: sha256_of(content) for name, content in draft.outputs.items()}
     return find_refusals(record, draft.request.sha256, digests)
 

@@ -1,4 +1,4 @@
-"""Finds small counts that an output hides, but that follow from totals, percentages, rates or another output."""
+"""Finds small counts that an output hides behind a text (a *mask*), but that follow from totals or other numbers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TOTAL = re.compile(r"\b(totals?|subtotal|all|overall|sum)\b|^n$")
 _STATED_TOTAL = re.compile(r"\bn ?= ?(\d[\d,]{0,18})", re.I)
 _SIZE = re.compile(r"n|count|size|total|denominator|patients")
 _SHARE = re.compile(r"(%|\bperc|\bpct)|\b(?:mean|rate|share|prop|proportion|fraction|prevalence)\b")
-_RUN_MAX = 25
+_RUN_MAX = 25  # how many neighbouring cells are considered on each side
 _Column = Sequence[tuple[Row, Cell]]
 _Factors = dict[int | str, Number]
 

@@ -1,4 +1,4 @@
-"""Prepares a held output for a secure sum over several data owners (sites), which hides each site's own numbers."""
+"""Prepares an unreleased output for a secure sum over several data owners (sites), which hides each one's numbers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def parse_numbers(name: str, content: bytes) -> list[Decimal]:
 
 
 def require_only_sites(secure_sum: SecureSum, site_count: int) -> None:
-    """Reject a proposal with more owners than the request has sites. The analyst could control the extra owners."""
+    """Reject a proposed sum with more owners than the request has sites. The analyst could control the extra ones."""
     if len(secure_sum.owners) > site_count:
         raise RevealingPlan(
             f"the proposal lists {len(secure_sum.owners)} owners, but the request was made for only {site_count}",

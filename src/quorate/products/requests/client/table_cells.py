@@ -170,7 +170,7 @@ def find_misfits(table: TableForm, cells: Cells, keys: Mapping[str, set[Any]]) -
 
 
 def _has_narrower_type(cells: list[str], column: Column, layout: Layout) -> bool:
-    """Return whether a script would read integers or numbers where the mock has fractions or text."""
+    """Return whether a script would read integers or numbers where the analysts' mock table has fractions or text."""
     if not cells or column.type not in ("number", "text") or (column.type == "text" and column.categories):
         return False
     narrower = Column(column.name, "integer" if column.type == "number" else "number", format=column.format)

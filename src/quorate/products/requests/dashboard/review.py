@@ -1,4 +1,5 @@
-"""The pages and buttons of `quorate request review`. They call the same functions as the commands."""
+"""The pages and buttons of `quorate request review`. They call the same functions as the commands. A *held run* is a
+run on the real data, not yet released. An *internal file* is a draft answer that further checkers must sign."""
 
 from __future__ import annotations
 

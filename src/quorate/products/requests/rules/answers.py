@@ -1,4 +1,4 @@
-"""The stored formats of the signed release, refusal and record entry, and of the owner's private opening."""
+"""The stored formats of releases, refusals, the owner's *record* (a list of both) and the private `AnswerOpening`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The formats that describe a data owner's tables: the editable TOML draft, and the signed, published description."""
+"""The editable TOML draft and the signed description of an owner's tables. A *mock* is a table of invented rows."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Column(Document, frozen=True, omit_defaults=True):
     name: str
     type: ColumnType
     range: tuple[Value, Value] | None = None
-    places: Annotated[int, msgspec.Meta(ge=0, le=15)] | None = None
+    places: Annotated[int, msgspec.Meta(ge=0, le=15)] | None = None  # decimal places
     categories: tuple[Value, ...] = ()
     format: str = ""
     """How a date is written, in the notation of strftime; or how digits are grouped, such as `#,###`."""
@@ -43,7 +43,7 @@ class Column(Document, frozen=True, omit_defaults=True):
     empty: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
     """The share of missing values in the mock."""
     unique: bool = False
-    identifying: bool = False
+    identifying: bool = False  # an output that contains one of its values is flagged
     key: str = ""
     """`table.column`, if the values refer to the rows of another table."""
     stored: str = ""

@@ -1,4 +1,4 @@
-"""The endpoints of services. Records are public, but only the owner's tenant may call a service's members."""
+"""The endpoints of services. Their ledger *records* are public, but only the owner's tenant may call the members."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def call_member(handler: ServiceHandler, caller: Caller, request: SealedCa
 
 @SERVICES.endpoint("POST", "/v1/service-metrics", Scope.OWNER, 204)
 async def export_service_metrics(handler: ServiceHandler, caller: Caller, request: TrafficExport) -> None:
-    """Add the requests, latency and errors of a service to `/metrics`, or remove them if the request has no grant."""
+    """Add a service's requests, latency and errors to `/metrics`, or remove them if the request's `grant` is absent."""
     await handler.exporter.change(request)
 
 

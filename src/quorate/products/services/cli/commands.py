@@ -1,4 +1,4 @@
-"""`quorate service`: lists, inspects and manages the services that `quorate serve` has deployed."""
+"""`quorate service`: manages deployed services. A *message* is a numbered request that may change their state."""
 
 from __future__ import annotations
 

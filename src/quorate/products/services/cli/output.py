@@ -1,4 +1,4 @@
-"""Formats and prints the records, traffic and logs of services."""
+"""Prints the records, traffic and logs of services. *Seats* are voting members, and *copies* read-only replicas."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`quorate serve --here`: runs one service locally behind its own gateway, and redeploys it when a file changes."""
+"""`quorate serve --here`: runs a service locally, with a new *release* (packed program) whenever a file changes."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from quorate.scripts.languages.python.import_paths import package_root
 POLL_S = 0.3
 WATCHED_MAX = 20_000
 UNWATCHED = ("__pycache__", "node_modules", "target", "venv")
-USUAL_NAMES = ("", "app", "asgi", "init", "main", "manage", "src", "wsgi")
+USUAL_NAMES = ("", "app", "asgi", "init", "main", "manage", "src", "wsgi")  # too generic to name a service
 OWN_HOSTS = ("localhost", "127.0.0.1")
 
 

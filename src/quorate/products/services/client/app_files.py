@@ -24,7 +24,7 @@ _FILE_NAME = re.compile(r"\w[\w./-]{0,200}\.(sql|html|css|js|txt|md|csv|json|svg
 _FOR_DEVELOPERS = ("tests", "test", "docs", "htmlcov", "screenshots", "uv.lock", "poetry.lock", "Pipfile.lock")
 _MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript|INSTALLED_APPS")
 _READS_DOTENV = re.compile(r"""dotenv|decouple|read_env|environ\b|getenv|\.env["']""")
-_LEFT_BY_RUNS = re.compile(r"(^|/)(flask_session/|nohup\.out$)|\.log$")
+_LEFT_BY_RUNS = re.compile(r"(^|/)(flask_session/|nohup\.out$)|\.log$")  # logs and sessions of local runs
 _VISITOR_DATA = re.compile(r"(?i)(^|/)(media|uploads?|instance)/|(^|/)(users|accounts)\.(json|csv)$")
 _Walk = Callable[[str], dict[str, bytes]]
 
@@ -51,7 +51,7 @@ def other_names(root: Path, names: list[str], code: str) -> list[str]:
 
 
 def spare_files(names: list[str], code: str, walk: _Walk, note: Callable[[str], None]) -> dict[str, bytes]:
-    """Return the files under `names`. They are optional, so a file that cannot be uploaded only causes a note."""
+    """Return the files under `names`, as `walk` reads them. A file that cannot be uploaded only causes a note."""
     files, skipped = dict[str, bytes](), list[str]()
     for name in names:
         try:

@@ -1,4 +1,4 @@
-"""Selects the packages of a web app.
+"""Selects the packages of a web app that runs in WebAssembly (editions 1 and 2; edition 3 is the native runtime).
 
 A project's requirements are written for another machine: they list a server, database drivers, often every installed
 package, and versions for an older Python. A listed package that cannot be uploaded is therefore an error only if the
@@ -37,7 +37,7 @@ from quorate.scripts.languages.python.package_collector import PackageGathering,
 WHOLE_LIST_MAX = 40
 """Lists up to this size are used whole, as frameworks import dynamically. Longer ones are cut to what the code uses."""
 DOWNLOADS_AT_ONCE = 4
-MINOR_STEPS = 7
+MINOR_STEPS = 7  # minor versions to try before the search goes back by major versions
 _FRAMEWORKS = {"django", "flask", "quart", "starlette"}
 _WEB_MODULES = """
     aiofiles aiosqlite alembic bleach bottle crispy_bootstrap4 crispy_bootstrap5 dj_database_url django
@@ -57,7 +57,7 @@ KNOWN = (
     | {"jwt": "pyjwt", "rest_framework": "djangorestframework", "slugify": "python-slugify"}
     | {"rest_framework_simplejwt": "djangorestframework-simplejwt", "cgi": "legacy-cgi", "imghdr": "standard-imghdr"}
 )
-"""Packages by top-level module. Only these are fetched just for an import: a guessed name could be anyone's package."""
+"""Packages by top-level module. An import fetches an unlisted package only from here, as a guess could be anyone's."""
 _ON_DEMAND = (
     ("wtforms", r"\bEmail\(", "email_validator"),
     ("starlette", r"\.form\(", "python_multipart"),
@@ -175,7 +175,10 @@ class AppPackages:
         self.refused: dict[str, MissingPackage] = {}
 
     def files(self, modules: Collection[str], note: Callable[[str], None]) -> dict[str, bytes]:
-        """Return the package files for `modules`, which the app imports but does not contain. Raises a UserError."""
+        """Return the package files for `modules`, which the app imports but does not contain. Raises a UserError.
+
+        If an import stays unresolved and the index used an old cached failure (`has_old_no`), it is asked again.
+        """
         modules = sorted({*modules, *list_implied(modules, self._code, is_native=False)})
         if self._needs_pydantic_core(modules):
             message = "FastAPI needs pydantic-core, which is machine code"
@@ -199,7 +202,7 @@ class AppPackages:
         warn_of_namesakes(self._chosen, note)
         files = {path: content for package in self._chosen.values() for path, content in package.read().items()}
         changed = [self._chosen[name] for name in self._report(note) if name in self._chosen and self._edition > 1]
-        # The app's harness shows the replaced version of a package next to any exception that the package raises.
+        # The harness, our code that calls the app, shows a replaced package's version next to its exceptions.
         versions = {module: str(one).encode() for one in changed for module in one.modules if module.isidentifier()}
         return files | {f"{HARNESS_PACKAGE}/{module}.version": text for module, text in versions.items()}
 

@@ -28,7 +28,7 @@ _FIX = "write one package on each line, such as flask>=3"
 
 
 def project_of(app: Importer, folder: Path) -> Project:
-    """Read the app's inline script metadata, or else the nearest directory that lists packages. Raises BadScript."""
+    """Read the app's `# /// script` block, or else the nearest directory that lists packages. Raises BadScript."""
     if app.has_block:
         project = Project(folder)
         for need in declared(app.path, app.source)[0]:
@@ -73,7 +73,7 @@ def _read_checked(project: Project, path: Path, read: Callable[[Project, Path], 
 
 
 def _read_list(project: Project, path: Path) -> None:
-    """Read a requirements file. Unless conda exported it, a single `=` is an error, as apps get no conda packages."""
+    """Read a requirements file. Conda's `name=1.0` is an error unless conda exported the file: apps get only wheels."""
     if is_conda_export(text := project.text(path)):
         project.read_requirements(path)
     else:

@@ -53,13 +53,13 @@ class AppPlace(NamedTuple):
 
     @property
     def root(self) -> Path:
-        """The directory to upload. Paths in the state are relative to it, so it depends only on the app's location."""
+        """The directory to upload. It depends only on the app's location, as the service's stored paths start at it."""
         is_in_src = self.base.name == "src" and self.file.parent != self.base
         return self.top or (self.base.parent if is_in_src else self.base)
 
     @property
     def inside(self) -> str:
-        """The path of `base` in the release."""
+        """The path of `base` within the uploaded directory."""
         return "/".join(self.base.relative_to(self.root).parts)
 
 
@@ -103,7 +103,8 @@ def _in_folder(folder: Path) -> AppPlace | None:
     for name in USUAL_FILES if all(page.parent.name in ("templates", "static") for page in pages) else ():
         with suppress(MissingEntry, UnreadableFile):  # not a static site, so accept any object named `app`
             return _in_file(folder / name, "")
-    return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None  # raises the reason
+    # raises an error that says why
+    return _in_file(folder / "app.py", "") if os.path.isfile(folder / "app.py") else None
 
 
 def _list_inner_folders(folders: list[Path]) -> list[Path]:
@@ -119,7 +120,6 @@ def _find_apps_below(folders: list[Path], depth: int) -> Iterator[AppPlace]:
 
 
 def _ambiguity_error(files: list[Path], suffix: str = "") -> InvalidField:
-    """Return an error that lists the command for each of the apps."""
     names = list(dict.fromkeys(map(os.path.relpath, files)))
     commands = [f"`quorate serve {printable(shlex.quote(name + suffix))}`" for name in names]
     fix = f"choose one, and keep your other options: {some(commands, CHOICES_MAX)}"

@@ -1,4 +1,4 @@
-"""Retries a new app in edition 2 if edition 3 is unavailable, or fails for an app that does not strictly need it."""
+"""Retries a new app in edition 2 (WebAssembly) if edition 3 (native) is unavailable, or fails and was optional."""
 
 from __future__ import annotations
 

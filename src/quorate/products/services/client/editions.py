@@ -1,4 +1,5 @@
-"""Selects the edition of a Python app. A service keeps it until its owner names another (docs/adr/services.md)."""
+"""Selects a Python app's edition: 1 or 2 (`EDITION`) in WebAssembly, or 3 on the native runtime. A service keeps its
+edition until its owner names another (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -26,13 +27,14 @@ class PrefersNative(NeedsNative):
 
 
 class ServicePast(NamedTuple):
-    """The edition that a service used so far. `edition` is None if neither of its last two versions is a Python app."""
+    """The edition that a service used so far. `edition` is None if neither of its last two versions is a Python app.
+    `inherits_state` means that its stored files may have the layout of edition 1."""
 
     edition: int | None = None
     inherits_state: bool = False
 
     def next_edition(self, requested: int | None, newest: int = NATIVE_EDITION) -> int:
-        """Return the edition of the next version, unless a new app needs the native one. Raises InvalidField."""
+        """Return the next version's edition, up to the network's `newest`. Raises InvalidField."""
         if requested is None:
             return self.edition or min(newest, EDITION)
         if not 1 <= requested <= NATIVE_EDITION:

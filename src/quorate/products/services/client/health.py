@@ -29,7 +29,7 @@ class ServiceStanding(NamedTuple):
 
 
 def halt_on_ledger(record: ServiceRecord, now_ms: int) -> HealthCode | None:
-    """Return the reason why the service is halted, if the ledger's record alone shows one."""
+    """Return why the service is halted, if the ledger's record alone shows it. `day_used` is the daily cost limit."""
     if has_lapsed(record, now_ms):
         return "lapsed"
     if record.status != "running":
@@ -42,7 +42,7 @@ def halt_on_ledger(record: ServiceRecord, now_ms: int) -> HealthCode | None:
 
 
 async def query_health(members: ServiceMembers, now_ms: int) -> ServiceStanding:
-    """Query the members, and return the status that is reported by as many as must sign a response."""
+    """Query the members for their latest state (head), and return the status that `record.needed` of them report."""
     record = members.record
     votes = Counter[HealthCode]()
     errors = list[QuorateError]()

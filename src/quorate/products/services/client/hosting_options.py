@@ -119,7 +119,7 @@ class HostingWish:
 
     @property
     def seats(self) -> int:
-        """The number of providers for a new service, with the default applied."""
+        """The number of voting replicas (the providers that run it) for a new service, with the default applied."""
         return self.members or SEATS_MAX
 
     def with_gateway_ids(self, members: Sequence[MemberView]) -> HostingWish:
@@ -184,9 +184,8 @@ USUAL = HostingWish()
 
 
 class Serving(NamedTuple):
-    """The status of a service. `halted` is the reason why it rejects visitors, if it does. `is_new_version` is set
-    if `serve` has deployed a different program. `label` is the owner's name for the version.
-    """
+    """The status of a service. `head` describes its latest state. `halted` is why it rejects visitors, if it does.
+    `is_new_version` is set if `serve` has deployed a different program. `label` is the owner's name for the version."""
 
     record: ServiceRecord
     head: ServiceHead

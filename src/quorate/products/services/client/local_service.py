@@ -45,7 +45,7 @@ from quorate.products.services.runtime.runner_interface import AppRunner
 
 
 class HereService:
-    """The `Backend` of a local service. `report` is called with a log line for each request."""
+    """The gateway's `Backend` for a service of `serve --here`. `report` receives a log line for each request."""
 
     def __init__(self, name: str, store: HereStore, runner: AppRunner, report: Callable[[MessageLine], None]) -> None:
         self._name = name
@@ -54,8 +54,8 @@ class HereService:
         self._program = ServiceProgram(store.key, runner, store)
         self._events = EventRing(store.head.count)
         self._lock = asyncio.Lock()  # reads lock too, because a message deletes the chunks of earlier states
-        self._moved = asyncio.Event()
-        self._has_warned = False
+        self._moved = asyncio.Event()  # set when a message has been applied
+        self._has_warned = False  # about a read that wrote to the state (`WROTE`)
         self._elsewhere = Served(sentence(404, f"this gateway serves only {name}, at {name}.localhost"))
 
     @property

@@ -33,7 +33,7 @@ _FOR_NATIVE = re.compile(r"ModuleNotFoundError|thread|lacks that name|does not f
 
 
 class NeedsRealLibraries(rollout.BrokenApp):
-    """The app does not start in WebAssembly, but may start in edition 3."""
+    """The app does not start in WebAssembly, but may start in edition 3, the native runtime."""
 
 
 class LogShown(Exception):
@@ -64,7 +64,7 @@ async def require_start(
                 return
             note("starting the app on this machine first")
             why, log = await find_start_error(runner, release, NO_STATE, scratch)
-        from quorate.products.services.runtime.workers import DIED  # importable only on Linux
+        from quorate.products.services.runtime.workers import DIED  # a dead worker's error; Linux only
 
         if why and DIED not in why and (is_new or _ABOUT_CODE.search(why)):
             raise explain_start_error(release, why, log, note)

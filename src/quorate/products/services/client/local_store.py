@@ -1,4 +1,4 @@
-"""The storage of `serve --here`: one unencrypted SQLite file with the chunks, the head and the cached replies."""
+"""The storage of `serve --here`: one unencrypted SQLite file with file chunks, cached replies and the head."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ create table if not exists migrations (name text primary key);
 
 
 class HereStore:
-    """The chunk store (`Pieces`) of a local service. New chunks are committed together with the next head."""
+    """The chunk store of a local service. New chunks are committed with the next head, the summary of its state."""
 
     def __init__(self, path: Path) -> None:
         self._path = path

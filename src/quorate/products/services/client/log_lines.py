@@ -1,4 +1,4 @@
-"""The log of a service: one line for each message, with what the app has printed."""
+"""The log of a service: a line for each message (a request that may change its state), with what the app printed."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ DATE_MS_MAX = 2**46
 
 
 class MessageLine(msgspec.Struct, frozen=True):
-    """`log` is what the app wrote to standard error. A read has no `number`."""
+    """`log` is what the app wrote to standard error. A read, which changes no state, is no message and has no
+    `number`."""
 
     number: int | None
     time_ms: int

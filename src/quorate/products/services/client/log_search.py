@@ -1,4 +1,4 @@
-"""Searches a service's log: its whole history, newest first, and the failed reads that its members have recorded."""
+"""Searches a service's log, newest first, and the failed read-only requests ("reads") that members have noted."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from quorate.products.services.client.log_lines import MessageLine, lines_of_rea
 from quorate.products.services.client.member_calls import ServiceMembers
 
 MESSAGES_A_STEP = 500
-NOTES_S = 3.0
+NOTES_S = 3.0  # how long to wait for the members' notes of failed reads
 
 
 class LogSearch(msgspec.Struct, frozen=True):

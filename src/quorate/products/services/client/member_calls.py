@@ -1,4 +1,8 @@
-"""The owner's calls to the members of one service. Important results need signatures from several members."""
+"""The owner's calls to the members of one service. Important results need signatures from several members.
+
+A seat is one member. The members apply messages in batches (slots), and a head summarizes the state after a slot. Up to
+`record.liars_max` members may be malicious, and `record.needed` of them make a quorum.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +50,7 @@ T = TypeVar("T")
 
 
 class CallingTools(NamedTuple):
-    """The dependencies of `ServiceMembers`. `permit` returns a current authorization for the owner's node."""
+    """The dependencies of `ServiceMembers`. `permit` authorizes the owner's node, and `draw` returns random bytes."""
 
     api: ApiClient
     genesis: Genesis
@@ -164,7 +168,7 @@ class ServiceMembers:
         async with self.at_once(lambda seat: self.ask(seat, AskHead(), HeadShown)) as tasks:
             async for shown in outcomes(tasks, errors):
                 counts.append(shown.head.count)
-                # A malicious and a lagging member must not make the service look new: `serve` may delete a new one.
+                # Wait if only some counts are 0: a liar and a laggard could make `serve` delete the service as new.
                 if len(counts) >= record.needed and all(counts) == any(counts):
                     break
         if len(counts) <= record.liars_max:

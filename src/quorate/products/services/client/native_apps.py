@@ -1,4 +1,4 @@
-"""Packs the code of a Python web app for edition 3. Its packages are locked by the code that locks a native job."""
+"""Packs a Python web app for edition 3, the native runtime. Its packages are locked like those of a native job."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ replace a module that some Python versions lack."""
 
 
 def pack_native_app(place: AppPlace, app: AppCode, versions: VersionOptions, note: Callable[[str], None]) -> PythonApp:
-    """Return the app with its lock and the harness. Raises a UserError, or a WorldError if an index fails."""
+    """Return the app with its lock and the harness, our code that calls it. Raises a UserError or a WorldError."""
     locked = lock_packages(_list_needs(place, app, versions), note)
     refuse_in_service(locked)
     for line in locked.warnings:

@@ -1,4 +1,4 @@
-"""Packs the code of a Python web app without running it: its own modules, its packages and the harness."""
+"""Packs a Python web app without running it: its modules, its packages and the harness (our code that calls it)."""
 
 from __future__ import annotations
 
@@ -82,8 +82,8 @@ def read_app(place: AppPlace, migrate: str) -> AppCode:
 def python_app(
     place: AppPlace, app: AppCode, runtime: PublishedRuntime, note: Callable[[str], None], edition: int | None
 ) -> PythonApp:
-    """Pack the app for WebAssembly. Raises a UserError. If `edition` is None, use edition 2, or raise NeedsNative if
-    that would not run the app unchanged."""
+    """Pack the app for WebAssembly (editions 1 and 2). Raises a UserError. If `edition` is None, use edition 2, or
+    raise NeedsNative if only edition 3, the native runtime, would run the app unchanged."""
     if edition == 1:
         _require_first_edition(place, app.sources.imported)
     packages = _without_backports(_collect_packages(place, app, runtime, note, edition), runtime)
@@ -168,7 +168,7 @@ def _collect_packages(
             if mismatch := gathering.describe_other_python():
                 fix = "; for the nearest Python, pass --edition 3 --nearest-versions" if edition == EDITION else ""
                 note(f"warning: {mismatch}, so requests may fail although the app starts{fix}")
-    later: list[str] = []  # these notes would be wrong for edition 3
+    later: list[str] = []  # held back, as they would be wrong if the app then moves to edition 3
     try:
         packages = gathering.files(
             modules, lambda line: (note if isinstance(line, ProgressNote) else later.append)(line)
@@ -249,8 +249,9 @@ def _require_first_edition(place: AppPlace, imported: list[ImportedModule]) -> N
 
 
 def _with_guard(app: PythonApp, packages: dict[str, bytes], place: AppPlace) -> PythonApp:
-    """Add a guard module for errors that `start_response` receives after the first bytes of a page. The frozen harness
-    of edition 1 ignores them. Known frameworks set the status earlier, and apps without a guard keep their digest."""
+    """Add a guard module for errors that `start_response` receives after a page's first bytes, as edition 1's frozen
+    harness ignores them. Only apps whose code may pass such errors get it, so that the others keep their digest. The
+    frameworks in `_WSGI` set the status earlier."""
     others = (code for path, code in packages.items() if path.partition("/")[0].removesuffix(".py") not in _WSGI)
     middleware = (code for code in others if b"start_response" in code)
     sources, files = dict(app.sources), {PACKAGES + path: content for path, content in packages.items()}

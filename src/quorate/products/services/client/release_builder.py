@@ -1,4 +1,4 @@
-"""Builds a release from a Python app, a WASI program or its source, or a directory of static files."""
+"""Builds a release (one version of a service) from a Python app, a WASI program or its source, or static files."""
 
 from __future__ import annotations
 
@@ -127,9 +127,8 @@ class PackedRelease(NamedTuple):
 
 
 class NativeChoice(NamedTuple):
-    """An automatic choice of edition 3, made for `reason`. `pack` repacks the app with other options and edition.
-    `is_optional` is set if edition 2 has the project's Python, its package versions, and all that the app imports.
-    """
+    """An automatic choice, for `reason`, of edition 3 (native) over 2 (WebAssembly). `pack` repacks with other options.
+    `is_optional` is set if edition 2 has the project's Python, its package versions, and all that the app imports."""
 
     reason: str
     options: PackOptions
@@ -342,7 +341,7 @@ def _assemble(found: _Found, options: PackOptions, public: Sequence[str], left_o
         more = f" and {len(left_out) - 3} more" if left_out[3:] else ""
         options.note(f"not uploading hidden files, keys or databases: {', '.join(left_out[:3])}{more}")
     _require_room(len(files), sum(map(len, files.values())))
-    # An app does not use the runtime's script starter, so it names the oldest edition, which all providers offer.
+    # Editions of the runtime differ in the script starter, which apps do not use. All providers offer the oldest.
     pieces, known = HeldPieces(), runtime_named(RUNTIME).editions[-1] if kind == "python" else None
     default_state_bytes = STATE_BYTES + STATE_PER_BYTE * count_extra_bytes(options.upload_bytes)
     release = Release(
@@ -600,7 +599,8 @@ def translate_command(migrate: str) -> str:
         case ["flask", "db", "upgrade"]:
             return "flask_migrate:upgrade"
         case ["flask", name] if re.fullmatch(r"\w[\w-]*", name):
-            return f"flask:{name}"  # the harness looks among the app's commands for a name that the module lacks
+            # the harness, which calls the app, also looks for this name among the app's commands
+            return f"flask:{name}"
         case ["alembic", "upgrade", revision]:
             return f"alembic.config:main({['upgrade', revision]!a})"
     return migrate

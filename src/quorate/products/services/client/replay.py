@@ -1,4 +1,5 @@
-"""Runs the history of a service again on this machine, from message 0."""
+"""Runs a service's history again on this machine. It consists of slots (batches of messages), each of which leads to a
+head (a summary of the state)."""
 
 from __future__ import annotations
 
@@ -74,7 +75,8 @@ async def replay(
 
 
 async def _rerun_decided(program: ServiceProgram, head: ServiceHead, slot: MessageSlot, seat: ServiceSeat) -> None:
-    """Rerun the messages that a native slot kept, and store the results. Raise WrongResult if any of them differs."""
+    """Rerun and store the messages that a native app's slot did not roll back. Raise WrongResult if a result
+    differs."""
     if slot.decision is None:
         return
     if len(slot.decision.logs) != len(slot.messages) or count_undone(slot) not in (0, 1):

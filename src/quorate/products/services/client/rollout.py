@@ -41,6 +41,7 @@ START_TRIES = 60
 TRIAL_POLLS = 240
 FIX_APP = "correct the app and repeat the command; the service is unchanged"
 KEEP_DATA = "to keep the data, omit a --migrate that has already run, or pass a function that changes only what is new"
+# by the beginning of the trial's first complaint
 _FIXES = {
     "GET ": "correct the app, or update the data with --migrate",
     "the rows could not": "increase --fuel",
@@ -64,7 +65,8 @@ async def prepare(
     needs_all: bool = False,
 ) -> None:
     """Upload the release, and wait until enough members have started it. Raises BadScript or NotServing.
-    `sent` is called with each upload's size. Set `needs_all` if the members were drawn for a different runtime.
+
+    `sent` gets each upload's size. Set `needs_all` if the members were drawn for another runtime and may lack this one.
     """
     record = members.record
     needed = len(record.seats) if needs_all else record.needed

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from quorate.files.file_formatting import printable
 
-_TOP = "/project/"
+_TOP = "/project/"  # stands for the app's directory while paths are evaluated
 _SETTINGS = ("static_folder", "STATICFILES_DIRS", "STATIC_ROOT")
 _MAY_SERVE = re.compile("|".join((*_SETTINGS, "StaticFiles", "send_from_directory")).encode())
 

@@ -1,7 +1,7 @@
 """`client.services`: deploys services, pays for them, and reads their logs.
 
 A service's key is derived from the owner's vault and the nonce in its record, so the client stores no key file. Every
-step can be repeated, because progress is recorded on the ledger or in the head that the members confirm.
+step can be repeated, as progress is recorded on the ledger or in the head, the members' signed summary of the state.
 """
 
 from __future__ import annotations
@@ -66,12 +66,12 @@ from quorate.receipt.service import service_trust, verify_service_record
 if TYPE_CHECKING:
     from quorate.products.services.client.release_builder import PackedRelease
 
-PERMIT_MS = 3_600_000
+PERMIT_MS = 3_600_000  # how long the owner's permit lets its node call the members
 OPENING_MICRO = MicroCredits(1)
 DRAWS_MAX = 16
 """If one provider in four is up, this many draws find it with a probability of 99 %."""
 FOLLOW_S = 0.5
-NOTES_S, NOTES_EVERY = 1, 8
+NOTES_S, NOTES_EVERY = 1, 8  # the wait for members' notes of failed reads; `follow` asks on every 8th poll
 LINES_AT_ONCE = 1_000
 
 
@@ -167,7 +167,7 @@ class Services:
         force: bool,
         starts_here: bool,
     ) -> Serving:
-        """Deploy the app in the edition that it has. A new service is opened only after the start on this machine."""
+        """Deploy the app in its edition. With `starts_here`, first check that it starts on this machine."""
         from quorate.products.services.client.local_start import require_start  # slow to import
 
         nodes = await self._api.ask(admission.members, None) if opts.gateways else []
@@ -305,8 +305,8 @@ class Services:
     async def _draw_members(
         self, name: str, app: PackedRelease, opts: HostingWish, progress: Callable[[str], None]
     ) -> ServiceRecord:
-        """Open a service, and repeat the draw while too many of its members do not respond. Offers outlive a crashed
-        provider by hours, and the ledger replaces no member until the others have started."""
+        """Open a service, and repeat the draw while too many of its members do not respond. A crashed provider can be
+        drawn for hours, until its offer expires, and the ledger replaces no member until the others have started."""
         silent: dict[NodeId, str] = {}
         for _ in range(DRAWS_MAX):
             record = await self._open(name, app, opts, nonce := self._draw(DIGEST_BYTES))
@@ -725,7 +725,7 @@ def _by_time(messages: list[MessageLine], reads: list[MessageLine]) -> tuple[Mes
 
 
 async def _read_lines(members: ServiceMembers) -> list[MessageLine]:
-    """Fetch the log lines of reads. Each comes unconfirmed from the member that ran it; slow members are skipped."""
+    """Fetch the log lines of read-only requests. Each is one member's unconfirmed word; slow members are skipped."""
     answers, _ = await members.ask_everyone(AskReadNotes(), ReadNotes, NOTES_S)
     return lines_of_reads(note for answer in answers.values() for note in answer.notes)
 

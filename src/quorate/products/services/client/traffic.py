@@ -1,4 +1,4 @@
-"""The requests, latency and errors of a service in the last hour, from what its members have counted."""
+"""A service's traffic in the last hour, as its members counted it: reads, and messages, which may change state."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from quorate.products.services.rules.traffic import (
     merge_minutes,
 )
 
-MEMBERS_S = 3.0
+MEMBERS_S = 3.0  # how long to wait for the members' counts
 OLD_PROTOCOL = f"requests are reported only from protocol {AskTraffic.first_protocol} on; run quorate network upgrade"
 STATIC_SITE = "gateways serve a static site from their caches, so its members cannot count its requests"
 

@@ -23,13 +23,13 @@ from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 from quorate.products.services.rules.upload_rules import BATCH_MS, STALLED_MS, BodyRoom, compute_lifetime_ms
 
-AGAIN_S = 0.25
+AGAIN_S = 0.25  # the pause after a batch that did not fully arrive
 AskChunks = Callable[[NodeId, tuple[Digest, ...]], Awaitable[Sequence[bytes]]]
 
 
 @dataclass(eq=False)
 class BodyOffer:
-    """The chunks of a body, available to the nodes for which `admits` returns True."""
+    """A body's chunks, for the nodes that `admits` accepts. `is_taken` is set once the receiver needs no more."""
 
     chunks: HeldPieces
     admits: Callable[[NodeId], bool]

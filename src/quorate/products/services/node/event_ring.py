@@ -1,4 +1,4 @@
-"""A ring buffer of a service's latest events, formatted once as server-sent events for any number of readers."""
+"""A ring buffer of the latest events that a service's messages (its numbered writes) sent to its named streams."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.stream_merger import EVENT_BYTES
 
 BATCH_BYTES = 32 * KIB
-ALIVE_S = 15.0
+ALIVE_S = 15.0  # the interval of keep-alive comments on a quiet stream
 _HEAD = WebReply(200, (WebHeader("content-type", "text/event-stream"), WebHeader("cache-control", "no-store")), b"")
 _GAP = b"event: gap\ndata: some events are no longer kept; read the state again\n\n"
 
 
 class EventRing:
-    """Holds all events of the messages in `range(first, count)`. Each reader keeps only a position, not a queue, so a
-    slow reader costs no memory. It receives a `gap` event if it has missed events."""
+    """Holds all events of the messages in `range(first, count)`, formatted once as server-sent events. A reader keeps
+    only a position, so a slow one costs no memory. It receives a `gap` event if it has missed events."""
 
     def __init__(self, count: int = 0, bytes_max: int = MIB) -> None:
         self.readers = 0

@@ -83,6 +83,7 @@ class ServiceRecords:
             self._refreshing.discard(source)
 
     def _on_update(self, message: Message, turn: Turn) -> None:
+        """Accept a response to `ask`, but only from a node that `speaks` for the ledger."""
         if not self._node.ports.chain.speaks(message.sender):
             return
         update = decode(message.body, ServiceNews)

@@ -28,7 +28,7 @@ from quorate.products.services.rules.inter_service_messages import is_letter_for
 from quorate.products.services.rules.owner_signatures import is_owners_order
 from quorate.products.services.rules.slot_execution import tick_after, tick_due_ms
 
-TIME_OFF_MS_MAX = 2_000
+TIME_OFF_MS_MAX = 2_000  # how far a slot's timestamp may be from a member's clock
 MESSAGE_OVERHEAD_BYTES = 512
 _TARGET = re.compile(r"[\x21-\x7e\x80-\xff]+")
 
@@ -81,7 +81,7 @@ def is_tick_due(head: ServiceHead, release: Release | None, time_ms: int) -> boo
 def may_follow(
     head: ServiceHead, release: Release | None, slot: MessageSlot, is_new: Callable[[Digest, ServiceMessage], bool]
 ) -> bool:
-    """Return whether `slot` may follow `head`. `is_new` checks that a message is authorized and not yet ordered."""
+    """Return whether `slot` may follow the state `head`. `is_new` checks that a message is authorized and unordered."""
     has_tick = is_tick_due(head, release, slot.time_ms)
     others = {message_id(message): message for message in slot.messages[has_tick:]}
     return (

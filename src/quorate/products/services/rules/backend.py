@@ -1,4 +1,4 @@
-"""The interface of a gateway's backend: the network, or one program on this machine."""
+"""The interface of a gateway's backend: the network, or one local program. A message is a request that may write."""
 
 from __future__ import annotations
 

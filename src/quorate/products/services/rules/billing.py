@@ -24,12 +24,12 @@ TURN_MS = 2 * LOOK_MS
 """The leader proposes a bill first. Each further voting replica waits this much longer."""
 OVERDUE_MS = 600_000
 """If a bill is overdue this long, the replicas disagree about who was absent, and it then lists nobody as absent."""
-CLOCKS_MS = 5_000
+CLOCKS_MS = 5_000  # the allowed difference between clocks
 FUEL_LOOKS = 8
 """A bill must include at least the fuel that the replica observed this many ticks ago."""
 
-UP_PER_MILLE, UP_MS = 700, 30_000
-DOWN_PER_MILLE, DOWN_MS = 300, 300_000
+UP_PER_MILLE, UP_MS = 700, 30_000  # this load for this long adds read replicas
+DOWN_PER_MILLE, DOWN_MS = 300, 300_000  # less load for this long removes some
 AIM_PER_MILLE = 500
 
 
@@ -71,8 +71,8 @@ class BillWatch:
             self._heard[member], self._loads[member] = now_ms, LoadSample(now_ms, tally.load_per_mille)
 
     def tick(self, now_ms: int, fuel: int = 0) -> None:
-        """Call this every `LOOK_MS`, with the fuel of the agreed head."""
-        if self.record.status != "ended":  # after the end, replicas that were a slot behind never catch up
+        """Call this every `LOOK_MS`, with the fuel that the service has used up to its latest agreed state."""
+        if self.record.status != "ended":  # after the end, replicas that lag would never catch up
             self._fuels.append(fuel)
         passed, self._ticked_ms = min(max(0, now_ms - self._ticked_ms), TALLY_MS), now_ms
         self._watched_ms += passed

@@ -44,8 +44,7 @@ Judgement: TypeAlias = Literal["proven", "unproven", "false"]
 
 
 class Agreement(NamedTuple):
-    """The results on which a quorum agrees, for a prefix of the draft. If `is_final`, missing votes cannot extend
-    it."""
+    """The results on which a quorum agrees, for a prefix of the draft. If `is_final`, no late vote can extend it."""
 
     ends: tuple[Digest, ...]
     is_final: bool
@@ -90,8 +89,8 @@ def count_decided(
     kept = len(agreement.ends)
     if kept == len(draft.messages):
         return kept
-    # If a member diverged at an earlier message, rerun this one instead of undoing it. A tick alone does not count as
-    # progress, because the next draft may begin with a tick again.
+    # If a member diverged at an earlier message, rerun this one instead of undoing it. A timer message alone does not
+    # count as progress, because the next draft may begin with one again.
     has_progress = any(message.origin != "timer" for message in draft.messages[:kept])
     if has_progress and any(result.ends[:kept] != agreement.ends or result.ends[kept] == NOT_RUN for result in results):
         return kept

@@ -1,4 +1,4 @@
-"""Decides when a member suspects its leader and votes to end the term. Bad timing here cannot lose a response."""
+"""Decides when a member suspects its service's leader, and votes to end its term. Bad timing loses no response."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from quorate.model.units import NodeId
 BEAT_MS = 250
 """How often an active leader sends a heartbeat, and how often a member resends an unanswered message."""
 SILENCE_MS = 1_000
-EXPECTED_MS_MIN = 400
+EXPECTED_MS_MIN = 400  # the shortest wait before silence counts
 UNANSWERED_MS = 5_000
 CROWDED_OUT_MS = 30_000
-"""How long a leader may keep a message waiting while it fills its slots with other messages."""
+"""How long a leader may keep a message waiting while it fills its slots (batches) with other messages."""
 DOUBT_MS = 2_000
 """How long a member's announced suspicion stays valid."""
 ABSENT_MS = 300_000
@@ -42,9 +42,9 @@ def doubts(wait: Expectation, now_ms: int) -> bool:
 
 
 def ends_term(record: ServiceRecord, wishes: Mapping[NodeId, NodeId | None], vowed: Set[NodeId]) -> bool:
-    """Return whether to end the term. `wishes` maps each requester to the member that it wants replaced, if any, and
-    `vowed` are the members that have cast a view-change vote. One faulty member cannot end a term unless it leads. A
-    replacement needs all other members, so that any three votes show it."""
+    """Return whether to end the term. `wishes` maps each suspecting member to the one that it wants replaced, if any.
+    `vowed` have already voted to end it. One faulty member cannot end a term unless it leads. A replacement needs the
+    wishes of all three other members, so that it appears in whichever three votes reach the ledger."""
     doubting = vowed | {member for member, without in wishes.items() if without is None}
     against = Counter(without for without in wishes.values() if without is not None)
     return (

@@ -1,7 +1,7 @@
 """A gateway signs each message of a visitor, and every member verifies the signature (docs/adr/services.md).
 
-A leader may be a gateway too, and could re-sign a visitor's message with other headers. So a message's name is derived
-from its headers: an altered copy is a different message, and the original still has to be served.
+The member that orders messages may be a gateway too, and could re-sign one with other headers. So a message's name (its
+identity) is derived from its headers: an altered copy is another message, and the original must still be served.
 """
 
 from __future__ import annotations

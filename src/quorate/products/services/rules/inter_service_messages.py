@@ -1,5 +1,4 @@
-"""Turns a *letter*, which one service sends to another, into a message once enough of the sender's members signed
-it."""
+"""Turns a *letter* from one service to another into a message, once enough of the sender's members signed it."""
 
 from __future__ import annotations
 

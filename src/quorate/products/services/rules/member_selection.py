@@ -15,7 +15,7 @@ SILENCE_MS = 300
 """The minimum time that a gateway waits for one member before it also queries others."""
 SILENCE_MS_MAX = 2_000
 SLOW_FOR_MS, DOUBTED_FOR_MS, LIAR_FOR_MS = 5_000, 60_000, 24 * 3_600_000
-SHOWN_FOR_MS = 5_000
+SHOWN_FOR_MS = 5_000  # how long a status report counts
 CONTRADICTIONS_MAX = 3
 CONTRADICTION_COUNTS_MS = 3_600_000
 AVOIDED_FOR_MS = 600_000

@@ -8,5 +8,5 @@ CAUSE_BYTES_MAX = 200
 
 
 def identify_note(text: str, log: bytes) -> tuple[str, bytes]:
-    """Identify a failed read by its path and the last line of its log, which names the exception of a traceback."""
+    """Identify a failed read by its path and its log's last line, the exception. Reads that `WROTE` share a note."""
     return text, b"" if text == WROTE else log.rstrip().rpartition(b"\n")[2][-CAUSE_BYTES_MAX:]

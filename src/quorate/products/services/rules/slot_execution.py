@@ -1,5 +1,9 @@
 """Executes a slot (a block of messages). Members, `serve --here` and `replay` all use this code, and get the same
-entry. `admission.py` has already validated the messages, so here every message gets a number and a reply."""
+entry. `admission.py` has already validated the messages, so here every message gets a number and a reply.
+
+A *head* summarizes a service after a slot, an *end* is a call's result, and a *letter* goes to another service. A
+native app's results may differ, so members first run a *draft* of the slot, and record a `decision` on the results.
+"""
 
 from __future__ import annotations
 
@@ -84,7 +88,6 @@ def put_end(pieces: Pieces, end: AppEnd) -> Digest:
 
 
 def read_end(pieces: Pieces, end: Digest, log: bytes = b"") -> AppEnd:
-    """Return the result that `put_end` has stored, combined with this log."""
     stored = decode(read_chunk(pieces, end, DATA), CallEnd)
     events, letters = (tuple((file.name, file.data) for file in files) for files in (stored.events, stored.letters))
     return AppEnd(stored.reply, AppState(stored.state, stored.state_bytes), stored.fuel, log, events, letters)
@@ -119,7 +122,6 @@ class ServiceProgram:
         return self._last[1]
 
     def find_upload_bytes(self, head: ServiceHead) -> int:
-        """Return the `upload_bytes` of the release that runs at `head`, or 0 if there is none."""
         release = self.release(head)
         return release.upload_bytes if release else 0
 

@@ -40,7 +40,7 @@ class StreamMerger:
         return max(self.count, self.told[member].until if member in self.told else 0)
 
     def take(self, member: NodeId, shown: EventsShown) -> bool:
-        """Add a member's report. Return False if it leaves a gap after that member's previous report."""
+        """Add a member's report. Return False if it leaves a gap, unless it `is_cut`: the member lost those events."""
         wanted = self.wanted_of(member)
         if shown.since > wanted and not shown.is_cut:
             return False

@@ -57,8 +57,9 @@ def add_counts(parts: Iterable[RequestCounts]) -> RequestCounts:
 
 
 def merge_minutes(minutes: Iterable[TrafficMinute]) -> dict[int, TrafficMinute]:
-    """Combine several members' counts by minute. Reads and latencies are added, as only one member records each.
-    All members count every message, so the maximum is used, which survives the loss of a member.
+    """Combine members' counts by minute. Reads and latencies are added, as only one member records each.
+
+    All members count every message (a write), so the maximum is used, which survives the loss of a member.
     """
     merged: dict[int, TrafficMinute] = {}
     for one in minutes:

@@ -211,7 +211,7 @@ class Trial:
 
 
 def describe_failed_import(reply: WebReply) -> str:
-    """Return why a native app failed its second import, which follows its start and serves requests, or ""."""
+    """Return why a native app failed its second import, or "". It is imported to start, and again to serve."""
     text = reply.body[:ERROR_BYTES].decode(errors="replace").strip()
     if reply.status < 500 or not text.startswith(IMPORT_FAILED):
         return ""

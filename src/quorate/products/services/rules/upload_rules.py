@@ -1,6 +1,5 @@
-"""The limits for large bodies in transit, and the rule for queueing an upload (docs/adr/services.md). An upload is
-queued only once enough voting replicas have its body, so a withheld body never stalls a block or discredits a
-leader."""
+"""Limits for large bodies in transit, and the rule for queueing an upload (docs/adr/services.md). It is queued once
+enough voting replicas have its body, so a withheld body never stalls the service or gets its leader replaced."""
 
 from __future__ import annotations
 
@@ -16,8 +15,8 @@ BATCH_MS = 3_000
 """The time in which a source must deliver one batch of chunks."""
 STALLED_MS = 10_000
 """A transfer that makes no progress for this long is aborted, and an offered body that nobody requests is dropped."""
-REPORT_MS = 500
-REPORT_COUNTS_MS = 2_500
+REPORT_MS = 500  # how often a replica tells the others whether it has a body
+REPORT_COUNTS_MS = 2_500  # how long such a report is valid
 ROOM_BYTES = 512 * MIB
 SENDER_ROOM_BYTES = 128 * MIB
 
@@ -37,7 +36,7 @@ def is_upload_ready(record: ServiceRecord, own: NodeId, reports: Mapping[NodeId,
 
     `reports` says which other replicas have the body, and `overdue` for how many transfer times `own` has had it. The
     leader waits one such time for slow replicas, since a replica that has the body may refuse to sign. A follower
-    expects a block only if the leader has not reported on the upload, or has had all the time that it can need.
+    blames the leader for a queued message's wait, so it queues only if the leader is silent or has had enough time.
     """
     if 1 + sum(reports.values()) < record.needed:
         return False

@@ -1,7 +1,8 @@
 """The rules for what a member may sign. They use no clock, so a slow machine can delay a service but not fork it.
 
-A member *holds* (accepts) one slot per position of a term, ever; the slot is *open* until it is agreed. A *vow* is a
-view-change vote, after which the member signs no result in that term. It saves its state before signing either.
+A *term* is one leader's period. In it, a member *holds* (accepts) one slot (batch of messages) per position, ever; the
+slot is *open* until it is agreed. A *vow* is a vote to end the term, after which the member signs no result in it. It
+saves its state before signing either.
 """
 
 from __future__ import annotations

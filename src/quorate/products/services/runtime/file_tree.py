@@ -107,8 +107,7 @@ class RequestTree(FileTree, ABC):
 
 class AppTree(RequestTree):
     """The tree of WASI programs and of Python apps of edition 1. An entry that only `/app` has is also visible in
-    ("lent to") `/state`, and is saved there once changed. So relative paths find the files that came with the
-    program."""
+    ("lent to") `/state`, and is saved there once changed. So relative paths find the program's own files."""
 
     def _mount(self, state: AppState) -> None:
         self._lent: dict[bytes, FolderItem | None] = {}

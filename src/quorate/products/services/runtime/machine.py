@@ -1,4 +1,4 @@
-"""Runs the requests of one release, one at a time. Each worker has one machine.
+"""Runs the requests of one release, one at a time, in a worker. The *harness* is our code that calls a Python app.
 
 A WASI program gets a new instance per request. Python reuses its instance, with the memory restored from a snapshot
 (the *image*), unless it has trapped or grown: globals and size cannot be reset. Fuel is counted per call either way.
@@ -80,7 +80,7 @@ class AppMachine(WasmtimeEngine):
     for Python also of the library and the image."""
 
     def __init__(self, release: Release, files: Mapping[str, int], pieces: Pieces) -> None:
-        super().__init__(FIRST)  # the hosts of a service may run any release of Quorate
+        super().__init__(FIRST)  # the oldest engine, as other members may run an older Quorate
         self._release, self.pieces = release, pieces
         self._code = self.map(files[CODE], has_functions=release.kind == "wasi") if CODE in files else None
         self._store: wasmtime.Store | None = None
@@ -166,6 +166,7 @@ class AppMachine(WasmtimeEngine):
         return is_shipped and has_returned and visit.session.streams.output == _AGAIN
 
     def _fuel(self, call: AppCall | None) -> int:
+        """Return a call's fuel. `TAKEOVER_FUEL` is for a new version's import and migration."""
         if call is None:
             return START_FUEL if self._release.edition == 1 else TAKEOVER_FUEL
         return TAKEOVER_FUEL if call.is_start else self._release.fuel

@@ -41,7 +41,7 @@ class AppSetup(frames.Frame, frozen=True):
 
 
 class MakeAppImage(frames.Frame, frozen=True):
-    """Requests the app's memory image. The worker sends its parts in order, and then `AppImageMade`."""
+    """Requests the image, a snapshot of the app's memory. The worker sends its parts in order, then `AppImageMade`."""
 
 
 class AppImagePart(frames.Frame, frozen=True):

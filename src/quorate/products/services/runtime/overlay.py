@@ -126,7 +126,8 @@ def conflicts(reader: PieceReader, below: FolderItem | None, above: FolderItem |
     """Yield a message for each path at which the release and the state differ, so that one hides the other."""
     shipped, stored = reader.listing(below), reader.listing(above)
     removed = reader.listing(stored.get(REMOVED))
-    reader.meter.pay(NAME_FUEL * len(shipped))  # a few chunks can describe millions of directories
+    # charged first, as a few stored chunks can describe millions of directories
+    reader.meter.pay(NAME_FUEL * len(shipped))
     for name, item in shipped.items():
         own, place = stored.get(name, item), path + item.name
         if is_code(name):

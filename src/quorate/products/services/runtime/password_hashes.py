@@ -22,7 +22,8 @@ REQUEST = struct.Struct("<8s5Q")
 """The header: hash name, iterations (or N, or cost), r, p, key size and password size. Password and salt follow."""
 BASE_FUEL, BYTE_FUEL = 100_000, 20
 ITERATION_FUEL = {"sha1": 1_000, "sha224": 1_000, "sha256": 1_000, "sha384": 2_000, "sha512": 2_000}
-"""Fuel per iteration and key block. Changing a password hashes up to three times, and must fit the default fuel."""
+"""Fuel per iteration and key block. An app's password change hashes up to three times, and must fit the default
+fuel."""
 SCRYPT_FUEL = 1_500
 """The fuel for scrypt is this value times N * r * p."""
 SCRYPT_BYTES_MAX = 129 * MIB

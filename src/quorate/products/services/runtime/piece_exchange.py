@@ -1,4 +1,4 @@
-"""Both sides of the exchange of chunks between a member, which stores them, and the process that runs its app."""
+"""Both sides of the exchange of file chunks ("pieces") between a member, which stores them, and its app's worker."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The cache of prepared releases: machine code, and for Python a memory image. It outlives the workers. An image
-contains the app's code and environment, so it is never written to disk. An evicted one is rebuilt identically."""
+"""The cache of prepared releases: machine code, and for Python an image (a snapshot of the started app's memory). It
+outlives the workers. An image contains the app's code and environment, so it is never written to disk. An evicted one
+is rebuilt identically."""
 
 from __future__ import annotations
 
@@ -68,7 +69,7 @@ class AppStore:
     def lacks(self, release: Release) -> str:
         known = runtime_of(release.runtime or b"")
         if release.kind == "site" or find_release_problem(release):
-            return ""  # `trial` reports errors in the release itself
+            return ""  # the runner's trial start reports errors in the release itself
         if release.memory_bytes > (cap := self.settings.memory_bytes_max):
             return (
                 f"the app requests {release.memory_bytes // MIB} MiB of memory, but this machine allows {cap // MIB} "

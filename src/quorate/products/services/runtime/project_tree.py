@@ -113,8 +113,8 @@ class ProjectTree(RequestTree):
 
     def _is_at_top(self, name: bytes) -> bool:
         """Return whether `instance/NAME` is stored at the top of the state, where edition 1 keeps Flask's instance
-        files. A service that was upgraded from edition 1 keeps that layout even for new files, so that a rollback finds
-        them."""
+        files. A service upgraded from it (`inherits_state`) keeps that layout even for new files, so that a rollback
+        finds them."""
         if not self._release.inherits_state or name in (_INSTANCE, b".", b".."):
             return False
         listing = self._reader.listing

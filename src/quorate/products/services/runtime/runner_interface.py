@@ -19,10 +19,11 @@ IMPORT_FAILED = "the app does not start: "
 
 class AppCall(msgspec.Struct, frozen=True):
     """One request. The app's clock shows `time_ms`, and its random numbers are derived from `seed`. A read has the
-    `number` of the last message, and whatever it writes or sends is discarded.
+    `number` of the last message (a request that may write), and whatever it writes or sends is discarded.
 
     A call that `is_start` deploys a Python app of edition 2 or later: instead of serving its request, it imports the
-    app and runs the release's `migrate`, with `TAKEOVER_FUEL`. Any reply but 200 has a one-line reason.
+    app and runs the release's `migrate`, with a higher fuel limit (`TAKEOVER_FUEL`). Any reply but 200 has a one-line
+    reason.
     """
 
     request: WebRequest

@@ -66,8 +66,7 @@ class PieceReader:
         return data
 
     def inode(self, item: FolderItem, fixed: bool) -> Inode:
-        """Create an item's inode. Chunks store no times, so a file gets the request's time, which defeats stale
-        caches."""
+        """Create an item's inode. Chunks store no times, so a file gets the request's, and never looks unchanged."""
         inode = PieceFolder(self, item) if item.is_folder else PieceFile(self, item.piece, item.size_bytes)
         inode.number = next(self._numbers)
         inode.fixed = fixed
@@ -109,15 +108,14 @@ class PieceFolder(FolderInode):
 
 
 class PieceFile(FileInode):
-    """A copy-on-write file. Changed blocks count as memory. Other bytes come from chunks up to `_kept`, then are
-    zero."""
+    """A copy-on-write file. Changed blocks count as memory. Other bytes come from chunks up to `_kept`, then are 0."""
 
     other_readers = 0
     """For a database: the number of connections that hold its lock, in addition to the first."""
 
     def __init__(self, reader: PieceReader, piece: Digest | None = None, size: int = 0) -> None:
         self._reader, self._piece = reader, piece
-        self.size = self._first_size = self._kept = size
+        self.size = self._first_size = self._kept = size  # how much of the original content was never truncated
         self._changed: dict[int, bytearray] = {}
 
     def read(self, offset: int, size: int) -> bytes:
@@ -216,8 +214,7 @@ class PieceFile(FileInode):
         return data[: self._kept - start]
 
     def _find_chunk(self, offset: int, size_max: int) -> tuple[Digest, int]:
-        """Return the topmost chunk that covers `offset` and spans at most `size_max` bytes, and the size that it
-        spans."""
+        """Return the topmost chunk that covers `offset` and spans at most `size_max` bytes, with its span."""
         assert self._piece is not None
         piece, size = self._piece, self._first_size
         while size > size_max:

@@ -1,4 +1,4 @@
-"""Runs a service's requests in jailed workers: one for its messages, and one for its reads (docs/adr/services.md)."""
+"""Runs a service's requests in jailed workers: one for messages (writes), one for reads (docs/adr/services.md)."""
 
 from __future__ import annotations
 
@@ -298,6 +298,7 @@ def app_runners(
     residents: ResidentMemory | None = None,
 ) -> Callable[[PackageSupply], AppRunner]:
     """Return a factory of runners for the services of one event loop, which share machine code, images and packages.
+
     `scripts` is the provider's native engine, and `residents` counts the memory of its native apps.
     """
     store = AppStore(settings, runtimes, artefacts)

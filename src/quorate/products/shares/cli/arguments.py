@@ -107,7 +107,7 @@ def reading_of(options: TableFileOptions) -> dict[str, Any]:
 def secrets_of(
     paths: Sequence[str | Path], values: dict[str, str], options: TableOptions
 ) -> tuple[list[DataTable], dict[str, Column]]:
-    """Load the tables and secret values, and apply --places, --range and --categories to them."""
+    """Load the tables and secret values, and apply --places (decimal places), --range and --categories to them."""
     each = (entry if "=" in entry else f"*={entry}" for entry in options.places)
     places = {name: value_of(text) for name, text in named(each, "places", "cost=2").items()}
     default_places = places.pop("*", None)

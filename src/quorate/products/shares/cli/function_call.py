@@ -43,8 +43,9 @@ def ready(
     public: str = "",
     tables: Sequence[DataTable] = (),
 ) -> ReadyCall:
-    """Trace the program and draft its job. `options` override those of the `@qs.program` decorator. `public` names the
-    arguments that are not secret. `tables` are the arguments' source tables (default: the tables in `arguments`)."""
+    """Trace the program and draft its job. `options` override those `stated` in the `@qs.program` decorator. `public`
+    names the arguments that are not secret. `tables` are the arguments' sources (default: the tables in
+    `arguments`)."""
     for name in sorted(program.stated.keys() & {"home", "submitted"}):
         raise InvalidField(
             "this option of @qs.program works only from Python, not from the command line",
@@ -110,7 +111,7 @@ def submit(call: ReadyCall, key: str, output: OutputOptions) -> int:
 
 
 def run(call: ReadyCall, output: OutputOptions, key: str = "", *, brief: bool = False) -> int:
-    """Run the call and print its result. With a `key`, a failed job is not retried. `brief` omits price and time."""
+    """Run the call and print its result. With a `key` (--key), it is not retried. `brief` omits price and time."""
     jobs: list[str] = []
 
     def on_submitted(job: str, operators: tuple[str, ...]) -> None:

@@ -34,7 +34,7 @@ FUEL_PER_MS = 10**6
 
 
 class PlanOptions(TypedDict, total=False):
-    """Job options; None means the default. `allow` lists accepted simulated parts. `Draft` explains both names."""
+    """The job options of `qs.program`, which explains them. None means the default."""
 
     operators: str | Sequence[str] | None
     budget_micro: int | None
@@ -50,7 +50,8 @@ class PlanOptions(TypedDict, total=False):
 
 
 def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **options: Unpack[PlanOptions]) -> Draft:
-    """Return the job's draft. Raises UserError for an invalid plan or option, or arrays that do not match the plan."""
+    """Return the job's draft. `finish` encodes the steps that the client runs on the plan's outputs. Raises UserError
+    for an invalid plan or option, or arrays that do not match the plan."""
     draft = plan_draft(plan, encode(plan), **options)
     require_inputs(plan, arrays)
     given = PlanInputs(draft.module, tuple(array.astype("<i8", copy=False).tobytes() for array in arrays))
@@ -58,7 +59,8 @@ def draft_of(plan: Plan, arrays: Sequence[NDArray[Any]], finish: bytes = b"", **
 
 
 def plan_draft(plan: Plan, code: bytes, **options: Unpack[PlanOptions]) -> Draft:
-    """Return a draft without its input. `code` is the job's program: the encoded plan, or a value that contains it."""
+    """Return a draft without its input. `code` is the job's program: the encoded plan, or a value that contains it. Its
+    three operators must be from different neighbourhoods (groups of related operators)."""
     if unknown := options.keys() - PlanOptions.__optional_keys__:
         limit = ", ".join(sorted(PlanOptions.__optional_keys__))
         raise InvalidField(

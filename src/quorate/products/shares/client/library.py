@@ -157,7 +157,7 @@ def train(data: Mapping[str, Any], steps: int = TRAINING_STEPS) -> Any:
             fix="pass a number within the limit, or omit the option",
         )
     x, y = data["features"], data["target"]
-    rate = 6 / len(x)  # the approximated sigmoid's slope is at most 0.22, so any factor below 9 converges
+    rate = 6 / len(x)  # a factor below 2 / 0.22 converges, as the approximated sigmoid's slope is at most 0.22
 
     def step(weights: Any) -> Any:
         lines = 0.5 + qs.clip(qs.rescale(x @ weights, 4)[:, None], -BENDS, BENDS) @ SLOPES
@@ -198,7 +198,7 @@ def training_set(table: DataTable, target: str, on: Sequence[str]) -> dict[str, 
 
 
 def _compute_wide_products(columns: Sequence[Any], error: CouldOverflow) -> Any:
-    """Return the sums of products of the columns without overflow. Raise `error` unless all are inputs."""
+    """Return the sums of products of the columns without overflow. Raise `error` if a column is not a direct input."""
     products = sums_of_products(columns)
     if products is None:
         raise error

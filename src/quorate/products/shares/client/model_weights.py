@@ -1,7 +1,7 @@
-"""Turns the weights of a trained model into the arguments of `score`, `classify` and `network` of the library.
+"""Turns the weights of a trained model into the arguments of `score`, `classify` and `network` in `library.py`.
 
-Weights are kept exact if the plan does not overflow. Otherwise they are rounded, which could erase the small weight of
-a large column. So columns and neurons are first scaled to at most 1, which changes no class and no probability.
+Weights stay exact if the computation does not overflow. Otherwise they are rounded, which could erase the small weight
+of a large column. So columns and neurons are first scaled to at most 1, which changes no class and no probability.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The engine with which a provider acts as one of the three parties of a job on secret shares.
 
 It connects the party's worker to the two other members, and delegates all other tasks (docs/adr/secret-shares.md).
-Frames bypass the node's message queue, and nothing of a session is saved before the provider's claim.
+Their joint run of the job's plan is a *session*. Its messages (frames) bypass the node's queue, and nothing of it is
+saved before the provider's claim. A result share is `unchecked` until the parties' final check has passed.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ class WithSessions:
         await self._others.close()
 
     def _on_frame(self, sender: NodeId, frame: bytes) -> None:
-        """Pass a frame to its session. Drop it if that has not begun here: peers send again once they are greeted."""
+        """Pass a frame to its session, or drop it if that has not begun here. Peers resend when they hear from us."""
         agreement = frame[:DIGEST_BYTES]
         if session := self._sessions.get(agreement) or self._ended.get(agreement):
             session.arrived(sender, frame)

@@ -1,4 +1,5 @@
-"""The network side of a provider's session: it drives the state machine of `mpc/session.py` and exchanges rounds."""
+"""The network side of a session, in which three providers (at places 1 to 3) compute on secret shares. It drives the
+state machine of `mpc/session.py`, and exchanges each round's messages in pieces, one to a frame."""
 
 from __future__ import annotations
 
@@ -31,7 +32,10 @@ class _Inbox:
 
 class PartySession:
     """One party's session. `seed` is fresh randomness. `awaited` lists the peers that the current round waits for.
-    `unchecked` is the latest share of the result; the client needs it if a cheater lets only the other peer finish."""
+
+    `unchecked` is our share of the result before the final check for cheating. If a cheater lets only the other peer
+    finish that check, the client needs this share too.
+    """
 
     def __init__(self, task: PartyTask, transport: Transport, seed: bytes) -> None:
         trio = self.trio = task.trio

@@ -104,8 +104,8 @@ class _Interpreter:
         self._calling: list[ast.AST] = []
         self._steps = 0
         self._is_sure = True
-        self._is_exact = True
-        self._is_guarded = False
+        self._is_exact = True  # whether it is known how often the current code runs
+        self._is_guarded = False  # whether an enclosing `try` or `suppress` catches errors
         self._argv = list(scene.argv)
 
     def whole(self, script: str, function: str, calls: Sequence[Any]) -> None:

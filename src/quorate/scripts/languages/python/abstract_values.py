@@ -31,7 +31,7 @@ class Bindings:
 class OwnFunction(NamedTuple):
     node: _Definition
     names: Bindings
-    bound: tuple[Any, ...] = ()
+    bound: tuple[Any, ...] = ()  # for a method, the object or class that becomes its first argument
 
 
 class Foreign(NamedTuple):

@@ -18,7 +18,7 @@ _ONLY_OPTIONS = re.compile(r"\^?(--\w[\w-]*|-h)(=.*|\s*/\s*--[\w-]+)?")
 
 
 class DeclaredOptions:
-    """The command-line options that a set of Python files declares.
+    """The command-line options that a set of Python files declares. The keys of a file's `reach` are its syntax nodes.
 
     `reads_arguments` is true if any of the files may read the command line.
     """

@@ -1,6 +1,7 @@
 """Finds the user's own modules that a script imports, in the directories that a local `python` would search.
 
-Modules come only from the working directory, the script's directory and its project, and keep their relative paths.
+Modules come only from the working directory, the script's directory and its project, and keep their relative paths. The
+*reach* of an import says how surely its failure would stop the run.
 """
 
 from __future__ import annotations
@@ -98,7 +99,7 @@ class OwnModules:
         self._has_doctests = has_doctests
         self._roots = dict.fromkeys(layout.spare, Rank.SPARE) | dict.fromkeys(layout.last, Rank.LAST)
         self._roots |= dict.fromkeys((layout.folder, *layout.first), Rank.FIRST)
-        self.tops: set[str] = set()
+        self.tops: set[str] = set()  # the top-level names of the modules that were found
         self._imports: dict[WantedModule, bool] = {}
         self._pending: deque[WantedModule] = deque()
         self.found: dict[str, OwnModule] = {}

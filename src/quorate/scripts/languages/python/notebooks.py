@@ -49,7 +49,7 @@ _CONDA_FLAGS = re.compile(r"(?<!\S)(-[qy]+|--yes|--quiet|(-c|--channel)[ =]conda
 _IMPORT_LINE = re.compile(r"(?m)^(?:import \w+(?:\.\w+)*|from (\w+(?:\.\w+)*) import)")
 _FILE_NAME = re.compile(r"""(?<![^\s"'=<])[\w./-]*\w\.[a-zA-Z]\w*(?![^\s"';|&)])""")
 _WRITTEN_NAME = re.compile(r"(>|\s-[oO])\s*\S+")
-_UNKNOWN_VALUE = "get_ipython()"
+_UNKNOWN_VALUE = "get_ipython()"  # an expression whose value the analysis of the script cannot know
 
 
 class Notebook:

@@ -1,6 +1,7 @@
 """Collects a job's packages from its `# /// script` block, the user's environments and the project's requirements.
 
 A package is downloaded only if the user has declared its name. An import name is never assumed to be a package name.
+The *reach* of an import says how surely its failure would stop the run. It is 0 for an optional import.
 """
 
 from __future__ import annotations
@@ -120,7 +121,8 @@ class PackageGathering:
             raise
 
     def add_fetched(self, wanting: Package, reach: Reach = Reach.SURELY) -> None:
-        """Resolve the requirements of `wanting` in the index, and add them. Raises MissingPackage or TooLarge."""
+        """Resolve the requirements of `wanting` in the index, and add them. Raises MissingPackage or TooLarge. If they
+        are surely needed, a cached negative answer of the index (`has_old_no`) is checked again."""
         try:
             self._add(partial(self._resolved, wanting), wanting)
         except MissingPackage:

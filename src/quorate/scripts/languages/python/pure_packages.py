@@ -94,7 +94,7 @@ def own_metadata(script: Importer, project: Project | None) -> dict[str, bytes]:
 
 
 def may_be_found(one: ImportedModule, script: Importer) -> bool:
-    """Return whether to search for a package for this import. An optional import counts only if it is installed."""
+    """Return whether to search for a package for this import. An optional one (`reach` 0) must be installed."""
     return bool(script.folder and (one.reach or any(each.place_of(one.name) for each in script.environments()[:1])))
 
 

@@ -1,4 +1,5 @@
-"""Packs a script for a job, with its local modules, its packages, and the runtimes that can run it."""
+"""Packs a script for a job, with its local modules, its packages, and the runtimes that can run it. The *reach* of an
+import or a problem says how surely it would stop the run, and is 0 if it is harmless."""
 
 from __future__ import annotations
 
@@ -80,6 +81,7 @@ class Script(NamedTuple):
 
     @property
     def lacks_starter(self) -> bool:
+        """Whether the script runs without Quorate's startup code, which emulates features such as threads."""
         return self.is_alone and not self.is_uploaded
 
     @property

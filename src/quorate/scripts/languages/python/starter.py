@@ -46,7 +46,8 @@ def starter_file(
     """Build the starter file of a job, with its settings.
 
     `place` holds the settings of the working directory. `parts` maps each starter module, in order, to the literal that
-    its `begin` function receives. `files` are the job's files.
+    its `begin` function receives. `files` are the job's files. The `adapted` modules are those that the starter
+    patches.
     """
     core, sources, adapted = packed_sources(is_native)
     texts = [file.content for file in files if file.path == start.script or _is_source(file.path)]

@@ -24,7 +24,7 @@ class Obstacle(NamedTuple):
     instead: str
     names: str
     logged: str
-    holds_natively: bool = False
+    holds_natively: bool = False  # whether it applies to a native script too, and not only in WebAssembly
 
 
 JPEG = Obstacle(

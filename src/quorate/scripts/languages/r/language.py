@@ -45,7 +45,7 @@ def simplify_profile(content: bytes) -> bytes:
     packrat."""
     code = _COMMENT_LINE.sub(b"", content).strip()
     if code == _RENV_PROFILE:
-        return _RENV_PROFILE + b"\n"  # a bundle's readers get a warning unless the digest is known
+        return _RENV_PROFILE + b"\n"  # readers of a bundle are warned of any profile with an unknown digest
     return b"" if code in (b"", _PACKRAT_PROFILE) else content
 
 

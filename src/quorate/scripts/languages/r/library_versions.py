@@ -51,7 +51,8 @@ class LibraryPins:
             yield r_requirement(source.package, "constraint", OWN_LIBRARY, f"=={source.version}")
 
     def give_way(self, error: QuorateError) -> bool:
-        """Unlock the packages that the error names. Other errors unlock R's patch level, then R, then everything."""
+        """Unlock the packages that the error names, or else R's patch level, then R, then all. Return whether to
+        retry."""
         if isinstance(error, UnmetInstalled):
             self._causes |= error.causes
             return True

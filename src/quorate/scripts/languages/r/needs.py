@@ -111,7 +111,7 @@ class RNeeds(InterpreterNeeds):
         ]
 
     def _list_source_specs(self) -> dict[str, SourceRequest]:
-        """Return the package sources that the code or the project requests, by conda package name."""
+        """Return the package sources that the code or the project requests (their `wishes`), by conda package name."""
         return {f"r-{name.lower()}": spec for name, spec in (self._usage.wishes | self._declared.wishes).items()}
 
     def add_sought(self, packages: Sequence[str]) -> None:

@@ -75,7 +75,7 @@ class RUsage:
     def _parse_files(self, texts: Mapping[str, str]) -> dict[str, list[Statement]]:
         """Return the R statements of each file.
 
-        The first file is a step. Other files may never run, because a mention in a comment is enough to get them sent.
+        The first file is a step. The others may never run, because a file is sent even if only a comment mentions it.
         """
         code: dict[str, list[Statement]] = {}
         mentioned = ""

@@ -36,7 +36,7 @@ _INLINE_IMPORT = re.compile(r"(?m)(?:\b(?:python[\d.]*|uv run) +-m +|(?:^|[\"';]
 def programs_named_in(text: str) -> set[str]:
     """Return the words in command position in a shell script or a Makefile."""
     programs = {*_COMMAND.findall(text), *_BEHIND_TOOL.findall(text)}
-    for folder in environments_named_in(text):  # ENV/bin/python marks that the job uses this environment's Python
+    for folder in environments_named_in(text):  # the entry ENV/bin/python says that the job uses ENV's Python
         programs |= {*_IN_BIN.findall(text), f"{Path(folder).name}/bin/python"}
     return programs
 

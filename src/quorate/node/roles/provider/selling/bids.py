@@ -59,8 +59,8 @@ class _Kept(msgspec.Struct, frozen=True):
 
 
 class Answers:
-    """A provider's bids. `rules` has a pricing rule for each mode of sale. `seller` returns None while there is no
-    standing offer, and `has_made` returns whether a standing offer is recorded in this store."""
+    """A provider's bids. `rules` has a pricing rule for each mode of sale (`Way`). `seller` returns None while there is
+    no *standing* (public) offer, and `has_made` returns whether a standing offer is recorded in this store."""
 
     def __init__(self, node: Node, seller: Callable[[], Seller | None], has_made: Callable[[Digest], bool]) -> None:
         self._node = node

@@ -25,7 +25,7 @@ from quorate.node.role import MessageHandler
 from quorate.node.state_machines import Machines
 
 STILL_WANTED_MS = 2 * PROBE_MS
-"""A waiting node repeats its RoundClose. After this much silence it has given up, and would not pay for the result."""
+"""A node that wants a result repeats its RoundClose. After this much silence it has given up, and would not pay."""
 DEBT_ROWS = "channel_debt"
 
 

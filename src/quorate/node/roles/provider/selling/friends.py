@@ -20,13 +20,13 @@ from quorate.node.node import Node
 
 
 class _OnCredit(NamedTuple):
-    guarantor: NodeId | None
+    guarantor: NodeId | None  # the friend on whose credit the buyer pays
     prices: Prices
     most_micro: int
 
 
 class FriendSales:
-    """Checks and bills the jobs of friends. `standing` returns the provider's standing offer."""
+    """Checks and bills the jobs of friends. `standing` returns the provider's public offer, which is open to all."""
 
     def __init__(self, node: Node, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
         self.friends = node.part(Friends)

@@ -1,6 +1,7 @@
 """Stores a provider's price rule (`market/repricing.py`), measures its load, and posts an offer for each new price.
 
-An offer is binding until it expires, so a new price never changes what an earlier offer has promised.
+An offer is binding until it expires, so a new price never changes what an earlier offer has promised. The rule
+(`tariff`) keeps its price (`level`) in units of 1/`FINE` micro-credit. *Standing* prices are those of the offer.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ BOOKINGS_MAX = 256
 class Booked(msgspec.Struct, frozen=True):
     node: NodeId
     requester: NodeId
-    hold: Hold
+    hold: Hold  # the number of machines, and their time
     minute_micro: int
     channel: Digest
     booked_ms: int

@@ -20,7 +20,7 @@ from quorate.node.roles.provider.selling.slot_scheduler import SlotScheduler
 
 
 class SaleModes:
-    """A provider's modes of sale. `standing` returns its standing offer. Call `open` once its slots are ready."""
+    """A provider's modes of sale. `standing` returns its public offer. Call `open` once its slots are ready."""
 
     _holds: SlotScheduler
 

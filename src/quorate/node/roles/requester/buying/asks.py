@@ -163,7 +163,7 @@ class Asks:
             holds_until_ms=Millis(closes_ms + holds_ms),
             nonce=node.ports.entropy.draw(32),
         )
-        if ask.is_sealed:  # so that an auction never costs more than the standing prices could
+        if ask.is_sealed:  # an auction, which must never cost more than the standing prices could
             limit = min(highest_micro, buy.price_micro or highest_micro)
             ask = msgspec.structs.replace(ask, price_micro=MicroCredits(limit))
         return self._open(ask, turn, request)

@@ -1,4 +1,4 @@
-"""Publishes the node's open auctions on the mesh, and finds those of other nodes. Private jobs are left out."""
+"""Publishes the node's open auctions (`Ask`s for bids) on the mesh, and finds others'. Private jobs are left out."""
 
 from __future__ import annotations
 

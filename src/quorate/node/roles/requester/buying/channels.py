@@ -179,7 +179,8 @@ class PayerChannels(ChannelSide):
         request = MatchRequest(
             state.value, state.job_id, node.genesis, node.network, node.node_id, state.audit_seed, now_ms
         )
-        # Check the policies without the operator: a channel does not prove it, so the client would withhold the key.
+        # Check the policies as if the operator were unknown. A channel does not prove it, so a client whose policy
+        # relies on it would withhold the input key.
         if self._market.refused(state.value.core, [listing._replace(operator="")]):
             return None
         found = match(request, [listing], scores)

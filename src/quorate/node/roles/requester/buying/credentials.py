@@ -1,6 +1,6 @@
 """Fetches the credential presentations that offers list, and determines which claims of a provider are proven.
 
-A presentation counts only for the node that is its subject, so listing another node's gains a provider nothing. A
+A presentation counts only for the node that it is about, so a provider gains nothing by listing another node's. A
 missing or unverifiable presentation proves nothing. Presentations are kept in memory; each is at most 4 KiB.
 """
 

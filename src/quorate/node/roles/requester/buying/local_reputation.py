@@ -101,14 +101,14 @@ def _build_key(core: JobCore) -> bytes:
 
 
 def _list_lessons(state: JobState, should_count: Callable[[Slot, Lesson], bool]) -> list[tuple[str, Lesson]]:
-    """Return the operator of each member of an ended job, with its outcome: "good", "wrong" or "failed"."""
+    """Return the operator of each member of an ended job, with its outcome (*lesson*): "good", "wrong" or "failed"."""
     program = state.value.core.program
-    # Do not penalize busy or slow members. Otherwise only idle ones would remain in the rosters of a busy pool.
+    # Do not penalize busy or slow members. Otherwise a busy network would have only idle providers left to draw.
     slots = [slot for past in state.rounds for slot in past.slots if not slot.may_have_been_busy]
     votes = {slot.member: vote for slot in slots if slot.opening and (vote := vote_of(slot.opening))}
     expected = state.accepted
     if expected is None and program.may_split:
-        # Without operators for a second round, one false vote fails the job, so score against the majority vote.
+        # One false vote fails a job if no operators are left for a second round, so score against the majority vote.
         # Members without a vote are skipped, because the job or this node may have caused their failure.
         expected = count(votes, len(votes), needed=max(2, len(votes) // 2 + 1)).choice
         slots = [slot for slot in slots if slot.member in votes]

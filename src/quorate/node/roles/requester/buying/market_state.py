@@ -1,5 +1,5 @@
 """A requester node's view of the market: the offers that it has found (the *book*), which of them the ledger lists as
-valid (*standing*), and the load and response time of their providers."""
+valid (*standing*), and their providers' load and response time. A *roster* lists the candidates for a job's draw."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ WEIGH_EVERY_MS = 200
 ASK_SOON_MS = 100
 COUNT_EVERY_MS = 200
 FEW_PLACES = 16
-"""Up to this many assignments, they are recounted for each job. In a large batch that would be too slow."""
+"""Up to this many unfinished assignments, they are recounted for each job. With more, that would be too slow."""
 
 
 class LoadBalancer:

@@ -38,7 +38,7 @@ from quorate.node.roles.requester.buying.market_state import MarketState
 OFFER_DAYS = 2
 """How long an offer is stored if no job refers to it. Providers make a new offer each hour."""
 NAMED_DAYS = 32
-"""How long a running job's offers are stored: longer than any agreement. An ended job has its own retention rule."""
+"""How long the offers that a running job names are stored: longer than any agreement. Ended jobs have another rule."""
 WAITING_MAX = 1_024
 VALID_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
@@ -56,7 +56,7 @@ between two such offers of one member, which could otherwise fill the disk."""
 
 
 class Unposted(NamedTuple):
-    """An offer that the ledger has not listed yet, and its stamp."""
+    """An offer that the ledger has not listed yet, and its stamp (batch signature)."""
 
     signed: Signed
     offer: Offer
@@ -187,7 +187,7 @@ class Offers:
         return unpack(row, Signed) if row else None
 
     def keep_for_job(self, roster: Roster | None) -> None:
-        """Keep a roster's offers for the job's receipt. This also applies to offers that arrive later."""
+        """Keep the offers of a job's candidates (its roster) for the receipt, also those that arrive later."""
         for key in (entry.offer for entry in roster.entries) if roster else ():
             if key not in self._named:
                 self._named[key] = None

@@ -1,7 +1,8 @@
-"""Queries the mesh for providers, and passes their replies to `Offers` (docs/adr/market.md).
+"""Queries the mesh for providers, and passes their replies (*cards* that summarise an offer) to `Offers`.
 
-In a small network one query reaches all nodes. In a large one each requirement has its own search, which widens ring by
-ring until enough offers fit. A search that found too few is repeated on demand, after a growing pause.
+In a small network one query (*call*) reaches all nodes. In a large one each requirement has its own search, which
+widens by *rings* (related operators, region, everywhere) until enough offers fit. A search that found too few is
+repeated on demand, after a growing pause (docs/adr/market.md).
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ RUNNING_MAX = 8
 TAKEN_MAX = KNOWN_MAX // 2
 """The maximum number of offers that one search fetches, so that it does not evict its own results."""
 SPARES_MAX = TAKEN_MAX // 2
-"""The limit on spare replies. If they all fail, a search can still fetch as many other offers."""
+"""The limit on spare (received, but unused) replies. If they all fail, a search can still fetch as many others."""
 
 
 @dataclass

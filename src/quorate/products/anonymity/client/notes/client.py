@@ -1,4 +1,8 @@
-"""Adds notes to the pool and spends them (docs/guides/privacy/notes.md). Any interrupted step can be retried."""
+"""Adds notes to the pool and spends them (docs/guides/privacy/notes.md). Any interrupted step can be retried.
+
+The notes of one kind are the leaves of a Merkle *tree*, and form each other's *crowd* (anonymity set). A spend reveals
+the note's *nullifier*, which prevents a second spend. `files.py` explains the marks, such as "named".
+"""
 
 from __future__ import annotations
 

@@ -33,8 +33,8 @@ class LoadedTree(NamedTuple):
 
 
 async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Sequence[NoteFolder]) -> LoadedTree:
-    """Load a tree and check that it has all `own` notes that were ever seen in it. A node that hid one owner's notes
-    would recognize that owner paying by ticket instead. Retry, because a validator may be lagging."""
+    """Load a tree and check that it has all `own` notes that were ever seen in it. Otherwise a node could hide one
+    owner's notes, and recognize that owner as the one who pays by ticket. Retry, because a validator may be lagging."""
     for _ in range(LAG_TRIES):
         tree = await loaded_tree(named, genesis, kind)
         leaves = set(tree.leaves)
@@ -45,7 +45,7 @@ async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Seq
     else:
         raise false_tree()
     if new := [folder for folder in own if not folder.has("seen") and folder.note.leaf in leaves]:
-        note = new[0].note  # one path verifies all leaves; a false "seen" would reject every honest node
+        note = new[0].note  # one path verifies all leaves; a wrong "seen" would make honest nodes look false
         place = notes.NotePlace(note.secret, note.find_position(tree.leaves), tree.leaves)
         await asyncio.to_thread(proven_nullifier, genesis, tree, place)
         for folder in new:
@@ -54,7 +54,7 @@ async def tree_with(named: ApiClient, genesis: Genesis, kind: NoteKind, own: Seq
 
 
 def proven_nullifier(genesis: Genesis, tree: LoadedTree, place: notes.NotePlace) -> bytes:
-    """Return a note's nullifier. Raise BadCommitment if the leaves do not match the proven root."""
+    """Return a note's nullifier, which marks it as spent. Raise BadCommitment if the leaves do not match the root."""
     if not all(map(notes.is_note_digest, place.leaves)):
         raise false_tree()
     root, nullifier = notes.root_and_nullifier(notes.system_of(genesis), place)

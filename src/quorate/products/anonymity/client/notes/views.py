@@ -1,4 +1,4 @@
-"""The description of a note that its owner sees."""
+"""The description of a note that its owner sees. In the state "named", a spend to a known account has begun."""
 
 from __future__ import annotations
 

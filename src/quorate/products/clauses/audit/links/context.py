@@ -55,8 +55,8 @@ class VerifiedStep(NamedTuple):
 
 
 class Story:
-    """The state of a check. `link` is the link in progress, `files` describes each file that was read, and `resolved`
-    has the DIDs that were looked up."""
+    """The state of a check. `link` names the `CaseLink` being checked, `files` describes each file that was read, and
+    `resolved` has the DIDs that were looked up."""
 
     clause: Clause
     signers: tuple[str, ...]

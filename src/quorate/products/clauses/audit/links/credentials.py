@@ -1,4 +1,4 @@
-"""Verifies the credentials that a policy decision relied on, as of the time of that decision."""
+"""Verifies the credentials that a policy decision relied on, as of its time. A `Story` is the audit's state."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class HeldCredentials(NamedTuple):
 
     credentials: tuple[ProvedClaims, ...] = ()
     is_checked: bool = True
-    dossiers: tuple[EvidenceBundle, ...] = ()
+    dossiers: tuple[EvidenceBundle, ...] = ()  # each credential's file, with its status list
 
     def of(self, provider: object) -> dict[str, Fields]:
         """Return each issuer's claims about one provider."""

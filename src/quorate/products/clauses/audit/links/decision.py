@@ -1,4 +1,5 @@
-"""Verifies the policy decision before a step, by evaluating the policies that were then in force again."""
+"""Verifies the policy decision before a step, by evaluating the policies that were then in force again. A `Story` is
+the audit's state, and a *link* one line of its report. An emergency *order* raises a policy's quotas for a time."""
 
 from __future__ import annotations
 
@@ -23,16 +24,16 @@ QUESTION_BYTES_MAX = 8 << 20
 JUDGING_MS = 10_000
 """The time that a decision may have taken. An emergency order may have expired before the decision was recorded."""
 _RULE_ERROR = re.compile(r"(?<=, which fails:).*?(?=; [0-9]{1,9} of [0-9]{1,9} providers left out by |\Z)", re.DOTALL)
-"""Matches the error text, the placeholder {fault}, in a line made from the frozen template `policy_fails`."""
+"""Matches the error text in the logged line for a rule that failed (`{fault}` in the template `policy_fails`)."""
 
 
 class Permit(NamedTuple):
     """A decision that was reproduced, with the policies, job count, time and credentials that it relied on."""
 
     book: Rulebook
-    open: int
+    open: int  # how many other jobs of the region were running
     at_ms: int
-    start: Decision
+    start: Decision  # the decision on whether the job may start
     vouched: HeldCredentials
 
 
@@ -91,7 +92,7 @@ def check_decision(story: Story, step: Step, entry: StepJudged, books: Collectio
     counted = (entry.providers, entry.left_out) == (again.providers, again.left_out)
     named = (entry.policy, entry.rule) == (again.start.policy, again.start.rule or "-")
     require(counted and named, f"the entry differs from the policy's decision: {again.line}")
-    shadows = _strip_errors(shadow_lines(book, question, at_ms))
+    shadows = _strip_errors(shadow_lines(book, question, at_ms))  # from policies that are only on trial
     require(_strip_errors(entry.shadow) == shadows, "the shadow policies decide differently than the entry records")
     story.found(again.line)
     return Permit(book, question.open, at_ms, again.start, vouched) if again.start.allowed else None

@@ -1,4 +1,4 @@
-"""Audit checks for the job of a clause's step: its receipt, program, input and result."""
+"""Checks a step's receipt, program, input and result. A `Story` is the audit's state; the *office* owns the agent."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from quorate.verify.stark.statements import BETA
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
 EARLY_MS_MAX = 2 * AHEAD_MS_MAX
-"""How long a job may predate its event: the sender's clock may be ahead of the agent's, and that of the ledger's."""
+"""How long a job may predate its event. The sender's clock may be ahead of the agent's, and that of the ledger."""
 _ANY_EDITION = re.compile(r"python 3\.[0-9]+ [0-9a-f]{16}")
 """Matches any edition: an export outlives its release, and an honest member runs only an edition that it has."""
 

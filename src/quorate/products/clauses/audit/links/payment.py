@@ -1,4 +1,4 @@
-"""Audit checks for a case's payment: its amount, the witnesses' approvals, and the transfer on the ledger."""
+"""Checks a case's payment: its amount, the witnesses' approvals and the transfer. A `Story` is the audit's state."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def check_asked(story: Story, step: Step, request: PaymentAsked, before: Sequenc
         "the payment is requested from a different contract than the clause specifies",
     )
     require(request.to == step.to, "the receiver differs from the one in the clause")
-    # Without `once_for`, the key's format depends on the cover, which an auditor cannot read, so both are accepted.
+    # A cover pays once per key. If the step names no event fields for it (`once_for`), the key's format depends on the
+    # cover, which an auditor cannot read. So both formats are accepted.
     keys = (payment_key(step, story.event), payment_key(fill_key_fields(step), story.event))
     require(request.event in keys, "the payment is requested for a different event")
     require(

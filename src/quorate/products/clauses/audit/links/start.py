@@ -1,4 +1,4 @@
-"""The first audit checks of a case: the log's owner, the clause that was in force, and the triggering event."""
+"""The first audit checks of a case: the log's owner, the clause in force and the event. A `Story` is their state."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def check_takeover(story: Story, start: CaseStarted) -> int:
             raise StepFailed(f"the case {earlier[:16]} {refusal}")
         require(min(placed) < index, f"the case {earlier[:16]} started after the case that takes it over")
         index, start = min(placed), entries[0]
-        check_clause(story.earlier(), index, start)  # a clause in force earlier must be a lower version
+        check_clause(story.earlier(), index, start)  # its clause was in force earlier, so it is a lower version
         _require_id(start)
         message = f"case {earlier[:16]} of {start.labels.clause} has failed, and has asked for no money"
         story.found(message, is_shown=False)  # only the full log proves that no entry was omitted

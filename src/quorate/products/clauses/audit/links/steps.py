@@ -1,4 +1,5 @@
-"""Checks the log entries of a case in order. Each must follow from the earlier ones, which reveals any gap."""
+"""Checks the log entries of a case in order. Each must follow from the earlier ones, which reveals any gap. A `Story`
+is the audit's state, and the *office* is the agent's owner. A step named `LATE` runs only after a missed deadline."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ OfPayment = log.PaymentAsked | log.PaymentApproved | log.PaymentMade
 @dataclass
 class Attempt:
     """The progress of one attempt. `place` counts the finished steps. `halt` is the outcome that the entries so far
-    require, if any. `unasked` names the steps whose `go_on` condition reads an undisclosed output."""
+    require, if any. `unasked` names the steps whose condition to continue (`go_on`) reads an undisclosed output."""
 
     number: int = 1
     place: int = 0

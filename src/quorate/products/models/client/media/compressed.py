@@ -24,15 +24,15 @@ WITH_LENGTH = frozenset(("aiff", "au", "caf", "flac", "matroska", "mov", "wv"))
 """The formats that declare their duration. For others, FFmpeg estimates it from the file size."""
 FROM_ZERO = frozenset(("flac", "matroska", "ogg"))
 """The formats in which a first timestamp above zero may mean that the beginning is lost."""
-SLACK_S = 0.5
+SLACK_S = 0.5  # how much audio may be missing before it counts as damage or a pause
 JITTER_S = 0.1
 """The tolerated error in timestamps. Browsers stamp recorded frames with their time of arrival."""
 FLAC_JITTER_S = 0.001
 MP3_TAGS = (b"ID3", b"TAG", b"LYRICS")
-PACKETS_KEPT = 50
-BLOCK_OVERHEAD_BYTES = 24
+PACKETS_KEPT = 50  # how many final packets are compared to detect a cut
+BLOCK_OVERHEAD_BYTES = 24  # of a Matroska block, at most
 
-HEADER_BYTES = 27
+HEADER_BYTES = 27  # of an Ogg page
 CHECKSUM = slice(22, 26)
 REVERSED_BITS = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 

@@ -15,7 +15,7 @@ from quorate.errors import UnreadableFile
 from quorate.products.models.client.media import joins, samples, tags
 
 PCM, FLOAT, EXTENSIBLE = 1, 3, 0xFFFE
-WIDTHS = {PCM: (1, 2, 3, 4), FLOAT: (4, 8)}
+WIDTHS = {PCM: (1, 2, 3, 4), FLOAT: (4, 8)}  # the supported bytes per sample
 CHUNKS_MAX = 1000
 PLACEHOLDER_MARGIN = 1 << 17
 _CHUNK = struct.Struct("<4sI")

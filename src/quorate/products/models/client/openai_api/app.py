@@ -50,7 +50,7 @@ ROUTES: dict[str, tuple[Callable[[Buyer, Request], Awaitable[Response]], int]] =
 
 
 class OpenAiApi:
-    """The ASGI app that serves `ROUTES`."""
+    """The ASGI app that serves `ROUTES`. An *order* is the state that a request shares with its retries."""
 
     def __init__(self, client: Client, key: str) -> None:
         self._client = client

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Buyer:
-    """Buys the jobs of one request, so that each retry of the request gets the same model and the same jobs."""
+    """Buys the jobs of one request. Its retries share one `Order`, so each gets the same model and the same jobs."""
 
     def __init__(self, client: Client, order: Order) -> None:
         self.models = client.models

@@ -22,6 +22,7 @@ JSON = "application/json"
 
 
 def origin(answer: Answer) -> dict[str, Any]:
+    """Return the response fields that name the model and the jobs that produced the answer."""
     warnings = {"quorate_warnings": answer.warnings} if answer.warnings else {}
     precision = {"quorate_precision": answer.precision} if answer.precision else {}
     return {"model": answer.model, "quorate_jobs": answer.jobs, **precision, **warnings}

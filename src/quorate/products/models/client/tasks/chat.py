@@ -18,7 +18,7 @@ Conversation = str | Sequence[Mapping[str, str]] | Mapping[str, Any]
 """A question, messages with `role` and `content`, or a whole request with `messages`."""
 SCHEMA = "schema="
 CHARACTERS_PER_UNIT = 8
-"""A unit is one generated token. A prompt token has about four characters, and costs at most half a unit."""
+"""A *unit* of work is one generated token. A prompt token has about four characters, and costs at most half a unit."""
 DOUBLING_UNITS = 4000
 """The context length at which a token costs twice as much: each token takes longer the more tokens precede it."""
 

@@ -19,7 +19,7 @@ PIECE_TEXTS = 2048
 PIECE_CHARACTERS = 200_000
 TEXTS_MAX = 500_000
 OVERHEAD_CHARACTERS = 40
-"""The fixed cost of each text, expressed in characters."""
+"""The fixed work for each text, expressed in characters, from which a job's run time is estimated."""
 VECTOR_BYTES_MAX = {"npy": 4 * KIB, "json": 16 * KIB}
 WIDE_VECTOR_BYTES_MAX = {"npy": 4 * KIB, "json": 26 * KIB}
 """The limits for models that providers have added, which may have up to 1,024 dimensions."""

@@ -25,7 +25,7 @@ class Piece(NamedTuple):
     output_bytes: int = MIB
     sound_ms: int = 0
     """The billed length of audio: exact for a recording, and an upper bound for speech that is yet to be generated."""
-    texts_before: int = 0
+    texts_before: int = 0  # how many texts the earlier pieces hold
 
 
 @dataclass(frozen=True)

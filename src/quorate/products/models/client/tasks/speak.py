@@ -19,8 +19,8 @@ PIECE_CHARACTERS, PIECE_CHARACTERS_MAX = 1500, 4096
 CHARACTERS_MAX = 200_000
 MS_PER_LETTER, MS_PER_SIGN = 150, 1500
 """Twice the usual speaking time of a letter, and of a digit or symbol, which is spoken as whole words."""
-USUAL_MS_PER_CHARACTER = 200
-BYTES_PER_MS = 48
+USUAL_MS_PER_CHARACTER = 200  # converts the estimated duration into units of work
+BYTES_PER_MS = 48  # of 16-bit audio at 24 kHz
 OUTPUT_BYTES_MAX = 56 * MIB
 
 

@@ -36,7 +36,7 @@ def plan(model: CatalogueModel, given: str, words: tuple[str, ...], piece_size: 
     parts = layout(text)
     warnings = (*_language_warnings(parts, is_named=bool(arguments.text("from"))), *_code_warnings(text))
     batches = _batches(parts, min(piece_size or PIECE_CHARACTERS, PIECE_CHARACTERS_MAX))
-    if len(batches) == 1 and len(text) > PIECE_CHARACTERS_MAX:  # a single job would also receive the code
+    if len(batches) == 1 and len(text) > PIECE_CHARACTERS_MAX:  # a single job gets the whole text, with code blocks
         batches = [parts[: len(parts) // 2], parts[len(parts) // 2 :]]
     sent = [[part._replace(prefix="\n\n") for part in batch] for batch in batches] if len(batches) > 1 else [parts]
     texts = ["".join(part.prefix + part.text for part in batch) for batch in sent] if len(sent) > 1 else [text]

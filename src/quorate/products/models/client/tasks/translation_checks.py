@@ -11,9 +11,9 @@ from quorate_models.sentences import sentences
 PLACES_SHOWN = 20
 LENGTH_RATIO_MIN = 0.9
 """German, French and Romanian are usually longer than English."""
-MEASURED_CHARACTERS_MIN = 40
-UNCHANGED_WORDS = 3
-UNKNOWN_WORDS_MIN = 10
+MEASURED_CHARACTERS_MIN = 40  # the lengths of shorter sentences are not compared
+UNCHANGED_WORDS = 3  # this many copied words in a row count as untranslated
+UNKNOWN_WORDS_MIN = 10  # this many words without a common English one look foreign
 
 _ENGLISH = re.compile(
     "the|and|of|that|with|from|this|these|those|it|its|you|your|they|their|them|she|his|our|were|been|has|have|had|not"

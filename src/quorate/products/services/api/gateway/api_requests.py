@@ -15,7 +15,7 @@ NUMBER_HEADER = "quorate-message"
 
 
 async def reply_to(backend: Backend, visit: ServiceVisit) -> web.WebReply:
-    """Return the whole reply. If the request became a message to the service, NUMBER_HEADER has its number."""
+    """Return the whole reply. If the request became a *message* (one that may change state), add its number."""
     asked = visit.request
     if not asked.target.isascii() or not asked.target.isprintable() or " " in asked.target:
         raise InvalidField(

@@ -94,7 +94,7 @@ def request_of(method: str, target: str, raw: RawHeaders, body: bytes, scheme: s
 
 
 def message_of(request: WebRequest, nonce: bytes) -> ServiceMessage:
-    """Wrap the request in a message, whose name is derived from the `Idempotency-Key` header or is the nonce."""
+    """Wrap a request that may change state in a *message*, named after its `Idempotency-Key` header or else `nonce`."""
     return ServiceMessage(idempotent_name(request) or nonce, "visitor", request, b"")
 
 

@@ -31,7 +31,7 @@ _DISCONNECTED = (OSError, asyncio.IncompleteReadError)
 class _FrontRead(msgspec.Struct, frozen=True, tag=True):
     name: str
     request: WebRequest
-    mark: str
+    mark: str  # names the visitor's last write, which the read must include
 
 
 class _FrontSend(msgspec.Struct, frozen=True, tag=True):
@@ -57,7 +57,7 @@ class _FrontListen(msgspec.Struct, frozen=True, tag=True):
 
 class _FrontClaim(msgspec.Struct, frozen=True, tag=True):
     name: str
-    domain: str
+    domain: str  # asks whether the service lists this domain
 
 
 class _ServedHead(msgspec.Struct, frozen=True):

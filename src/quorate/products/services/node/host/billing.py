@@ -30,7 +30,7 @@ class _BillHandler:
     watch: BillWatch
     head: ServiceHead
     stored_bytes: int = 0
-    told_ms: int = 0
+    told_ms: int = 0  # when this member last sent its heartbeat, a `MemberTally`
     ended_ms: int = 0
     bill: ServiceBill | None = None
     signatures: dict[NodeId, bytes] = field(default_factory=dict)
@@ -38,8 +38,7 @@ class _BillHandler:
 
 
 class ServiceBills(Asker):
-    """Bills all hosted services. Nothing is saved: signing a bill number twice is safe, as the ledger pays only
-    once."""
+    """Bills all hosted services. It saves nothing: the ledger pays a bill number once, even if it is signed twice."""
 
     def __init__(
         self, node: Node, key: SlotKey, services: Mapping[Digest, HostedService], load: Callable[[HostedService], int]
@@ -78,6 +77,7 @@ class ServiceBills(Asker):
 
     def _tick(self, key: bytes, turn: Turn) -> None:
         for service, handler in list(self._handlers.items()):
+            # may still be billed after its end
             is_open = handler.watch.record.balance_micro and self._wall_ms() < handler.ended_ms + 2 * HOUR_MS
             if is_open if handler.ended_ms else service in self._services:
                 self._node.attempt(service, partial(self._check, handler), turn)
@@ -107,7 +107,7 @@ class ServiceBills(Asker):
             self._post(handler, handler.bill, turn)
 
     def _measure(self, handler: _BillHandler) -> HostedService | None:
-        """Update the head and the stored size: the state plus the history, which includes every release's files."""
+        """Update the head (the state's summary) and the size of state plus history, with every release's files."""
         hosted = None if handler.ended_ms else self._services.get(handler.watch.record.service)
         if hosted is not None:
             handler.head, handler.stored_bytes = hosted.head, hosted.head.state_bytes + hosted.head.history_bytes

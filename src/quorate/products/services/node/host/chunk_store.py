@@ -1,7 +1,8 @@
 """A member's store for the content-addressed chunks ("pieces") of one service.
 
-New chunks of the state stay in memory, because most are soon replaced. The history is on disk, so a restarted member
-recomputes them from its last snapshot. A native call cannot be repeated, so its chunks are stored with its block.
+New chunks of the state stay in memory ("loose"), because most are soon replaced. A restarted member recomputes them
+from its last snapshot and the history. A native app's calls cannot be repeated, so their chunks are stored with the
+block (the agreed batch of messages). A draft is a batch that members run before they agree on it.
 """
 
 from __future__ import annotations
@@ -15,8 +16,7 @@ from quorate.products.services.node.host.rows import PIECE, PIECE_NAME, ServiceR
 
 
 class ChunkStore:
-    """A chunk store. `loose_bytes` were added to memory since the last snapshot, `stored_bytes` to disk since a
-    sweep."""
+    """`loose_bytes` were added to memory since the last snapshot, and `stored_bytes` to disk since the last sweep."""
 
     def __init__(self, rows: ServiceRows) -> None:
         self.loose_bytes = self.stored_bytes = 0
@@ -53,7 +53,6 @@ class ChunkStore:
         self._drafted.clear()
 
     def store(self, piece: bytes) -> Digest:
-        """Write a chunk to disk."""
         name = self._name(digest := blob_digest(piece))
         self._rows.put(PIECE, name, piece)
         self._rows.put(PIECE_NAME, name, b"")

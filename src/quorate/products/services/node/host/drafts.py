@@ -1,7 +1,8 @@
 """One member's handling of drafts in a native service, by the rules in `products/services/rules/draft_rules.py`.
 
-The leader proposes messages as a *draft*, each member runs them and signs its result, and the leader builds a block
-from the results that a quorum agrees on. A draft is not binding and may be lost or replaced, so nothing is saved.
+The leader proposes a slot (a batch of messages) as a *draft*, each member runs it and signs its result, and the leader
+builds a *block* from the results that a quorum agrees on. A block may *undo* a message that has no such result. A draft
+is not binding and may be lost or replaced, so nothing is saved. A *head* summarizes the state after a slot.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ DRAFTS_MAX = 3
 
 @dataclass
 class _Draft:
-    """The `attempt`-th draft for its position. `statement` describes it; `ran_ms` is when this member's run ended."""
+    """The `attempt`-th draft after one head. `said_ms` is when it was last sent, `ran_ms` when our run of it ended."""
 
     said: SlotDrafted
     statement: DraftResult
@@ -65,7 +66,7 @@ class SlotDrafts:
         self._judged: tuple[SlotOpened, DraftResult, draft_rules.Judgement, int] | None = None
 
     def enter(self) -> None:
-        """Start a new term by discarding the drafts of the previous one."""
+        """Start a new term (one leader's period in office) by discarding the drafts of the previous one."""
         self._draft = self._judged = None
         self._results = {}
 
@@ -90,7 +91,6 @@ class SlotDrafts:
         )
 
     def propose(self, drafted: SlotDrafted, turn: Turn) -> None:
-        """Send the leader's own draft to the other members."""
         self.take(drafted)
         self.admit()
         self._ctx.send(self._ctx.other_seats, drafted, turn)
@@ -180,7 +180,7 @@ class SlotDrafts:
         return draft.block
 
     def is_justified(self, opened: SlotOpened, *, has_vowed: bool) -> bool:
-        """Return whether this member accepts the decision in the leader's block now."""
+        """Return whether to accept the leader's block now. `has_vowed`: this member has voted to end the term."""
         record, slot = self._ctx.record, opened.slot
         if self._judged is None or self._judged[0] is not opened:
             statement = draft_rules.describe_draft(record.term, slot)

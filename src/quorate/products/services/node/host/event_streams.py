@@ -1,5 +1,4 @@
-"""Sends stream events to the gateways that subscribe by name. Without a stream's name, a gateway learns nothing of
-it."""
+"""Sends stream events to the gateways that subscribe. A gateway learns nothing of a stream that it cannot name."""
 
 from __future__ import annotations
 
@@ -17,8 +16,8 @@ GATEWAY_STREAMS_MAX = 512
 
 
 class _Lease(NamedTuple):
-    told_until: int
-    until_ms: int
+    told_until: int  # the gateway was sent the events of all messages before this number
+    until_ms: int  # when the subscription expires
 
 
 class MemberStreams:
@@ -66,8 +65,7 @@ class MemberStreams:
                 turn.send(gateway, shown, after_save=False)
 
     def _skip_to(self, count: int) -> None:
-        """Reset if the member has skipped to `count` by a state transfer, so that it reports the missed events as a
-        gap."""
+        """Reset if a state transfer has moved the member to `count`, so that it reports missed events as a gap."""
         if count != self._count:
             self._first = count
             self._count = count

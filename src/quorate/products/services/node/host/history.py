@@ -1,4 +1,4 @@
-"""A member's stored history of one service: the agreed entries, and an index from message ids to numbers."""
+"""A member's history of one service: entries (agreed batches of messages with outcomes), indexed by message id."""
 
 from __future__ import annotations
 

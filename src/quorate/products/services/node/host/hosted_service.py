@@ -73,7 +73,7 @@ class HostedService:
 
     @property
     def head(self) -> ServiceHead:
-        """The latest agreed head that this member has reached."""
+        """The head (summary of the state) after the latest agreed slot (batch of messages) that this member ran."""
         return self.replica.head
 
     @property
@@ -88,7 +88,7 @@ class HostedService:
         return self.intake.why_halted()
 
     def changed(self, record: ServiceRecord, turn: Turn) -> None:
-        is_next_term = record.term != self.record.term
+        is_next_term = record.term != self.record.term  # a term is the period of one leader
         has_other_gateways = record.terms.gateways != self.record.terms.gateways
         self.place.record = record
         if has_other_gateways:

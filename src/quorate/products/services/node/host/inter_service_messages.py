@@ -31,7 +31,7 @@ UNDER_WAY_MAX = 256
 COLLECTED_MAX = 1_024
 """The most partly signed letters that are kept for one sending service."""
 AGAIN_S_MIN, AGAIN_S_MAX = 0.5, 60.0
-LOOK_S = 10.0
+LOOK_S = 10.0  # the interval of `watch`
 NAME_MS = 5_000
 """How long the result of a service name lookup is cached."""
 
@@ -44,8 +44,6 @@ class _Delivery:
 
 
 class InterServiceMessages:
-    """Sends and receives the letters of all services of one member."""
-
     def __init__(self, context: HostContext, services: dict[Digest, HostedService]) -> None:
         self._node = context.node
         self._key = context.slot_key

@@ -1,4 +1,4 @@
-"""A member's role in one service, and how it sends messages to the other members."""
+"""A member's role in one service, and how it sends to the others. A member with a seat votes; the rest only read."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Accepts messages for a service, forwards them to its leader, and sends back the agreed replies."""
+"""Accepts a service's messages, forwards them to the leader that orders them in batches (slots), and replies."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ class MessageIntake:
             return records.known(service)
 
         is_proved = is_warranted(self._ctx.record, node.network, message, record_of)
-        if senders:  # forged messages share one rate limit, so they cannot block the refresh for a valid message
+        if senders:  # Each source may cause one refresh at a time. Forgeries share one, so they block no valid message.
             records.refresh(senders[0], senders[0] if is_proved else self._ctx.record.service)
         return is_proved
 
@@ -114,7 +114,6 @@ class MessageIntake:
         return None
 
     def find_refusal(self, message: ServiceMessage) -> WebReply | None:
-        """Return the error reply if this member cannot accept the new message now, or else None."""
         if reason := self.why_halted():
             return sentence(503, reason)
         if not self._ctx.votes:
@@ -146,7 +145,8 @@ class MessageIntake:
         if entry.slot.decision is None:
             self.is_passed_over = waited_ms > (UNANSWERED_MS if has_room(entry.slot) else CROWDED_OUT_MS)
         elif not count_undone(entry.slot) or entry.slot.messages[-1].origin != "timer":
-            # Differing results cut a slot short. A leader that serves the queue in order is not blamed for the wait.
+            # Only a native app's slot has a decision. Differing results cut it short, so a leader that serves the queue
+            # in order is not blamed for the wait.
             is_in_order = oldest is not None and any(
                 one is not None and one.since_ms <= oldest.since_ms + UNANSWERED_MS for one in served
             )
@@ -159,7 +159,7 @@ class MessageIntake:
                 self.waiting.remove(key)
 
     def enter(self) -> None:
-        """Start a new term: resend every message to the new leader, and restart its waiting time."""
+        """Start a new leader's term: resend every message to it, and restart the message's waiting time."""
         self.drop_refused()
         self.is_passed_over, self._new = False, list(self.waiting.values())
         for waiting in self._new:

@@ -25,8 +25,8 @@ class WaitingMessage:
     message: ServiceMessage
     sender: NodeId
     since_ms: int
-    sent_ms: int
-    passed_on_ms: int = 0
+    sent_ms: int  # when its sender last resent it
+    passed_on_ms: int = 0  # when it was last forwarded to the leader
     gateways: set[NodeId] = field(default_factory=set)
 
 
@@ -56,7 +56,7 @@ class WaitingMessages(dict[Digest, WaitingMessage]):
         return waiting
 
     def next_slot(self, is_ready: Callable[[Digest, ServiceMessage], bool]) -> Iterator[ServiceMessage]:
-        """Yield the oldest ready messages that fit into one slot, leaving room for a timer message."""
+        """Yield the oldest ready messages that fit into one slot (the next batch), leaving room for a timer message."""
         count, size_bytes = 1, 4 * MESSAGE_OVERHEAD_BYTES
         for key, waiting in self.items():
             if is_ready(key, waiting.message):

@@ -1,5 +1,7 @@
 """A member's read path: it runs read-only requests for gateways, and serves the chunks of static sites.
-Any node may send requests, so every queue is limited, and one node gets at most half of it.
+
+A gateway first asks for an *outlook*: the service's version, limits and load. To check a reply, it has another member
+run the read `again`. Any node may send requests, so every queue is limited, and one node gets at most half of it.
 """
 
 from __future__ import annotations
@@ -150,8 +152,7 @@ class MemberReading:
         )
 
     def _note_site(self, hosted: HostedService) -> None:
-        """Schedule or apply the expiry of replaced sites. A site's chunks are listed only when it is first
-        requested."""
+        """Schedule or apply the expiry of replaced sites. A site's chunks are listed on its first request."""
         reads = self._of(hosted)
         now = self._node.now()
         present = _find_site(hosted, hosted.head)
@@ -265,8 +266,9 @@ def _find_site(hosted: HostedService, head: ServiceHead) -> Digest | None:
 
 
 def _find_head(hosted: HostedService, moment: ReadMoment, now: int) -> ServiceHead | PassReason:
-    """Return the head at which to rerun a read, or the reason for declining.
-    `unknown` counts against the member that ran the read first, so a real head that was evicted gives `unable`.
+    """Return the head (summary of the state) at which to rerun a read, or the reason for declining.
+
+    The gateway blames `unknown` on the member that ran the read first, so a real but evicted head gives `unable`.
     """
     at = moment.at
     if not now - AGAIN_MS <= moment.time_ms <= now + 2 * TIME_OFF_MS_MAX:

@@ -1,5 +1,6 @@
 """A member's copy of a service. It runs one slot (a block of messages) at a time, and commits the entry once that is
-agreed. If it has missed many slots or computed a different result, it fetches the agreed state from other members."""
+agreed. If it has missed many slots or computed a different result, it fetches the agreed state from other members. A
+head summarizes the state after a slot. A native app's slot is first run as a draft, whose results are then decided."""
 
 from __future__ import annotations
 
@@ -197,7 +198,7 @@ class ServiceReplica:
         return is_stored
 
     def note_former_member(self, member: NodeId) -> None:
-        """Record the former member that sent the slot the ledger requires. Only it may have that slot's results."""
+        """Record the ex-member that sent the slot with which a new term must begin. Only it may have its results."""
         self._others.former = member
 
     def follows_undone_tick(self) -> bool:
@@ -391,7 +392,6 @@ class DecidedEnds:
         return any(slot is not None and slot.before == head for slot in slots)
 
     async def run_draft(self, head: ServiceHead, draft: MessageSlot) -> None:
-        """Run a draft that follows `head`, and keep the result in `own`."""
         self.own, done = None, asyncio.Event()
         self._running = draft.before, done
         try:

@@ -52,9 +52,11 @@ class _Saved(msgspec.Struct, frozen=True):
 
 
 class SlotOrder:
-    """One member's part in ordering a service's slots. `opened` is the last slot that it accepted, in any term.
+    """One member's part in ordering slots. `opened` is the last one that it accepted, in any term (a leader's period).
+
     `wrong` records when each member signed a result other than the agreed one. A member that `is_forgetful` may have
-    lost track of what it signed, so it casts a view-change vote (`vow`) in every term that it enters.
+    lost track of what it signed, so in every term that it enters, it votes for a view change, which ends the term
+    (`vow`).
     """
 
     def __init__(
@@ -293,7 +295,7 @@ class SlotOrder:
         (opened, arrived_ms), record = self._offered, self._ctx.record
         if not voting_rules.may_hold(self.state, record, opened.signed.lead):
             return
-        # A slot that the ledger requires came from view-change votes, so an honest member has already validated it.
+        # The ledger may require a term's first slot. It came from view-change votes, so an honest member checked it.
         if voting_rules.required_slot(self.state, record) is None:
             if not self._accepts(opened):
                 return
@@ -359,7 +361,6 @@ class SlotOrder:
             self._count(ctx.own, ran)
 
     def _own_result(self) -> SlotRan | None:
-        """Return this member's signed result for the open slot, if it has one."""
         ran = self._results.get(self._ctx.own)
         return ran if ran is not None and ran.signed == self.state.open else None
 

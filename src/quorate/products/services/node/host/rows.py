@@ -20,7 +20,8 @@ OWN, ENTRY, NAME, UNSENT, PIECE, PIECE_NAME = SEALED_KINDS = (
     "service_piece",
     "service_piece_name",
 )
-"""Each chunk (`PIECE`) also has an empty `PIECE_NAME` row, so that garbage collection need not read its content."""
+"""The kinds of encrypted rows: the member's own state, history entries, their index by message id, unsent messages to
+other services, and chunks. A chunk also has an empty `PIECE_NAME` row, so that garbage collection need not read it."""
 SCAN_ROWS = 256
 
 

@@ -191,7 +191,7 @@ async def _pieces(hosted: HostedService, req: AskPieces) -> PiecesGiven:
 
 
 async def attested(node: Node, hosted: HostedService, req: AskAttested) -> AnswerAttested:
-    """Sign an agreed outcome with the member's identity key. Receipts need that: slot keys are not post-quantum."""
+    """Sign an agreed outcome for a receipt. This uses the identity key, as the voting key is not post-quantum."""
     if (entry := hosted.history.entry_of(req.number)) is None:
         raise NotServing(f"this member of the service does not have message {req.number} yet", field="number")
     answered, head = node.envelope_codec.sign([entry.outcomes[req.number - entry.slot.number].answered, entry.head])

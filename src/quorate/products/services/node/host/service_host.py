@@ -1,4 +1,7 @@
-"""The provider plugin that hosts services: it joins them, gets their keys, dispatches their messages, and leaves."""
+"""The provider plugin that hosts services: it joins them, gets their keys, dispatches their messages, and leaves.
+
+A slot is a batch of a service's messages. A term is the period of one leader, and a view change ends it.
+"""
 
 from __future__ import annotations
 
@@ -231,8 +234,7 @@ class ServiceHost(ProviderPlugin):
         return record.status != "ended" and self.node.node_id in record.members
 
     async def _join(self, service: Digest) -> None:
-        """Join only after checking with the ledger. A replayed old record could make former members fork the
-        history."""
+        """Join only after checking with the ledger, as a replayed record could make ex-members fork the history."""
         await self._lost.known.wait()
         with suppress(NoNetwork):
             for record in filter(self._is_in, await self._records.ask(service=service)):

@@ -1,4 +1,4 @@
-"""Fetches missed data from other members. Everything is verified against the digest of an agreed head."""
+"""Fetches missed history entries and chunks from other members, verified against an agreed head (state summary)."""
 
 from __future__ import annotations
 
@@ -177,8 +177,7 @@ class StateTransfer:
         return replace(entry, agreed=None)
 
     async def _from_anyone(self, work: Callable[[NodeId], Awaitable[T]]) -> T:
-        """Try `work` on the members in rotation until it succeeds, so that one slow member does not delay
-        everything."""
+        """Try `work` on the members in rotation until it succeeds, so that a slow one does not delay everything."""
         members = dict.fromkeys((*self._record().members, *((self.former,) if self.former else ())))
         others = self._node.contacts.list_reachable(members)
         for _ in others:

@@ -1,4 +1,4 @@
-"""Tracks the upload bodies on a member's disk. Those in the history are kept, and all others are soon deleted."""
+"""Tracks upload bodies on a member's disk. Those in the agreed history ("ordered") stay; others are soon deleted."""
 
 from __future__ import annotations
 
@@ -55,7 +55,6 @@ class StoredBodies:
         return body in self._ordered or body in self._unordered
 
     def renew(self, bodies: Iterable[ChunkedBody]) -> None:
-        """Mark these bodies as still needed."""
         self._unordered.update((body, None) for body in bodies if body in self._unordered)
 
     def add(self, body: ChunkedBody) -> None:

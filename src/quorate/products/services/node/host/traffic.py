@@ -1,4 +1,4 @@
-"""Counts the requests of each service at a member, in memory, and reports them to the owner."""
+"""Counts each service's reads and messages (writes) at a member, in memory, and reports them to the owner."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ class MemberTraffic:
             counts.unsettled.pop((message.sender, withdrawn.nonce), None)
 
     def count_messages(self, hosted: HostedService, entry: SlotEntry, turn: Turn) -> None:
-        """Count the messages of visitors in the minute of their slot, which is the same at all members."""
+        """Count visitors' messages in the minute of their slot (agreed batch), which is the same at all members."""
         counts = self._counts[hosted]
         if entry.slot.number < counts.next_number:
             return

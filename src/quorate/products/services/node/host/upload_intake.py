@@ -45,7 +45,7 @@ class _Upload:
 
 
 class UploadIntake:
-    """A member's uploads. `under_way` maps message ids to the uploads that are not ordered yet."""
+    """A member's uploads. `under_way` maps message ids to those that are not yet in the agreed history."""
 
     def __init__(self, ctx: MemberContext, replica: ServiceReplica, intake: MessageIntake, make_progress: Work) -> None:
         self.under_way: dict[Digest, _Upload] = {}
@@ -78,7 +78,7 @@ class UploadIntake:
         if not self._ctx.record.seat_of(sender) or self._replica.history.has_message(key):
             return
         if not report.has_body and key not in self.under_way:
-            return  # or replicas would keep an abandoned upload alive for each other
+            return  # otherwise replicas would keep an abandoned upload alive for each other
         refusal = self._admit(sender, key, report.message)
         if refusal is None:
             self.under_way[key].reports[sender] = report.has_body, self._now()

@@ -11,8 +11,7 @@ from quorate.node.organisation_caps import UPLOADS, OrganisationCaps
 from quorate.products.services.node.host.chunk_store import ChunkStore
 
 UPLOAD_BYTES_MAX = 1024 * MIB
-"""The hourly limit for one service. It includes chunks from other members, because the owner may operate one of
-them."""
+"""The hourly limit for one service. Chunks from other members count too, as the owner may operate one of them."""
 UPLOAD_OVERHEAD_BYTES = 512
 
 

@@ -1,5 +1,6 @@
-"""One member's part in replacing a leader: it announces its suspicion, casts a view-change vote (a `Vow`), and posts
-the votes to the ledger to end the term. `products/services/rules/failure_detector.py` decides when."""
+"""One member's part in ending a term (one leader's period): it announces its suspicion, casts a view-change vote (a
+`Vow`), and posts the votes to the ledger. Both may name a member to go on `without`, which is to be replaced.
+`products/services/rules/failure_detector.py` decides when."""
 
 from __future__ import annotations
 

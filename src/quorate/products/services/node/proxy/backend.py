@@ -98,7 +98,7 @@ class NetworkBackend:
                 return Served(sentence(503, halted))
             if upstream.version and upstream.version.site:
                 return await self._from_site(upstream, upstream.version.site, request)
-            # Clients without cookies should also see earlier writes through this gateway, if any member has them.
+            # `mark`, a cookie, names a client's last write. Without it, try to show all writes through this gateway.
             wanted = max(least, upstream.count)
             if isinstance(got := await read_app(upstream, request, wanted), WebReply):
                 return await _as_message(upstream, request) if got == NEEDS_MESSAGE else Served(got)
@@ -118,7 +118,7 @@ class NetworkBackend:
         return isinstance(upstream, Upstream) and domain in upstream.record.terms.domains
 
     async def upstream(self, name: str) -> Upstream | WebReply:
-        """Return the service's upstream or an error reply. An uncached name is looked up at most once a second."""
+        """Return the gateway's view of a service, or an error. An uncached name gets at most one lookup a second."""
         now = self._node.now()
         if name not in self._named:
             if now // 1000 != self._second:

@@ -20,9 +20,9 @@ from quorate.products.services.rules.stream_merger import StreamMerger
 
 FEEDS_MAX, SERVICE_FEEDS_MAX = 1_024, 256
 FEED_BYTES = 512 * KIB
-FIRST_MS = 500
+FIRST_MS = 500  # the interval of subscription requests until a feed has begun
 RENEW_MS = LEASE_MS // 4
-BEGIN_MS = 5_000
+BEGIN_MS = 5_000  # how long a reader waits for its feed to begin
 TOO_MANY = sentence(
     503, f"this gateway has reached its limit of {SERVICE_FEEDS_MAX} streams per service, or {FEEDS_MAX} in total"
 )

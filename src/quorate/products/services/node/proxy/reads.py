@@ -1,4 +1,4 @@
-"""Sends a read to one member, and verifies a random sample of reads by repeating them on other members."""
+"""Sends a read-only request from a gateway to one member, and verifies a random sample on other members."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ async def _check(upstream: Upstream, req: AskRead, reader: NodeId, served: ReadS
     unknown = list[NodeId]()
 
     def find_confirmed() -> ReadServed | None:
-        # `is_native` is part of the vote, so that one malicious member cannot choose which rule is applied.
+        # A differing reply bans a member unless the app `is_native`, so one liar must not decide that flag either.
         seats = [one for member, one in given.items() if record.seat_of(member)]
         votes = Counter((one.reply, one.is_native) for one in seats)
         return next((one for one in seats if votes[one.reply, one.is_native] > record.liars_max), None)
@@ -82,7 +82,7 @@ async def _check(upstream: Upstream, req: AskRead, reader: NodeId, served: ReadS
         elif isinstance(answer, ReadPassed) and answer.reason in ("unknown", "behind"):
             unknown.append(member)
         confirmed = find_confirmed()
-        # With a native app, replicas may split evenly, so the last one can still confirm the first reader.
+        # A native app's replies may differ and split evenly, so the last replica can still confirm the first reader.
         return confirmed is not None and (not confirmed.is_native or is_shared())
 
     await upstream.in_turn([seat for seat in upstream.seats if seat != reader], req.nonce, req, takes, READ_MS)

@@ -42,9 +42,9 @@ from quorate.products.services.rules.member_selection import (
 LOOK_MS = 1_000
 """How often the gateway polls all members for their status ("outlook") while visitors are active."""
 POLLS_KEPT = 4
-CURRENT_MS = 2_500
+CURRENT_MS = 2_500  # how long a confirmed version counts as current
 ASK_AGAIN_MS = 1_000
-LAST_WAIT_MS = 1_500
+LAST_WAIT_MS = 1_500  # the remaining wait once all were asked and an honest one has declined
 _Answer = MessageServed | MessageRefused | ReadServed | ReadPassed | SitePiecesGiven
 
 
@@ -68,7 +68,7 @@ class Upstream:
         self.node, self.record = node, record
         self.refresh = partial(refresh, self)
         self.refreshed_ms: int = node.now()
-        self.gauges = MemberGauges()
+        self.gauges = MemberGauges()  # statistics of each member
         self.count = 0
         self.is_forgotten = False
         self.message_ms: float | None = None

@@ -37,7 +37,7 @@ def _describe_timeout(waited_ms: int) -> WebReply:
     )
 
 
-_is_agreed = lru_cache(maxsize=64)(is_agreed)  # the messages of one slot share their signatures
+_is_agreed = lru_cache(maxsize=64)(is_agreed)  # all messages of one agreed batch share their signatures
 
 
 async def send_message(upstream: Upstream, message: ServiceMessage) -> Served:

@@ -16,7 +16,7 @@ MODIFIED = 0x2
 ATTRIBUTES = 0x4
 CLOSED = 0x8
 """A file that was open for writing was closed. This is the only sign of a write through a memory mapping."""
-NAMES = 0x3C0
+NAMES = 0x3C0  # an entry was created, deleted or moved
 OVERFLOW = 0x4000
 _WATCH_REMOVED = 0x8000
 _EVENT = struct.Struct("iIII")
@@ -76,8 +76,7 @@ class FolderRecord:
 
 
 class FolderWatches:
-    """The inotify watches of one jail. A directory that cannot be watched, due to a limit, is rescanned for each
-    call."""
+    """The inotify watches of one jail. A directory beyond the limit of watches is rescanned for each call."""
 
     def __init__(self) -> None:
         self._folders: dict[int, FolderRecord] = {}
@@ -112,7 +111,7 @@ class FolderWatches:
             folder.note("", ATTRIBUTES)
 
     def discard(self) -> None:
-        """Drop the pending events, which the supervisor's own writes have caused."""
+        """Drop the pending events, which this process has caused with its own writes."""
         for _ in self._read():
             pass
 

@@ -1,4 +1,8 @@
-"""All files that a native app can change: its project, `/out`, its temporary files, and the files in `/call`."""
+"""All files that a native app can change: its project, `/out`, its temporary files, and the files in `/call`.
+
+The *template* is the process that has imported the app; each request runs in a fork of it. The *harness* is our code in
+it, which uses `/call` to exchange requests and replies with the *supervisor*, the process that manages the jail.
+"""
 
 from __future__ import annotations
 

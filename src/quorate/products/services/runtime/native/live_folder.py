@@ -1,6 +1,6 @@
-"""A real directory in which an untrusted program writes, and which is read and rewritten from outside the jail.
-Entries are opened relative to a descriptor, never through a link. Only changes are read, and files are patched in
-place.
+"""A real directory in which an untrusted app writes, and which is read and rewritten from outside the jail.
+
+Entries are opened relative to a descriptor, never via a link. Only changes are read; files are patched in place.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ def _open_entry(folder: int, name: str, flags: int) -> Iterator[int]:
 
 class LiveFolder:
     """A tracked directory. Call `move` before the program runs, and `scan` once its processes are dead. `held` has the
-    inodes that the template process keeps open. If `is_spoiled`, `move` cannot restore it, so the jail must be
-    dropped."""
+    inodes that stay open in the template, the process that has imported the app and forks for each call. If
+    `is_spoiled`, `move` cannot restore the directory, so the jail must be dropped."""
 
     def __init__(self, path: Path, watches: FolderWatches, room_bytes: int, ignored: Collection[str] = ()) -> None:
         """Track the empty directory `path`. One scan reads at most `room_bytes`, and skips the `ignored` names."""
@@ -109,7 +109,7 @@ class LiveFolder:
             self._scan_folder(self.root, self._top)
 
     def move(self, pieces: Pieces, layers: Layers) -> None:
-        """Make the directory's content match `layers`. Raises MalformedBytes, or OSError if space runs out."""
+        """Make the content match `layers`: a release's files under a state. Raises MalformedBytes or OSError."""
         if self.root.source != layers:
             self._move_folder(pieces, self.root, self._top, layers)
 

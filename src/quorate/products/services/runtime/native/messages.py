@@ -1,4 +1,4 @@
-"""The messages between a member and the supervisor of a native app. The app itself never reaches their socket."""
+"""The messages between a member and the supervisor that runs a native app's jail. The app cannot reach them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class NativeSetup(frames.Frame, frozen=True):
 
 
 class RunNativeCall(frames.Frame, frozen=True):
-    """Requests a call on the state `folder`. The harness gets `request`, and may output up to `output_bytes_max`."""
+    """Requests a call on the state `folder`. The app gets `request`, and may output up to `output_bytes_max`."""
 
     folder: Digest
     size_bytes: int
@@ -57,7 +57,7 @@ class NativeCallEnded(frames.Frame, frozen=True):
     output: bytes = b""
     log: bytes = b""
     events: SentFiles = ()
-    letters: SentFiles = ()
+    letters: SentFiles = ()  # messages to other services
     failure: str = ""
     status: int = 500
     pieces: tuple[bytes, ...] = ()

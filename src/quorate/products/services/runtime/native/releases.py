@@ -111,7 +111,7 @@ async def _add_shipped_wheel(store: NativeStore, wheel: Wheel, path: Path) -> No
 
 
 def build_command(release: Release, lock: EnvironmentLock, store: NativeStore) -> JailCommand:
-    """Return the command that starts the harness. Its random seed is derived from the release, which visitors lack."""
+    """Return the command that starts the app. Its random seed is derived from the release, which visitors lack."""
     limits = Limits(
         memory_bytes=release.memory_bytes, fuel=FUEL_MAX, run_ms=release.run_ms, log_bytes=MESSAGE_LOG_BYTES_MAX
     )

@@ -1,4 +1,4 @@
-"""The `AppRunner` of native releases. Each release has one supervisor process, which serves messages and reads."""
+"""The `AppRunner` of native releases. Each has one supervisor process, which runs its jail for writes and reads."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ IDLE_S_MIN = 900.0
 CALL_FILES_BYTES = 160 * MIB
 """Space for the largest request and the largest reply."""
 TRIES_MAX = 3
-"""The supervisor tries a call in its current template process, and then in up to two new ones."""
+"""A call is tried in the current template (the process that has imported the app), then in up to two new ones."""
 READ_TRIES_MAX = 2
 """How many times a read is tried if writes keep interrupting it. The gateway then queries another member."""
 
@@ -268,7 +268,7 @@ class NativeApp:
 
 
 def _build_order(state: AppState, call: AppCall, migrate: str, pieces: Pieces) -> RunNativeCall:
-    """Encode a call for the supervisor. The harness gets one line of JSON, and then the body. Raises WorldError."""
+    """Encode a call for the supervisor, with one line of JSON and then the body as input. Raises WorldError."""
     head = {
         "time_ms": call.time_ms,
         "seed": call.seed.hex(),
@@ -351,7 +351,7 @@ class NativeApps:
 
     @contextlib.asynccontextmanager
     async def _use(self, release: Release) -> AsyncIterator[NativeApp]:
-        """Yield the release's app. `migrate` is ignored, so that skipping a migration does not change the seed."""
+        """Yield the release's app, keyed without `migrate`: the key seeds the app, and a rollback clears that field."""
         key = replace(release, migrate="") if release.migrate else release
         app = self.apps[key] = self.apps.pop(key) if key in self.apps else NativeApp(key, self._machine, self._supply)
         app.users += 1
@@ -364,8 +364,7 @@ class NativeApps:
 
 
 class CallTurns:
-    """A lock for a native app's supervisor. Writes go ahead of waiting reads, which are free and must not stall
-    them."""
+    """A lock for a native app's supervisor. Writes go first, because reads are unbilled and must not stall them."""
 
     def __init__(self) -> None:
         self._is_taken = False

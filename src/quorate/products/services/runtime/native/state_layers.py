@@ -26,7 +26,7 @@ from quorate.model.services.service_release import FolderItem
 from quorate.model.units import Digest
 from quorate.products.services.runtime.native.folder_watches import TOUCHED, FileRecord, FolderRecord, RefusedEntry
 
-REMOVED = ".quorate-removed"
+REMOVED = ".quorate-removed"  # the state's directory that lists deleted shipped files
 BYTECODE = "__pycache__"
 CODE_FOLDERS = (PACKAGES.rstrip("/"), BYTECODE)
 WAL_INDEX = "-shm"

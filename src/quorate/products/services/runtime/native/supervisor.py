@@ -1,7 +1,8 @@
 """The supervisor process of one native release. It runs the app in a jail and finds the files that each call changed.
 
-The *template* is the process that has imported the app and forks for each call. The supervisor holds no key. It exits,
-together with all processes of the app, when its parent (the service's member) closes the socket.
+The *template* is the process that has imported the app and forks for each call. The *harness*, our code in it, replies
+`AGAIN` to have a call repeated after a new import. The supervisor holds no key. It exits, together with all processes
+of the app, when its parent (the service's member) closes the socket.
 """
 
 from __future__ import annotations
@@ -187,7 +188,6 @@ class AppSupervisor:
         return self._jail
 
     def _finish_opens(self) -> bytes:
-        """Stop watching the import, and return the encoded list of the files that it opened."""
         opens, self._opens = self._opens, None
         return opens.finish() if opens else b""
 

@@ -1,8 +1,7 @@
 """Controls the jailed processes of a native app for their supervisor. Nothing that they send is trusted.
 
-The template process imports the app and sends `READY`. For each byte that it then receives, it forks, waits for the
-fork, and sends its exit code as one byte. Requests and replies travel in files, so they never reach the template's
-memory.
+The template process imports the app and sends `READY`. For each byte that it receives, it forks, waits for the fork,
+and sends its exit code as one byte. Requests and replies travel in files, so they never reach the template's memory.
 """
 
 from __future__ import annotations
@@ -51,7 +50,7 @@ class TemplateJail:
         self._limits = command.limits
         self._template = 0
         self.template_bytes = 0
-        self._given_bytes = scratch.used_bytes()
+        self._given_bytes = scratch.used_bytes()  # the size of the files that do not count as the app's memory
         self._given_entries = _count_entries()
         self._imported_bytes: int | None = None
         self._idle_cpu_ms: int | None = None

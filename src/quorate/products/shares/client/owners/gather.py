@@ -1,7 +1,7 @@
 """The proposer's side of a joint computation: collect the sealed shares, submit the job, and collect the owners' keys.
 
-Each step is saved to disk before the next begins, so a second call resumes where the first one stopped. A proposal has
-only one job. Owners that drop out are omitted from the job, as long as `least` owners remain.
+Each step is saved in the keyring (as a "paper") before the next begins, so a second call resumes there. A proposal has
+only one job. Owners that drop out are omitted, as long as `least` remain. "Wraps" are keys encrypted for operators.
 """
 
 from __future__ import annotations

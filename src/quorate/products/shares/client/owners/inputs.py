@@ -28,7 +28,7 @@ _SWAPPED_MARKS = str.maketrans(",.", ".,")
 
 
 class OwnNumbers(NamedTuple):
-    """An owner's inputs. `rows` digests the key column for the consent. `prints` are local digests of the columns."""
+    """An owner's inputs. `rows` digests the key column for its signed consent. `prints` are local column digests."""
 
     arrays: list[Any]
     rows: Digest

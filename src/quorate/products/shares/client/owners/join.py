@@ -1,8 +1,8 @@
-"""One data owner's side of a proposal. It needs the genesis and the owner's keys, but no node, and runs no foreign
-code.
+"""One data owner's side of a proposal. It needs the genesis and the owner's keys, but no node and no foreign code.
 
 Joining publishes only ciphertext. The second step is the binding one: the owner verifies the job and its draw, and
-encrypts its keys for those three operators. It does this for only one job, and first records that job on its disk.
+encrypts its keys for those three operators. It does this for only one job, and first records that job in its keyring. A
+"paper" there is such a saved step, whereas `papers` is the proposal's shared directory.
 """
 
 from __future__ import annotations

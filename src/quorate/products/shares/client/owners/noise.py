@@ -1,8 +1,7 @@
 """Differential privacy noise for an average, and the accounting of an owner's total privacy loss.
 
-Each owner adds part of the variance, so that the minimum number of owners besides the proposer adds all of it. The
-accounting is exact: Gaussian mechanisms compose into one whose 1 / scale^2 is the sum of theirs (Dong, Roth and Su
-2019).
+Each owner adds a part of the variance, so that even the fewest owners allowed, without the proposer, add all of it.
+Gaussian mechanisms compose exactly into one whose 1 / scale^2 is the sum of theirs (Dong, Roth and Su 2019).
 """
 
 from __future__ import annotations
@@ -16,7 +15,7 @@ DELTA = DELTA_PPB / 10**9
 EPSILON_BUDGET = 10.0
 DEVIATION_MIN = 16
 """In units of the last decimal place. From this size, a sum of discrete Gaussians looks like a single one."""
-DEVIATIONS_OF_ROOM = 20
+DEVIATIONS_OF_ROOM = 20  # the allowed range of a value leaves room for this much noise
 
 
 def own_deviation(clip: int, epsilon_milli: int, owners: int) -> int:

@@ -1,5 +1,5 @@
-"""Describes what a proposal means for one owner. Every sentence is derived from the plan and the signed terms. The only
-text that comes from the proposer is the names of owners, columns and categories."""
+"""Describes what a proposal for a joint computation means for one data owner. Every sentence is derived from the plan
+and the signed terms. The only text from the proposer is the names of owners, columns and categories."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ ROWS_PER_SUM, ROWS_MIN = 5, 10
 TERMS_SHOWN = 12
 ID_DIGITS = 32
 ROUNDS_TO_INTEGERS = " "
-"""The suffix of a column's name if the study declares 0 places for it. A column without declared places has 0 too, but
-is never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
+"""Ends the name of a column for which a study declares 0 decimal places, so that owners round it; an undeclared one is
+never rounded. Earlier releases would reject a new field in a proposal, but they ignore this space in a name."""
 _PLAIN = re.compile(r"\w[\w .%/-]{0,47}")
 
 
@@ -187,7 +187,7 @@ class ProposedWork:
             words += " Some multiply your columns, so a rare value in one column can reveal the rest of its row."
         if not (mixed := sum(not term <= own for term in yours)):
             return f"{words} Anyone who knows all your other rows can compute the remaining one."
-        # The text leads with bits, because the proposer chooses the ranges and real values may need far fewer.
+        # The text states bits first: its count of values rests on the proposer's ranges, which may be too wide.
         bits, values = mixed * PRIMES[0].bit_length() * circuit.primes, len(own) * self.shapes[position][0]
         width = min(max(1, (self.columns[at].high - self.columns[at].low).bit_length()) for at in own)
         return (

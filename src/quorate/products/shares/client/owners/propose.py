@@ -1,4 +1,4 @@
-"""Creates a proposal. A study's function is traced here on placeholder tables, so owners get a plan and never code."""
+"""Proposes a joint computation. A study (a function of tables) is traced here, so owners get a plan, never code."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def expect(
 
 
 class Proposed(NamedTuple):
-    """A proposal before account ids and operators are chosen. `columns` is keyed by owner name."""
+    """A proposal without account ids and operators. `columns` is by owner; `finish` has the client's last steps."""
 
     plan: Plan
     finish: bytes
@@ -320,7 +320,8 @@ async def _pick_operators(client: Client, plan: Plan, named: str | Sequence[str]
 
     quote = await quoted(chosen)
     offered = () if chosen else sorted({offer.operator for offer in quote.offers})
-    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):  # operators in one neighbourhood cannot be combined
+    # operators in one neighbourhood (a group of related operators) cannot be combined
+    for chosen in islice(combinations(offered, PARTS), TRIED_MAX):
         if not (quote := await quoted(chosen)).error:
             break
     if quote.error:

@@ -1,7 +1,7 @@
 """The client's hook for jobs on shares. It saves the plan and the drawn members, and retries a failed session.
 
-No member of a session can be replaced, because its share would then have two holders. So each attempt is a new job,
-with fresh shares and its own budget, and only the client can start it.
+A session is the three members' joint run. None can be replaced, because its share would then have two holders. So each
+attempt is a new job, with fresh shares and its own budget, and only the client can start it.
 """
 
 from __future__ import annotations

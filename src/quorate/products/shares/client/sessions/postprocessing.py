@@ -99,7 +99,8 @@ def operand_count(name: str) -> int:
 
 
 def packed(values: Sequence[tuple[Any, ...]], result: Any) -> bytes:
-    """Serialize the steps. Each value is (kind, "output", index, unit) or (kind, function, arguments, keywords)."""
+    """Serialize the steps: (kind, "output", index, unit) or (kind, function, arguments, keywords). Kinds are
+    numpy's."""
     return pack(([_tagged(value) for value in values], _tagged(result)), "the result")
 
 

@@ -1,4 +1,4 @@
-"""Replays all three parties of a past session on the client, to find out which of them deviated."""
+"""Replays all three parties of a past job on secret shares, to find out which of them deviated."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ async def blame_of(evidence: SessionEvidence) -> Blame:
 
 
 def replayed(evidence: SessionEvidence, nonces: tuple[bytes, ...]) -> HonestRun:
+    """Return what honest parties would have produced: their results, and a short digest (mark) of each message."""
     members = tuple(map(NodeId, evidence.members))
     secrets = {
         (one, other): Trio(evidence.agreement, members, one, {other: seed}).masks(nonces)[other]

@@ -104,7 +104,7 @@ class OwnSessions:
         claims = await self._claims(job) if joined is None or joined.wrong else {}
         passed = {at: one.result_digest for at, one in claims.items() if one.vote.status == RunStatus.SUCCESS}
         if joined is None and len(passed) >= tier_of_keys(keys).results:
-            # One of these members is honest and passed the final check. Otherwise, tags could match a wrong product.
+            # So an honest member has passed the session's final check. Without that, tags could fit a wrong result.
             named = {at: one.result_digest for at, one in claims.items()}
             shares = await self._opened(keys, "result", named, self._api.get, unchecked=True)
             joined = await _join(keys, kept.plan, shares)

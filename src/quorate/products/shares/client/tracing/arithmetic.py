@@ -1,6 +1,7 @@
 """Fixed-point arithmetic: each value is an integer times a unit. It is exact unless `Recording.fraction_bits` is set.
 
-A product multiplies the units, so a public factor costs nothing. A sum first converts its terms to a common unit.
+A product multiplies the units, so a public factor costs nothing. A sum first converts its terms to a common unit. A
+value's `gate` has the range of its integers, and its `kind` is numpy's: "b" (boolean), "i" (integer) or "f" (float).
 """
 
 from __future__ import annotations
@@ -159,7 +160,7 @@ def _as_factor(x: Scaled, other: Scaled) -> Scaled:
 
 
 def _has_small_weight(x: Scaled) -> bool:
-    """Return whether rounding a short public array would leave one of its numbers fewer than three digits."""
+    """Return whether rounding a short public array, such as weights, would leave a number fewer than three digits."""
     sizes = np.abs(x.public.astype(float))
     return bool(1 < sizes.size <= UNMARKED_MAX and np.any((sizes > 0) & (sizes < 1000 * float(x.unit))))
 

@@ -1,4 +1,4 @@
-"""numpy's rules for shapes, indexes and axes, written as steps of a plan."""
+"""numpy's rules for shapes, indexes and axes, as steps of a plan, the program that operators run on shares."""
 
 from __future__ import annotations
 

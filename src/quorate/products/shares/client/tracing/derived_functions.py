@@ -1,5 +1,5 @@
-"""The numpy functions that are composed of other numpy functions. Parameters keep numpy's names, so the error for an
-option that is not implemented here can name that option."""
+"""The numpy functions on secret arrays that are composed of other numpy functions. Parameters keep numpy's names, so
+the error for an option that is not implemented here can name that option."""
 
 from __future__ import annotations
 

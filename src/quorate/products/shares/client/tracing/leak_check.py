@@ -1,4 +1,4 @@
-"""Catches data that would enter the public plan by mistake: as a list, or as an array that is not an argument."""
+"""Catches data that would by mistake enter the plan, which operators can read: a list, or a non-argument array."""
 
 from __future__ import annotations
 

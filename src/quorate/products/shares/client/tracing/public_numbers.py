@@ -1,4 +1,4 @@
-"""Turns public numbers into integers with a unit."""
+"""Turns public numbers into fixed-point constants for a computation on secret shares: integers times a unit."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from quorate.products.shares.client.tracing.recorder import Recording, Scaled
 
 DECIMAL_PLACES_MAX = 9
 SIGNIFICANT_BITS = 48
-"""The bits kept of a public array's largest number, if the array is not short decimals and nothing is rounded."""
+"""The bits kept of an array's largest number, if the array has long decimals and the recording does not round."""
 FRACTION_BITS = 32
 """The minimum number of bits kept after the binary point, in the same case."""
 _WHOLE = int | np.integer | np.bool_

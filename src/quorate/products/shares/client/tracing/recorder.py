@@ -1,4 +1,4 @@
-"""Collects the steps of a plan. Each step is checked as it is added, so that an error can name the user's line."""
+"""Collects the steps of a plan, which operators run on shares. Each is checked at once, to name the user's line."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ _WHOLE_ARRAYS = "operate on whole arrays instead of looping over their elements"
 
 
 class Recording:
-    """The steps recorded so far. A value is identified by the index of its gate. `fraction_bits` is the number of bits
-    that rounding keeps after the point. If it is None, no secret is rounded."""
+    """The steps recorded so far. A value is the index of its gate: an input, constant or step with its shape and range.
+    `fraction_bits` is the number of bits that rounding keeps after the point. If it is None, no secret is rounded."""
 
     def __init__(self, fraction_bits: int | None) -> None:
         self.fraction_bits = fraction_bits
@@ -70,8 +70,7 @@ class Recording:
         return self._known[step]
 
     def input_sizes(self, at: int) -> list[Any]:
-        """Return the absolute values, in the unit of gate `at`, of each input that it only rearranges, scales or
-        rounds.
+        """Return the absolute values, in gate `at`'s unit, of each input that it only rearranges, scales or rounds.
 
         Callers may use them to reject a program, but never to choose a step, because the plan would leak them.
         """

@@ -1,5 +1,4 @@
-"""Runs a function on placeholders for its secret arguments, and builds the plan and the client's steps from that
-run."""
+"""Runs a function on placeholders for its secrets, and records the operators' plan and the client's last steps."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ HALF_BITS = 32
 
 
 def sums_of_products(secrets: Sequence[Secret]) -> Any:
-    """Return `x.T @ x`, where `x` is a column of ones and then `secrets`. Return None unless all are inputs."""
+    """Return `x.T @ x`, where `x` is a column of ones and then `secrets`, or None if one is computed, not an input."""
     inputs = {secret.value: column for column, secret in secrets[0].tracing.columns.items()}
     if not all(secret.value in inputs for secret in secrets):
         return None
