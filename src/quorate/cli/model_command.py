@@ -41,8 +41,8 @@ def invert(
 ) -> int:
     """Try to reconstruct inputs from the data that a split model would send to a provider.
 
-    The test needs no network and costs nothing. A high figure proves that the provider can read the input. A low one
-    shows only that this attack failed.
+    The test needs no network and costs nothing. A successful reconstruction proves that the provider can read the
+    input. A poor one shows only that this attack failed.
 
     Parameters
     ----------
@@ -54,8 +54,8 @@ def invert(
         At least 16 inputs like yours: a text file with one per line, or a .npy file with one per row (default: built-in
             samples).
     epsilon
-        Test a bottleneck with the noise for this differential privacy epsilon; smaller is more private (default: no
-            noise).
+        Add noise to the model's bottleneck (a layer of at most 16 values) for this differential privacy epsilon;
+        smaller is more private (default: no noise).
     """
     from quorate.cli.jobs.split_run import places_of
     from quorate.client.split.split_model import Split

@@ -61,7 +61,7 @@ def publish(
         Publish this file although git ignores it, it lies outside the project, it looks secret, it was withheld, or
         it repeats withheld data. Repeatable.
     file
-        An input file that is not to be taken for an old result. Repeatable.
+        Treat this file as an input, even if it looks like the result of an earlier run. Repeatable.
     out
         Save the results in this directory, where they replace older files.
     force

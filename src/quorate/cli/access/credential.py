@@ -142,7 +142,7 @@ def issue(
     subject
         The name of a node or of a pseudonym, or a did:quorate. For the other kinds, a file.
     claim
-        NAME=VALUE; repeat it for each claim. The holder can hide each of them.
+        NAME=VALUE; repeat it for each claim. The credential's holder can hide each claim.
     days
         How long the credential is valid, in days.
     out
@@ -204,7 +204,9 @@ def show(
 def present(
     credential: str, /, *, claim: Sequence[str] = (), out: OutFile = None, output: OutputOptions = PLAIN
 ) -> int:
-    """Show some claims of a credential, and hide the others. A provider of this machine does so in its offers.
+    """Show some claims of a credential, and hide the others.
+
+    If the credential is about a provider on this machine, that provider presents it in its offers.
 
     Parameters
     ----------
@@ -281,7 +283,7 @@ def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, ou
     suspend
         Only suspend it, until `quorate credential resume`.
     out
-        Write the new status list to this file.
+        Write the new status list, which tells verifiers what is revoked or suspended, to this file.
     """
     _require_place(out)
     published = _credential_store().set_status(credential, "suspended" if suspend else "revoked")
@@ -290,14 +292,14 @@ def revoke(credential: str, /, *, suspend: bool = False, out: OutFile = None, ou
 
 @app.command(help_epilogue=epilogue("quorate credential resume ID", *REFUSED))
 def resume(credential: str, /, *, out: OutFile = None, output: OutputOptions = PLAIN) -> int:
-    """Lift a suspension.
+    """Make a suspended credential valid again.
 
     Parameters
     ----------
     credential
         The credential's id.
     out
-        Write the new status list to this file.
+        Write the new status list, which tells verifiers what is revoked or suspended, to this file.
     """
     _require_place(out)
     return _report(_credential_store().set_status(credential, "valid"), f"{credential} is not suspended", out, output)

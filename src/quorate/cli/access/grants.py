@@ -48,7 +48,7 @@ def add(
     Parameters
     ----------
     what
-        A job id, the digest of a blob, the name of a data set, or CONTRACT.FUNCTION.
+        A job id, the digest of a blob (a stored file), the name of a data set, or CONTRACT.FUNCTION.
     to
         The person's id, which `quorate key show` prints for them.
     days

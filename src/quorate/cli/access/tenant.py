@@ -53,7 +53,7 @@ class TenantOptions:
     rate: int | None = None
     """The rate limit for each person and token, in points per second; reading a status costs one (initially 1,000)."""
     credits: int | None = None
-    """Micro-credits that the tenant's pool gives each new person who may submit jobs (initially 500,000,000)."""
+    """Micro-credits that each new person who may submit jobs gets from the tenant (initially 500,000,000)."""
 
     @property
     def quotas(self) -> dict[str, int]:
@@ -86,7 +86,8 @@ def invite(
 ) -> int:
     """Print a secret invitation code with which one person joins a tenant.
 
-    If the tenant's pool cannot pay the newcomer's credits, this sends it the difference from your account.
+    A newcomer's first credits come from the tenant's account, its pool. If the pool has too little, this command sends
+    it the difference from your account.
 
     Parameters
     ----------
@@ -186,7 +187,7 @@ def remove(name: Name, /, *, person: str | None = None, output: OutputOptions = 
 
 @app.command(help_epilogue=epilogue("quorate tenant resume research", *REFUSALS))
 def resume(name: Name, /, *, output: OutputOptions = PLAIN) -> int:
-    """Let the people of a tenant sign in again after a restore. First remove those who have left since the backup."""
+    """Let the people of a tenant sign in again after a backup was restored. First remove those who have left since."""
     return _run_request(output, lambda access: access.resume_tenant(name), _print_tenant)
 
 

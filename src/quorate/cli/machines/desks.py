@@ -28,10 +28,10 @@ _INTERRUPTED = "interrupted; run the same command again"
 
 @desk_app.default
 def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, output: OutputOptions = PLAIN) -> int:
-    """Show, open or change the admission endpoint, where this machine admits members and renews certificates.
+    """Show, open or change the admission endpoint.
 
-    A change restarts the node, and invitations that it has printed stop working. Members trust the endpoint for as
-    long as this machine is a governor.
+    At this endpoint, the machine admits new members and renews their certificates. A change restarts the node, and
+    invitations that it has printed stop working. Members trust the endpoint for as long as this machine is a governor.
 
     Parameters
     ----------
@@ -62,7 +62,9 @@ def desk(address: str = "", /, *, listen: str = "", new_key: bool = False, outpu
 
 @reconnect_app.default
 def reconnect(line: str, /, *, output: OutputOptions = PLAIN) -> int:
-    """Reconnect to the network if all known admission endpoints have gone or moved. This restarts the node.
+    """Reconnect through another admission endpoint.
+
+    Use it if all the addresses at which this node renews its certificate have gone or moved. It restarts the node.
 
     Parameters
     ----------

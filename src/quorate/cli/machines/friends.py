@@ -57,7 +57,7 @@ def add(
     credit
         Run the friend's jobs on credit at your standing prices, up to a debt of this many micro-credits.
     vouch
-        Let the friend use a tenth of your own credit at other nodes. You owe what it has not paid after 30 days.
+        Let the friend use a tenth of the credit that providers give you. You owe what it has not paid after 30 days.
     """
     return _request_and_print(of, output, friends.add_friend, FriendOrder(node_named(node), free, credit, vouch))
 

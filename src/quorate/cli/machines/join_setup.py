@@ -51,7 +51,7 @@ class SetupOptions:
     """The options that control how much of the machine the command sets up."""
 
     runtimes: str | None = None
-    """Runtimes to add, such as native,python; none; or auto: native, else python."""
+    """Runtimes to add, such as native,python; none; or auto: native if it can run, else python."""
     unit: Annotated[bool | None, Parameter(negative="--no-unit")] = None
     """Enable a systemd user unit, which starts the node at boot."""
     no_start: bool = False

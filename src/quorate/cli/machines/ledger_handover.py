@@ -46,7 +46,7 @@ def hand_over(*, listen: str = "", withdraw: bool = False, output: OutputOptions
     Parameters
     ----------
     listen
-        HOST:PORT for CometBFT (default: the fourth port, counted from the one of quorate network create).
+        HOST:PORT for CometBFT (default: the port given to quorate network create, plus 3).
     withdraw
         On the sequencer's machine, take back your consent while the handover waits for the governors.
     """

@@ -77,7 +77,7 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
     help_epilogue=epilogue("quorate account scores --recompute", errors.BadCommitment, errors.ResultGone, *WORLD)
 )
 def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = PLAIN) -> int:
-    """Show the score of every operator.
+    """Show the reputation score of every operator.
 
     Parameters
     ----------

@@ -47,13 +47,13 @@ class RuleOptions:
     threshold: str | None = None
     """The fraction of a job's providers that must agree, unless the job sets its own (default: 7/10)."""
     reputation_gate: int | None = None
-    """The lowest score with which a provider may be drawn, from 0 to the 500 of a newcomer (default: 200)."""
+    """The lowest reputation with which a provider can get jobs, from 0 to the initial score of 500 (default: 200)."""
     fee_per_mille: int = 0
     """The fee that providers pay into a reward pool, in thousandths of their pay, such as 10 (default: 0)."""
     draw_blocks: int | None = None
-    """The block that draws the providers of a job: 0 is the one that opens the escrow, 1 the next one."""
+    """Which block seeds the random choice of a job's providers: 0 is the one that reserves the money, 1 the next."""
     hubs: bool = False
-    """Relay messages between members through hubs. Use this for more than about fifty members."""
+    """Relay messages through hubs, the members that join with --hub. Use this for more than about fifty members."""
     puzzle_bits: int = 0
     """Also admit machines without an invitation, if they solve a puzzle of this many bits (default: 0, off)."""
     ledger: Literal["sequencer", "cometbft"] = "sequencer"
@@ -68,7 +68,8 @@ class ExtraOptions(ListenerOptions):
     """The options of the founder's own node."""
 
     bucket: str = ""
-    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    """Copy stored programs and results to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and
+    AWS_SECRET_ACCESS_KEY."""
     runs_jobs: bool = False
     """Run your own jobs on this machine, free, unless you ask for a proof. They then run beside the network's keys."""
 
@@ -108,7 +109,7 @@ def create(
     public_host
         The address or name that others connect to, for example behind forwarded ports (default: that of --listen).
     one_port
-        Serve admission and traffic on the port of --listen alone, such as 443. Requires --hubs.
+        Use only the port of --listen, such as 443, both for joining and for members' messages. Requires --hubs.
     mainnet
         Always rejected: there is no public main network.
     """

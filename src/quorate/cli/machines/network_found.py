@@ -50,7 +50,8 @@ def card(
 ) -> int:
     """Create your keys for a jointly founded network, and write their public parts to OPERATOR.card.
 
-    If the program cometbft is missing, this builds it first, which takes some minutes.
+    It writes a card, the file that the other founders need for `quorate network found`. If the program cometbft is
+    missing, this builds it first, which takes some minutes.
 
     Parameters
     ----------

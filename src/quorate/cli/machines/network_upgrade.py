@@ -31,7 +31,7 @@ def upgrade(
 ) -> int:
     """Upgrade the network to a newer protocol. Run it on a governor's machine, once all run the new release.
 
-    If members are behind, it lists them and changes nothing. Jobs keep running. The upgrade cannot be undone.
+    If members run too old a release, it lists them and changes nothing. Jobs keep running. An upgrade cannot be undone.
 
     Parameters
     ----------
@@ -40,8 +40,9 @@ def upgrade(
     skip_absent
         Do not wait for members that cannot be reached. They need the new release before they work again.
     machines
-        Keep the protocol, and install this release on the machines of quorate network add. Each is drained, restarted
-        and checked in turn. The first failure stops the command, and that machine returns to its earlier release.
+        Keep the protocol, and install this release on the machines that quorate network add set up. Each is drained,
+        restarted and checked in turn. The first failure stops the command, and that machine returns to its earlier
+        release.
     """
     if machines:
         from quorate.cli.machines.machine_upgrade import upgrade_machines

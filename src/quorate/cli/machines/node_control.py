@@ -68,8 +68,8 @@ def start(
 ) -> int:
     """Start the processes of this machine, with the keys and ports that they had.
 
-    They keep running when you close the terminal. If one exits, it is restarted. The home directory of an earlier
-    release is migrated first.
+    The node's processes keep running when you close the terminal. If one exits, it is restarted. The home directory of
+    an earlier release is migrated first.
 
     Parameters
     ----------

@@ -67,7 +67,8 @@ class JoinOptions(ListenerOptions, CapOptions):
     hub: bool = False
     """Relay the messages of others, in a network with hubs. Needs --listen."""
     bucket: str = ""
-    """Copy blobs to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."""
+    """Copy stored programs and results to s3://BUCKET or https://HOST/BUCKET, with the key in AWS_ACCESS_KEY_ID and
+    AWS_SECRET_ACCESS_KEY."""
     ray: str = ""
     """Run programs on the Ray cluster at HOST:PORT. Whoever can use it can read jobs and take this node's keys."""
     sim_enclave: bool = False
@@ -81,7 +82,7 @@ class JoinOptions(ListenerOptions, CapOptions):
     device_class: DeviceClass = "Gateway"
     """The device class of this machine. A Minimal node sends every job to other providers."""
     uptime: float = 0
-    """Promised uptime in percent of all hours, such as 99. Missing it costs score and stake (default: no promise)."""
+    """Promised uptime in percent of all hours, such as 99. Missing it costs reputation and stake (default: none)."""
 
     def has_own_workers(self) -> bool:
         """Return whether the node runs its owner's jobs. By default a requester does, if this machine can start a jail,

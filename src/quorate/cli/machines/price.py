@@ -45,8 +45,8 @@ def price(
     floor
         The lowest price accepted in an auction, a negotiation or with --auto, in micro-credits per million fuel.
     standing
-        The price of the standing offer, in micro-credits per million fuel. Above the median of quorate market, you are
-        drawn so much less often that you earn less.
+        The price of the standing offer, in micro-credits per million fuel. If it is above the median in quorate market,
+        you get so many fewer jobs that you earn less.
     auto
         Once an hour, move the price by at most an eighth: up if more than half of the slots were busy, else down.
     proof

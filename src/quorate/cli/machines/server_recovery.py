@@ -61,7 +61,9 @@ def recovery_file(file: Path, /, *, output: OutputOptions = PLAIN) -> int:
 def recover(
     file: Path, /, *, listen: str, copy: Path | None = None, public_host: str = "", output: OutputOptions = PLAIN
 ) -> int:
-    """Continue a network whose server is lost. Run it on a member with a copy of the ledger, with a new --home.
+    """Continue a network whose server is lost.
+
+    Run it with a new --home, on the machine of a member that stores a copy of the ledger.
 
     Parameters
     ----------
@@ -70,7 +72,7 @@ def recover(
     listen
         HOST:PORT of this machine. The next two ports are used too.
     copy
-        The home directory of the member, which keeps running (default: the usual home directory).
+        The home directory of the member that has the ledger's copy. Its node keeps running (default: the usual home).
     public_host
         The address or name that others connect to (default: that of --listen).
     """
@@ -104,9 +106,11 @@ def recover(
 
 @continue_app.default
 def continue_ledger(*, output: OutputOptions = PLAIN) -> int:
-    """Let a sequencer continue that waits for its keepers, or has halted because of a newer copy.
+    """Stop waiting for the ledger's copies.
 
-    Use it only if no other machine has continued the network. If it has halted, all newer copies are lost.
+    The sequencer waits until the members that store copies of the ledger confirm that none is newer, and halts if one
+    is. This command overrides both, and the blocks of any newer copy are lost. Use it only if no other machine has
+    replaced this server.
     """
     from quorate.node.deployment.server_recovery import consent_to_continue
 

@@ -51,7 +51,7 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
 
 @app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))
 def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
-    """Show the channels that have not ended. On a provider's machine, those that pay it."""
+    """Show the channels that have not ended. On a provider's machine, show those that pay the provider."""
     views = foreground.ask(channels, None, process=of).channels
     titles = ("channel", "with", "paid", "left", "state")
     return output.table(

@@ -68,14 +68,14 @@ def add(
     """Test a function in the jail and sell it, or change its prices. Running providers offer it at once.
 
     A model is downloaded and converted first. A package is loaded with your rights, so add only what you trust. Prices
-    are in micro-credits and add up. Without any, it costs as much as a program: 100 a call, and 10 for a million of
-    fuel. A busy minute is then 3,000,000.
+    are in micro-credits and add up. If you set none, the function costs as much as a program: 100 per call, and 10 per
+    million fuel. A minute of CPU time then costs 3,000,000.
 
     Parameters
     ----------
     name
-        The function or model, as `quorate function list` names it. A task stands for its default model. Add another
-        model as hf:OWNER/NAME@REVISION, or by the path of its directory.
+        The function or model, as `quorate function list` names it. A task, such as translate, selects its default
+        model. Add another model as hf:OWNER/NAME@REVISION, or by the path of its directory.
     per_call
         The price of each call, in micro-credits.
     per_minute
@@ -87,7 +87,8 @@ def add(
     folder
         Read the model's files from this directory instead of downloading them.
     gpu
-        Give an installed function this NVIDIA GPU, as `nvidia-smi -L` numbers it, in a weaker jail. Never run on a GPU.
+        Give an installed function this NVIDIA GPU, as `nvidia-smi -L` numbers it, in a weaker jail. This has never been
+        tested on a real GPU.
     """
     given = {"base": per_call, "minute": per_minute, "mebibyte": per_mebibyte, "mega_fuel": per_mega_fuel}
     named = {what: amount for what, amount in given.items() if amount is not None}

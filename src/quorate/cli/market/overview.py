@@ -53,7 +53,7 @@ def market(*, only: Only = EVERYTHING, by: MarketOrder = "near", output: OutputO
     Parameters
     ----------
     by
-        How to sort the providers.
+        How to sort the providers. near sorts them by response time.
     """
 
     async def work(client: Client) -> int:

@@ -135,7 +135,7 @@ class RerunOptions:
     packages: Path | None = None
     """Take the runtime and all packages from this archive, and download nothing. You must trust whoever created it."""
     sample: int | None = None
-    """Of a bundle that was made with --seeds or --each: rerun only so many elements, drawn at random."""
+    """For a bundle that was made with --seeds or --each: rerun only this many of its runs, chosen at random."""
     on: str = ""
     """Rerun it on this SSH host. The rerun goes on if the connection ends, and your key stays here."""
     slurm: Annotated[str | None, Parameter(allow_leading_hyphen=True)] = None

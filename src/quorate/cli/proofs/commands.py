@@ -94,12 +94,13 @@ def make(
         A contract (.py, .mha, .mhb), or a WebAssembly module (.wasm, .wat). If it has to be compiled,
             the bytecode is written beside the proof as .mhb.
     function
-        An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT. That of a module takes
-            and returns integers, and its run must not reach a float or an import.
+        An exported function. It must not use state, hashes, signatures, balances, LOG or EMIT. A module's function must
+        take and return integers, and must not execute a floating-point operation or call an import.
     arg
         One public argument, as NAME=VALUE. Write bytes as text, as hexadecimal after 0x, or as @FILE. Repeatable.
     opening
-        Take the hidden values from this file, which `quorate proof commit` wrote, and prove under its commitment.
+        Take the hidden values from this file, which `quorate proof commit` wrote, and tie the proof to that file's
+        commitment.
     challenge
         A string from the person who will verify the proof. It prevents the reuse of an old proof.
     clause

@@ -47,7 +47,7 @@ class ProofDemands:
     """The did:quorate that must have signed the endorsement. Get it from the issuer, not from the author of the
     proof."""
     about: Annotated[str | None, _PROOFS] = None
-    """Whose values they must be, in the exact words of the endorsement."""
+    """Whom the hidden values must belong to, in the exact words of the endorsement."""
     verifier: Annotated[Path | None, _PROOFS] = None
     """The stark.wasm of the Quorate version that created the proof, if that differs from this version."""
     verifier_id: Annotated[str | None, _PROOFS] = None

@@ -105,8 +105,8 @@ def verify(
     The receipt of a service shows that its members gave one response to one request. The receipt of a note shows who
     received it.
 
-    A proof is checked against the program that you pass with --program. Its author chose everything that you do not
-    specify.
+    A proof is checked against the program that you pass with --program. Anything that you do not require with an
+    option, such as --arg or --expect, was chosen by the proof's author.
 
     For the answer to a request, or an owner's record, pass the owner's published directory as --signer.
 

@@ -165,7 +165,10 @@ def _format_crowd(view: OwnNoteView) -> str:
 
 @app.command(name="list", help_epilogue=epilogue("quorate note list", *WORLD))
 def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
-    """List your notes, their anonymity sets, and the jobs that they paid for. Equal notes share one line."""
+    """List your notes, their anonymity sets, and the jobs that they paid for.
+
+    An anonymity set is the group among which a payer is hidden. Equal notes share one line.
+    """
     views = _with_notes(of, lambda notes: notes.list())
     if output.json:
         render.say_json({"notes": views})
@@ -198,7 +201,7 @@ def _format_row(view: OwnNoteView) -> tuple[str, ...]:
 def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Pay a note to an account. The ledger shows the receiver, but not that the note was yours.
 
-    Repeating the command pays nothing, and writes the receipt again.
+    Repeating the command does not pay twice, and writes the receipt again.
 
     Parameters
     ----------
@@ -241,7 +244,7 @@ def receiver_named(to: str) -> str:
 
 @app.command(help_epilogue=epilogue("quorate note renew", errors.PolicyRefused, *WORLD))
 def renew(*, output: OutputOptions = PLAIN) -> int:
-    """Turn the change left from your anonymous jobs into notes. This links those jobs to each other, but not to you."""
+    """Turn the unspent money of your anonymous jobs into notes. This links the jobs to each other, but not to you."""
 
     return _print_added(_with_notes("", lambda notes: notes.renew()), output)
 

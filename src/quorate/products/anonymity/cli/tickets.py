@@ -70,7 +70,7 @@ def _print_bought(views: Sequence[TicketView], output: OutputOptions, empty_mess
 
 @app.command(name="list", help_epilogue=epilogue("quorate ticket list", *WORLD))
 def listing(*, output: OutputOptions = PLAIN) -> int:
-    """List your tickets, their anonymity sets, and the jobs that they paid for."""
+    """List your tickets, their anonymity sets (the groups that hide you), and the jobs that they paid for."""
     views = foreground.with_client(lambda client: client.tickets.list())
     titles = ("ticket", "state", "amount", "buyers", "valid until", "job")
     rows = (_format_row(view) for view in views if view.jobs or view.state != "closed")
@@ -91,7 +91,7 @@ def _format_row(view: TicketView) -> tuple[object, ...]:
 
 @app.command(help_epilogue=epilogue("quorate ticket renew", errors.PolicyRefused, *WORLD))
 def renew(*, output: OutputOptions = PLAIN) -> int:
-    """Buy tickets with the change from your anonymous jobs. This links those jobs to each other, but not to you."""
+    """Buy tickets with the unspent money of your anonymous jobs. This links the jobs to each other, but not to you."""
 
     async def work(client: Client) -> int:
         foreground.on_interruption("interrupted; no money is lost: run it again")

@@ -50,8 +50,8 @@ def search(
     *,
     clause: Annotated[str, Parameter(help="The name of a clause, or name@version.")] = "",
     region: Annotated[str, Parameter(help="The region of the clause.")] = "",
-    domain: Annotated[str, Parameter(help="The domain of the clause.")] = "",
-    risk: Annotated[str, Parameter(help="The risk of the clause.")] = "",
+    domain: Annotated[str, Parameter(help="The clause's `domain` label.")] = "",
+    risk: Annotated[str, Parameter(help="The clause's `risk` label.")] = "",
     model: Annotated[str, Parameter(help="The program of a step, such as flood.py.")] = "",
     kind: Annotated[EntryKind, Parameter(help="What the entry records.")] = "any",
     case: Annotated[str, Parameter(help="The id of a case, or its first digits.")] = "",
@@ -68,7 +68,7 @@ def search(
     agent: AgentName = "",
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Show the newest entries that match all filters, and the ledger block that anchors each."""
+    """Show the newest entries that match all filters, and the ledger block that recorded each."""
     labels = {"clause": clause, "region": region, "domain": domain, "risk": risk, "model": model, "kind": kind}
     ids = {"case": case, "step": step, "job": job, "digest": digest}
     span = {f"{name}_ms": time_ms(text, name) for name, text in (("since", since), ("until", until)) if text}
@@ -134,7 +134,10 @@ def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 
 @app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *WORLD))
 def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
-    """Check the whole log against its checkpoint and the ledger. Find entries without a cause, and lost files."""
+    """Check the whole log against its checkpoint and the ledger.
+
+    It also reports lost files, and each entry that depends on an earlier entry that is not in the log.
+    """
     report = with_audits(agent, lambda audits: audits.check())
     if output.json:
         render.say_json(report)
@@ -168,9 +171,10 @@ def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     )
 )
 def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
-    """Delete private values and their salts early. The log stays intact, and records each deletion.
+    """Delete a case's private files before the period in its clause's `keep` is over.
 
-    It cannot be undone. Exports, backups and the members of a job may still have copies.
+    The log stays intact, and records each deletion. A deletion cannot be undone. Exports, backups and the members of a
+    job may still have copies.
 
     Parameters
     ----------

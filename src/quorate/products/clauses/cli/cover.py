@@ -52,7 +52,8 @@ class TermOptions:
     most: int
     """The maximum payment for one event, in micro-credits."""
     once_for: Annotated[tuple[str, ...], Parameter(show_default=False)] = ()
-    """A signed field, such as event.data.place or day. Repeat it. Events that agree in all of them are paid once."""
+    """A signed field, such as event.data.place or day. Repeat it. Events with the same values in all these fields are
+    paid only once."""
     period: str | None = None
     """The length of a period for --period-most, such as 30d. Periods are counted from --since."""
     period_most: int | None = None

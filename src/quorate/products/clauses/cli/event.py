@@ -49,7 +49,7 @@ def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputO
     Parameters
     ----------
     file
-        A CloudEvent in JSON. Without `time` it gets the present one. An event that is signed already is sent as it is.
+        A CloudEvent in JSON. Its `time` defaults to the current time. An event that is signed already is sent as it is.
     did
         Sign under this did:web, whose document names your key.
     """
@@ -91,7 +91,7 @@ def sign(
     Parameters
     ----------
     file
-        A CloudEvent in JSON. Without `time` it gets the present one.
+        A CloudEvent in JSON. Its `time` defaults to the current time.
     out
         The file to write (default: FILE.signed).
     did

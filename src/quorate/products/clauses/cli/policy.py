@@ -41,8 +41,8 @@ from quorate.texts.signed import ORDER_TYPE, POLICY_TYPE, SignedText
 from quorate.texts.strict_parsers import time_text
 
 File = Annotated[Path, Parameter(help="The file of the policy.")]
-TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order.")]
-Of = Annotated[str, Parameter(help="Only this process of a local network, such as provider-1.")]
+TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order that raises its quotas.")]
+Of = Annotated[str, Parameter(help="Act only on this process of a local network, such as provider-1.")]
 UNREAD = (errors.UnreadableFile, errors.BadText)
 UNFIT = (errors.TooFewSignatures, errors.StaleText, errors.PolicyRefused)
 SHOWN_MAX = 8
@@ -71,14 +71,16 @@ def check(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     help_epilogue=epilogue("quorate policy try policy.toml job.data_class=restricted", *UNREAD, errors.InvalidField),
 )
 def dry_run(file: File, /, *facts: str, output: OutputOptions = PLAIN) -> int:
-    """Show what a policy would decide at the four points where policies apply. Nothing runs or is published.
+    """Show what a policy would decide about a job. Nothing runs or is published.
 
-    If your node runs and you give no fact about an offer, it evaluates the offers that the node has now.
+    A policy applies when a job starts, when offers are selected, when a provider is assigned the job, and when someone
+    reads it. If your node runs and you give no fact about an offer, it evaluates the offers that the node has now.
 
     Parameters
     ----------
     facts
-        Facts such as job.purpose=flood, offer.proven.region=TG or reader.tenant=press. Others are empty, false or 1.
+        Facts such as job.purpose=flood, offer.proven.region=TG or reader.tenant=press. Facts that you omit are empty,
+        false or 1.
     """
     policy, given = read_policy(_fill_text(file, stand_ins=True), str(file)), facts_given(facts)
     question = _live_question(policy, given, facts) or supposed(policy, given)

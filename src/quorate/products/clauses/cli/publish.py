@@ -40,7 +40,7 @@ def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLA
     """Put a signed clause into force. This starts the agent if it is not running.
 
     A higher version replaces a lower one, and open cases end under the version that started them. Publish the same
-    version again to replace the sealed files that it does not pin.
+    version again to replace those of its private files that it does not fix by a digest.
 
     Parameters
     ----------

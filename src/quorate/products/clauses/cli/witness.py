@@ -71,18 +71,18 @@ class FollowOptions:
     no_corrections: bool = False
     """Approve nothing more for an event that was paid, not even the difference after a rewind."""
     trust_sealed: bool = False
-    """Serve a clause that does not pin its sealed files, or hides them from you. The agent's owner can then
-    choose the amount, up to the cap."""
+    """Accept a clause that does not fix its private files by a digest, or hides them from you. The agent's owner can
+    then choose the amount, up to the cap."""
     trust_providers: bool = False
-    """Serve a new clause that lists no operators. The agent's owner can then choose the providers and the result."""
+    """Accept a new clause that lists no operators. The agent's owner can then choose the providers and the result."""
     trust_event: tuple[str, ...] = ()
     """The digest of an event that you know to be true, although the ledger has replaced its sender's keys."""
     end_cover: bool = False
     """Consent to the end of the cover once its term is over and the log shows nothing due. First ask the receiver
     whether an event is missing from the log."""
     since: Annotated[str, Parameter(show_default=False)] = ""
-    """Approve nothing for events that were too old at this time, such as 2026-03-01T00:00:00Z (default: your first
-    start)."""
+    """Approve nothing for events that the clause would have rejected as too old at this time, such as
+    2026-03-01T00:00:00Z (default: your first start)."""
     authority: Annotated[Path | None, Parameter(show_default=False)] = None
     """A PEM file of CA certificates for the node's HTTPS (default: those of the system)."""
 

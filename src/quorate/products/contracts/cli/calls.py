@@ -162,7 +162,7 @@ def call(
     """Call a function of a deployed contract, and print its results once the ledger has settled the call.
 
     The call sees the latest state. If another call is settled first, this one fails with a state conflict and changes
-    nothing; repeat it. The owner has fixed how many providers run a call, and you pay them all.
+    nothing; repeat it. The contract's owner has fixed how many providers run a call, and you pay them all.
 
     Parameters
     ----------

@@ -266,7 +266,7 @@ def run(
     account
         An account whose balance a deployed contract may read: 16 bytes, hexadecimal after 0x. Repeatable.
     self_id
-        The contract's own id: the first 16 bytes of its id on a ledger (default: of its address).
+        The contract's own id: the first 16 bytes of its id on a ledger (default: those of its code's digest).
     balance
         The contract's balance, including the deposit of this call, in micro-credits. Without it, bytecode that reads
         its balance stops, and WebAssembly has the balance 0.

@@ -80,7 +80,7 @@ def cost(
     sender
         The caller's id: 16 bytes, hexadecimal after 0x.
     self_id
-        The contract's own id: 16 bytes, hexadecimal after 0x (default: the start of its address).
+        The contract's own id: 16 bytes, hexadecimal after 0x (default: the start of its code's digest).
     balance
         The contract's balance, including the deposit of this call, in micro-credits.
     epoch

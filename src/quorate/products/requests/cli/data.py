@@ -66,7 +66,7 @@ def describe(
     sheet
         The name or number of a workbook's sheet.
     unparsed
-        Accept any kind of file. You then supply its mock.
+        Accept any kind of file. You then supply its mock data.
     """
     require_reader()
     from quorate.products.requests.client import describing, table_schema
@@ -108,8 +108,8 @@ def describe(
 def publish(description: Path, /, *, out: Path, output: OutputOptions = PLAIN) -> int:
     """Sign a description, and write mock tables for analysts.
 
-    The mocks are drawn from the description alone. If the description or a real file has changed, this publishes a new
-    version, and requests for earlier versions are refused.
+    The mock tables contain random values that are generated from the description alone. If the description or a real
+    file has changed, this publishes a new version, and requests for earlier versions are refused.
 
     Parameters
     ----------

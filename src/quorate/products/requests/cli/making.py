@@ -104,7 +104,7 @@ class ScriptOptions:
     packages_from: Path | None = None
     """Read the packages from this file only."""
     as_of: str = ""
-    """Use the newest unpinned packages of this date."""
+    """Give unpinned packages their newest versions on this date."""
     nearest_versions: bool = False
     """Accept the nearest usable version of a pinned package."""
     python_version: str = ""

@@ -156,7 +156,7 @@ def release(
     digest: Annotated[str, Parameter(help="Sign the INTERNAL file without being asked, if it has this digest.")] = "",
     refuse: Annotated[
         tuple[str, ...],
-        Parameter(help="Tell the analyst why an output stays: NAME=REASON. Repeatable.", show_default=False),
+        Parameter(help="Tell the analyst why an output is refused: NAME=REASON. Repeatable.", show_default=False),
     ] = (),
     despite_refusal: Annotated[
         tuple[str, ...], Parameter(help="Release this output although it was refused. Repeatable.", show_default=False)

@@ -104,11 +104,11 @@ def show(
     *,
     code: Annotated[bool, Parameter(help="Print the code, with invisible characters escaped.")] = False,
     diff: Annotated[bool, Parameter(help="Print what has changed since this analyst's last request.")] = False,
-    checks: Annotated[bool, Parameter(help="Print the flags of a held run, and the checklist for checkers.")] = False,
+    checks: Annotated[bool, Parameter(help="Print a held run's privacy warnings and the checkers' list.")] = False,
     out: Annotated[Path | None, Parameter(help="Save the code and the other files in this directory.")] = None,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Show who asks for what, with which code. Nothing is run."""
+    """Show who made a request, what it asks for, and which code it would run. Nothing is run."""
     held = open_held(request) if request.isalnum() and not os.path.lexists(request) else None
     opened = held.request if held else open_request(Path(request))
     if checks and not held:
@@ -147,8 +147,9 @@ def run(
 ) -> int:
     """Run a request on your real data in a jail, and hold its outputs for the checkers.
 
-    The request must first give the analyst's bytes on the mock data. The real run gets a secret seed and no network.
-    Nothing leaves until `quorate request release`.
+    The script first runs on the mock data, where it must reproduce the analyst's results exactly. The real run gets a
+    secret seed and no network. Its outputs stay on this machine, as a held run, until the checkers (the people who
+    review them) approve them with `quorate request release`.
     """
     opened = open_request(request)
     _require_shown_digest(request, opened, options.digest)

@@ -67,8 +67,8 @@ def audit(
 ) -> int:
     """Check an owner's exported record offline, alone or against answers.
 
-    An owner can rewrite its own record. That shows only against an answer, which names its entry, and through it all
-    earlier ones.
+    An owner can rewrite its own record. You can detect that only with an answer that an analyst received, because each
+    answer fixes its own entry in the record and all earlier entries.
 
     Parameters
     ----------

@@ -166,7 +166,7 @@ def logs(
     search: str | None = None,
     output: OutputOptions = PLAIN,
 ) -> int:
-    """Show the latest messages and the app's output. Reads are shown only if they failed or tried to write.
+    """Show the latest messages and the app's output. Read-only requests appear only if they failed or tried to write.
 
     Parameters
     ----------

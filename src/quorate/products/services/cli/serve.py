@@ -61,7 +61,8 @@ class HostingOptions:
     domain: tuple[str, ...] = ()
     """A host name of your own under which a gateway may serve the service. Repeatable."""
     gateway: tuple[str, ...] = ()
-    """Accept messages only through this node, so that no other can forge visitors. Repeatable (default: any)."""
+    """Accept messages only through this node, so that no other node can pose as a visitor. Repeatable (default:
+    any)."""
 
     def wish(self) -> HostingWish:
         from quorate.products.services.client.hosting_options import HostingWish

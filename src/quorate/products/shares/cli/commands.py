@@ -64,7 +64,7 @@ class LibraryOptions(TableOptions):
     here: Annotated[bool, Parameter(group=CHECKED)] = False
     """Compute on this machine with plain numpy. This needs no network and costs nothing."""
     quote: Annotated[bool, Parameter(group=CLOCKS)] = False
-    """Only show the price, the bytes, the rounds, and who could read your data."""
+    """Only show the price, the network traffic and its rounds, and who could read your data."""
     budget: Annotated[int | None, Parameter(group=CLOCKS)] = None
     """The maximum held in escrow for one attempt, in micro-credits."""
     output: OutputOptions = PLAIN

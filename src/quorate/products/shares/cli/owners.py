@@ -223,7 +223,8 @@ def _confirm(name: str, output: OutputOptions) -> None:
 @dataclass(frozen=True, kw_only=True)
 class GatherOptions(TableFileOptions):
     wait: float = 300
-    """How long to wait for owners to join, and again for their keys, in seconds. An average then uses --least."""
+    """How long to wait for owners to join, and again for their keys, in seconds. After that, an average runs if --least
+    owners have joined."""
     keys_minutes: float = 30
     """How long the job waits for the keys, in minutes. Increase it if you exchange the files by email."""
     budget: int | None = None
