@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import io
 import os
+import re
 import shlex
 import shutil
 from collections.abc import Callable, Iterator
@@ -42,6 +43,7 @@ PROGRAMS = {
     "contract": CONTRACT,
     "proved contract": f"--proof stark {CONTRACT}",
     "catalogue model": "all-minilm-l6-v2 river",
+    "task": "embed hello",
     "shares": SHARES,
     "split": f"--privacy split {SPLIT}",
     "shares and split": f"--privacy shares,split --epsilon 64 {SPLIT}",
@@ -187,5 +189,7 @@ def try_option(folder: Path, name: str, option: str) -> str:
         except QuorateError as error:
             code = exit_code(error)
     if code != exit_code(NoNetwork("")):
-        return str(code)
+        noted = " ".join(re.findall(r"^ignored +(.*): no effect", stderr.getvalue(), re.MULTILINE))
+        is_noted = f"--{option.partition('=')[0]}" in noted.replace(",", "").split()
+        return f"{code}, although ignored" if is_noted else str(code)
     return "ignored" if "no effect" in stderr.getvalue() else "starts"

@@ -168,6 +168,7 @@ class RootApp(App):
             help_layout.print_mode_page(console or self.console, parts, HELP_PAGES[rest[0]])
         else:
             help_layout.print_short_page(console or self.console, parts, command, path)
+            help_layout.note_missing_page(path, rest)
 
 
 app = RootApp(

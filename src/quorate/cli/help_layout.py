@@ -22,6 +22,7 @@ from quorate.cli import products
 from quorate.cli.options.global_options import EVERYWHERE, HELP_ALL
 from quorate.cli.options.modes import HELP_PAGES, MODES, Mode
 from quorate.cli.options.usage_errors import TAKE_PROGRAMS
+from quorate.cli.terminal import render
 
 EXAMPLES_MAX = 6
 DESCRIPTION_CHARACTERS_MAX = 720
@@ -128,6 +129,13 @@ def print_mode_page(console: Console, parts: HelpParts, mode: Mode) -> None:
             lines = textwrap.wrap(" ".join(names), console.width - 2, break_on_hyphens=False)
             console.print(Text("\n  ".join((f"{panel.title}:", *lines))))
     console.print(Text(f"\nWhat each option means: quorate run {HELP_ALL}"))
+
+
+def note_missing_page(path: Sequence[str], rest: Sequence[str]) -> None:
+    """Name the modes that have a page, if the one word in `rest` may have been meant as a mode."""
+    if path and path[-1] in TAKE_PROGRAMS and len(rest) == 1 and not rest[0].startswith("-"):
+        pages = f"quorate run --help MODE has pages for {', '.join(HELP_PAGES)}"
+        render.note_field("note", f"quorate {path[-1]} has no help page for {rest[0]}; {pages}")
 
 
 def _print_head(console: Console, parts: HelpParts, paragraphs: Sequence[str], examples: Sequence[str]) -> None:

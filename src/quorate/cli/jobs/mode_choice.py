@@ -15,7 +15,14 @@ from quorate.cli.jobs.job_draft import find_program, is_proved, tier_asked
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import JobOptions
 from quorate.cli.options.modes import Mode
-from quorate.cli.options.option_checks import SCOPES, list_typed, note_ignored, require_honoured
+from quorate.cli.options.option_checks import (
+    SCOPES,
+    list_typed,
+    note_ignored,
+    require_accepted,
+    require_compatible,
+    require_honoured,
+)
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import render
 from quorate.client.drafting.input_sources import is_contract
@@ -25,7 +32,7 @@ from quorate.files.project_files import SAVED_COMMAND_FILE
 from quorate.home.config import home_folder, load_config
 from quorate.home.paths import has_no_user, home_path
 from quorate.model.offer import tiers_of
-from quorate.model.program import TIER_LIMITS
+from quorate.model.program import NATIVE, TIER_LIMITS
 from quorate.scripts.steps.job_step import is_step
 from quorate.verify.methods import OWN
 
@@ -38,12 +45,16 @@ def choose_run_mode(
 ) -> Choice:
     """Return the mode of `quorate run`. Raise a UserError for an option that it does not honour."""
     typed = list_typed(options, results, key=key)
+    if key:  # its conflict with --fetch holds in every mode, so it should not wait for the network
+        require_compatible(typed)
     is_each = bool(results.each) and _is_job_for_each(words, options)
     if not is_each and (mode := _find_project_mode(words, options, results)):
         if here and results.on and mode is not Mode.AWAY:
             render.note_field("ignored", "--here: no effect with --on, which names the machine")
         # The other project runs need no providers anyway, so --here changes nothing for them.
         return _check(mode | Mode.HERE if here and mode is Mode.AWAY else mode, typed)
+    if not is_each:
+        require_accepted(Mode.JOB, list_typed(results))
     place = Mode.HERE if here or _is_on_own_server(typed) else Mode.NONE
     tier = tier_asked(options)
     if is_each:
@@ -56,8 +67,10 @@ def choose_run_mode(
 def choose_job_mode(words: Sequence[str], options: JobOptions, further: Mode, typed: Mapping[str, Any]) -> Choice:
     """Return the mode for one job, with the `further` modes. Raise a UserError for an option that they refuse."""
     if further:  # check first, so that a wrong option fails before choosing a model contacts the network
-        require_honoured(further, typed)
+        require_accepted(further, typed)
     tier = tier_asked(options)
+    if not (tier.is_joint or tier.is_split):  # the same holds for the options that need another --privacy
+        require_accepted(Mode.JOB, {name: value for name, value in typed.items() if SCOPES[name].needs})
     if runner := products.job_runner(tier):
         mode = Mode.SHARES
     elif runner := products.function_runner(options, words, Mode.HERE in further):
@@ -75,7 +88,8 @@ def forced_here(options: JobOptions) -> JobOptions:
 
 def _check(mode: Mode, typed: Mapping[str, Any], runner: JobRunner | None = None) -> Choice:
     require_honoured(mode, typed)
-    note_ignored(mode, typed)
+    if Mode.JOB not in mode:  # drafting may still refuse the option of a job, so `draft_in_mode` prints its note
+        note_ignored(mode, typed)
     return mode, runner
 
 
@@ -98,7 +112,9 @@ def _find_project_mode(words: Sequence[str], options: JobOptions, results: RunRe
         return None
     if options.away and not words:
         return Mode.AWAY
-    return Mode.BUNDLE if results.bundle else Mode.PROJECT
+    if not results.bundle:
+        return Mode.PROJECT
+    return Mode.BUNDLE if options.runtime in ("", NATIVE) else Mode.BUNDLE | Mode.WASM_BUNDLE
 
 
 def _is_on_own_server(typed: Mapping[str, Any]) -> bool:

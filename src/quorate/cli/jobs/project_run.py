@@ -77,7 +77,7 @@ def run_in_project(
 
     # A run without a bundle publishes nothing, so ignore the saved disclosures, which would prompt for consent.
     used = command if result_options.bundle else replace(command, disclose=result_options.disclose)
-    if options.away:  # someone else may have written quorate.toml, so it cannot consent to sending files
+    if mode is Mode.AWAY:  # someone else may have written quorate.toml, so it cannot consent to sending files
         used = replace(used, send_needed=options.send_needed)
     typed = list(saved_permissions.list_permissions(SavedCommand(program=command.program, **given)))
     if is_saved:

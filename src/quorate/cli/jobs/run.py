@@ -20,7 +20,7 @@ from quorate.cli.options.global_options import PLAIN, OutputOptions
 from quorate.cli.options.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
 from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.options.modes import PROJECTS, SPLITS, Mode
-from quorate.cli.options.option_checks import list_typed
+from quorate.cli.options.option_checks import list_typed, note_ignored
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.client.local.missing_file_reruns import RunAllowance
@@ -214,6 +214,7 @@ def draft_in_mode(mode: Mode, options: JobOptions, words: Sequence[str], output:
     if Mode.CONTRACT in mode:
         return draft_call(options, words)
     draft = draft_of(options, words)
+    note_ignored(mode, list_typed(options))
     if job := options.resume:
         return with_client(lambda client: client.resumed(draft, job))
     return draft

@@ -106,6 +106,7 @@ def split_arguments(given: list[str]) -> list[str]:
 def _options_of(subcommand: str) -> dict[str, bool]:
     """Map each option of the subcommand to whether it takes a value. Getting this from cyclopts would be too slow."""
     from quorate.cli.jobs import run
+    from quorate.cli.options.option_checks import spell_option
 
     defaults: dict[str, object] = {}
     for name, parameter in inspect.signature(getattr(run, subcommand)).parameters.items():
@@ -113,7 +114,7 @@ def _options_of(subcommand: str) -> dict[str, bool]:
             defaults |= {field.name: field.default for field in dataclasses.fields(parameter.default)}
         elif parameter.kind is parameter.KEYWORD_ONLY:
             defaults[name] = parameter.default
-    return _EVERYWHERE | {f"--{name.strip('_').replace('_', '-')}": one is not False for name, one in defaults.items()}
+    return _EVERYWHERE | {spell_option(name): one is not False for name, one in defaults.items()}
 
 
 def _items(words: Sequence[str], known: Mapping[str, bool]) -> Iterator[Phrase]:

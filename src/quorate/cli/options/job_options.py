@@ -70,24 +70,30 @@ FOR_FETCHING = Scope(
     ignored=Mode.CONTRACT | SPLITS | Mode.QUOTE,
     fixes={Mode.SUBMIT: "use quorate run, because fetching needs a second run"},
     excludes=("skip_missing", "key"),
+    reasons={"key": "fetching needs a second run"},
 )
+FOR_STEPS = replace(FOR_SCRIPTS, modes=SCRIPTS & ~(Mode.EACH | Mode.WASM_BUNDLE), deferred=Mode.WASM_BUNDLE)
+FOR_PACKAGES = replace(FOR_STEPS, modes=FOR_STEPS.modes | Mode.EACH)
 FOR_CONTAINERS = Scope(PROGRAMS, ignored=SPLITS, invalid=PROJECTS, fixes={PROJECTS: "omit {option}"})
-FOR_MODULES = Scope(PROGRAMS | PROJECTS | SPLITS)
-FOR_PROFILE = replace(FOR_MODULES, excludes=("container",))
+FOR_MODULES = Scope(PROGRAMS, deferred=PROJECTS | SPLITS)
+FOR_PROFILE = Scope(PROGRAMS | PROJECTS | SPLITS, excludes=("container",))
 FOR_CORES = Scope(SCRIPTS, only={Mode.CONTRACT | SPLITS: lambda count: count == 1}, excludes=("cpu_cores",))
 FOR_STDIN = replace(FOR_PROGRAMS, modes=(SCRIPTS | SPLITS | Mode.MODEL) & ~Mode.EACH)
-FOR_ARRAY = replace(FOR_PROGRAMS, modes=FOR_MODULES.modes & ~Mode.EACH, excludes=("input",))
-FOR_ARRAY_TIME = Scope(FOR_ARRAY.modes, requires="array", fixes={FOR_ARRAY.modes: "use --run-seconds"})
+FOR_ARRAY = replace(FOR_PROGRAMS, modes=ONE_JOB | Mode.HERE | PROJECTS, deferred=SPLITS, excludes=("input",))
+FOR_ARRAY_TIME = Scope(FOR_ARRAY.modes, requires="array", fixes={FOR_ARRAY.modes | SPLITS: "use --run-seconds"})
 FOR_TIME = Scope(SCRIPTS | PROVIDERS | Mode.SHARES)
 FOR_LIMITS = Scope(SCRIPTS | PROVIDERS, fixes={SHARES: "omit {option}; the limits are derived from the function"})
 NOT_A_SCRIPT = {PROJECTS: "run it without --bundle, --seeds, --on and --slurm; --each runs it for many files"}
 FOR_WASM = Scope(PROGRAMS | Mode.CONTRACT | SPLITS, invalid=PROJECTS, fixes=NOT_A_SCRIPT, excludes=("container",))
-FOR_TIER = replace(FOR_LIMITS, modes=FOR_MODULES.modes)
-FOR_OUT = Scope(~SHARES, fixes={SHARES: "omit --out, and add > FILE to save the result"})
+FOR_TIER = replace(FOR_MODULES, fixes=FOR_LIMITS.fixes)
+FOR_ARGUMENTS = Scope(SCRIPTS | Mode.CONTRACT | Mode.MODEL | SHARES)
+FOR_OUT = Scope(SCRIPTS | PROVIDERS, fixes={SHARES: "omit --out, and add > FILE to save the result"})
 
 # These options need a network, so their scopes exclude Mode.HERE.
 FOR_OFFERS = Scope(PROVIDERS | Mode.SHARES)
+FOR_GPUS = Scope(ONE_JOB | Mode.MODEL, deferred=Mode.EACH | Mode.CONTRACT | SPLITS | Mode.SHARES)
 FOR_NETWORKS = Scope(PROVIDERS | Mode.SHARES | Mode.AWAY)
+SAVE_FIRST = {Mode.PROJECT: "omit --away, or save the command with --save and then run quorate run --away"}
 FOR_BUYING = Scope(PROVIDERS & ~Mode.EACH)
 FOR_WAY = replace(FOR_BUYING, only={Mode.MODEL: lambda way: way not in ("stoppable", "reserved")})
 FOR_RESERVING = Scope(FOR_BUYING.modes & ~Mode.MODEL)
@@ -98,6 +104,7 @@ FOR_PROOF = replace(
     FOR_CHECKS,
     only={Mode.SHARES: lambda name: name == DEFAULT_FOR_SEVERAL, Mode.EACH: lambda name: not METHODS[name].is_proved},
 )
+FOR_PROVING = Scope(Mode.CONTRACT | ANY_COMMAND, deferred=Mode.JOB | Mode.EACH | SPLITS)
 FOR_PRIVACY = Scope(PROVIDERS | SHARES, only={Mode.EACH | Mode.MODEL: _is_ordinary_tier})
 KEY_SCOPE = Scope(FOR_OFFERS.modes & ~(Mode.EACH | Mode.SHARES_SPLIT))
 
@@ -164,7 +171,7 @@ class TableOptions(TableFileOptions):
 class JobOptions(TableOptions):
     """The options that describe a job."""
 
-    file: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(~Mode.CONTRACT)] = ()
+    file: Annotated[tuple[str, ...], Parameter(group=WHAT), Scope(SCRIPTS | Mode.MODEL | SHARES, deferred=SPLITS)] = ()
     """A file to put in the program's working directory. NAME=PATH renames it there. Repeatable."""
     dir: Annotated[tuple[str, ...], Parameter(group=WHAT), FOR_PROGRAMS] = ()
     """A directory to send with all its files, like --file. Repeatable."""
@@ -181,19 +188,19 @@ class JobOptions(TableOptions):
     cores: Annotated[int | None, Parameter(group=WHAT), FOR_CORES] = None
     """The number of cores that a native script or a container uses (default: 1). With more, the providers' results may
     differ."""
-    then: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_SCRIPTS, modes=SCRIPTS & ~Mode.EACH)] = ()
+    then: Annotated[tuple[str, ...], Parameter(group=WHAT), FOR_STEPS] = ()
     """A further step of the same job, which runs if the previous step succeeds: a script, a notebook or make. Put its
     arguments inside the same quotes. Repeatable."""
-    as_of: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
+    as_of: Annotated[str, Parameter(group=WHAT), FOR_PACKAGES] = ""
     """Use the newest versions on this date for packages that the project has not pinned: a date such as 2019-03-01, or
     `commit` for the date of the last git commit."""
     nearest_versions: Annotated[bool, Parameter(group=WHAT), FOR_SCRIPTS] = False
     """If a job cannot use a pinned package version, accept the nearest one that it can. Results may change."""
     python_version: Annotated[str, Parameter(group=WHAT), FOR_SCRIPTS] = ""
     """The Python version, such as 3.8, for a project that specifies none. `python3.8 SCRIPT` means the same."""
-    packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_SCRIPTS] = None
+    packages_from: Annotated[Path | None, Parameter(group=WHAT), FOR_PACKAGES] = None
     """Read the packages from this file only, such as environment.yml (default: the project's files)."""
-    package: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ()
+    package: Annotated[tuple[str, ...], Parameter(group=WHAT), replace(FOR_PACKAGES, is_before_program=True)] = ()
     """A Python package that the project does not list, such as dipy or dipy==1.9.0. Repeatable."""
     render_to: Annotated[str, Parameter(group=WHAT), replace(FOR_SCRIPTS, is_before_program=True)] = ""
     """Render R Markdown and Quarto documents to typst (a PDF without LaTeX), html or docx, whatever they ask for."""
@@ -245,7 +252,7 @@ class JobOptions(TableOptions):
     metadata: Annotated[Literal["plain", "padded"] | None, Parameter(group=CHECKED), Scope(PROVIDERS)] = None
     """padded hides sizes and timing: input, result and log have fixed sizes, the job pays for all of its fuel, and it
     is sent in a batch (default: plain)."""
-    public: Annotated[bool, Parameter(group=CHECKED), Scope(PROVIDERS, excludes=("private",))] = False
+    public: Annotated[bool, Parameter(group=CHECKED), Scope(PROVIDERS & ~SPLITS, excludes=("private",))] = False
     """Encrypt nothing: everyone on the network can read the script, files, input and result. --proof stark implies
     this."""
     repeatable: Annotated[bool, Parameter(group=CHECKED), FOR_CONTAINERS] = False
@@ -263,7 +270,7 @@ class JobOptions(TableOptions):
     bond: Annotated[int | None, Parameter(group=CHECKED), Scope((PROVIDERS | Mode.AWAY) & ~Mode.MODEL)] = None
     """The amount that each provider loses if a jury refutes its result, in micro-credits (default: the network's,
     usually 1,000). You pay each chosen provider a thousandth of it per day."""
-    away: Annotated[bool, Parameter(group=CHECKED), FOR_NETWORKS] = False
+    away: Annotated[bool, Parameter(group=CHECKED), replace(FOR_NETWORKS, fixes=SAVE_FIRST)] = False
     """Run the job on other providers for pay, even if your own node could run it. With --each, this sends a script
     to providers. Without PROGRAM, providers run the saved command and vote."""
     one_in: Annotated[int | None, Parameter(group=CHECKED), FOR_CHECKS] = None
@@ -308,7 +315,7 @@ class JobOptions(TableOptions):
     """The free storage that the machine must have, and the maximum size of the program's files, in MiB."""
     bandwidth_kib: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
     """The bandwidth that the machine must have, and the maximum transfer rate of the job's files, in KiB per second."""
-    gpu_units: Annotated[int | None, Parameter(group=NEEDS), FOR_OFFERS] = None
+    gpu_units: Annotated[int | None, Parameter(group=NEEDS), FOR_GPUS] = None
     """With 1, use only providers that sell the function on a GPU. Other kinds of program cannot use it. This has never
     run on a GPU."""
     region: Annotated[tuple[str, ...], Parameter(group=NEEDS), FOR_NETWORKS] = ()
@@ -326,7 +333,7 @@ class JobOptions(TableOptions):
     900, a provider that is late gets a substitute, which favours colluders on a busy network."""
     verify_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The timeout for the remaining votes after the first one, in seconds (default: 60)."""
-    prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), Scope(PROVIDERS & ~Mode.MODEL)] = None
+    prove_seconds: Annotated[float | None, Parameter(group=CLOCKS), FOR_PROVING] = None
     """With --proof stark: the timeout for proving, in seconds (default: 300)."""
     budget: Annotated[int | None, Parameter(group=CLOCKS), FOR_NETWORKS] = None
     """The maximum to reserve for the job, in micro-credits (default: 100,000,000, which is 100 credits).
@@ -353,7 +360,7 @@ class JobOptions(TableOptions):
 
     dependency: Annotated[tuple[Path, ...], Parameter(group=MODULES), FOR_MODULES] = ()
     """A module from which the program imports functions, as blake3:DIGEST. Repeatable, up to 16 times."""
-    entry: Annotated[str, Parameter(group=MODULES), Scope(FOR_MODULES.modes | SHARES)] = ""
+    entry: Annotated[str, Parameter(group=MODULES), replace(FOR_MODULES, modes=PROGRAMS | SHARES)] = ""
     """The exported function to call (default: run for a pure module, _start for a command). With --privacy shares: the
     function to run, if the script has several."""
     profile: Annotated[Literal["pure", "command"] | None, Parameter(group=MODULES), FOR_PROFILE] = None
@@ -363,10 +370,10 @@ class JobOptions(TableOptions):
 
     wasm: Annotated[Path | None, Parameter(group=OLDER), FOR_WASM] = None
     """The program, in place of PROGRAM. With this option, --out is a file for its standard output."""
-    arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True), Scope(~SPLITS)] = ()
+    arg: Annotated[tuple[str, ...], Parameter(group=WHAT, allow_leading_hyphen=True), FOR_ARGUMENTS] = ()
     """One argument for the program. Repeatable. For a contract, and with --privacy shares, write NAME=value; with
     shares the operators see it."""
-    private: Annotated[bool, Parameter(group=OLDER), Scope(~(SHARES | Mode.SAVE))] = False
+    private: Annotated[bool, Parameter(group=OLDER), Scope((PROVIDERS | Mode.HERE | PROJECTS) & ~SPLITS)] = False
     """Encrypt the job. This is already the default without --public."""
 
 

@@ -70,7 +70,6 @@ MODES = {
     Mode.PROJECT: ModeText(
         "when the saved command, --seeds, --each, --on or --slurm runs a script without providers",
         "run --on lab-server --seeds 1-200 sim.py --then sum.py",
-        "omit {option}, or use providers with quorate run --away, or with quorate run --each PATTERN --away SCRIPT",
     ),
     Mode.BUNDLE: ModeText(
         "with --bundle, which runs a script without providers",
@@ -112,11 +111,13 @@ class Scope:
         modes: The modes that honour the option. A command is refused if it has any other mode.
         only: For a mode that accepts only some values, the test of the value.
         ignored: The modes in which an earlier release accepted the option without effect. They only print a note.
+        deferred: The modes that do not honour the option, but leave its refusal to `client/drafting/`.
         invalid: The modes in which the refusal is an InvalidField, to keep the exit code of an earlier release.
         is_before_program: Whether it is passed to the script if typed after its name. New options must set this.
         needs: What the user of an ordinary job must add to use the option.
         fixes: For some modes, advice that replaces the mode's default `fix` in a refusal.
         excludes: The options that cannot be used together with this one.
+        reasons: For some of those options, why that is so.
         requires: An option without which this one has no meaning.
     """
 
@@ -124,9 +125,11 @@ class Scope:
     _: KW_ONLY
     only: Mapping[Mode, Callable[[Any], bool]] = field(default_factory=dict)
     ignored: Mode = Mode.NONE
+    deferred: Mode = Mode.NONE
     invalid: Mode = Mode.NONE
     is_before_program: bool = False
     needs: str = ""
     fixes: Mapping[Mode, str] = field(default_factory=dict)
     excludes: tuple[str, ...] = ()
+    reasons: Mapping[str, str] = field(default_factory=dict)
     requires: str = ""

@@ -9,7 +9,7 @@ from typing import Any
 
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.job_options import KEY_SCOPE, JobOptions
-from quorate.cli.options.modes import MODES, Mode, Scope
+from quorate.cli.options.modes import MODES, NATIVE_PROJECTS, Mode, Scope
 from quorate.cli.terminal import render
 from quorate.errors import ContradictoryOptions, InvalidField, UserError
 
@@ -18,6 +18,7 @@ SCOPES: dict[str, Scope] = {
     for field in (*dataclasses.fields(JobOptions), *dataclasses.fields(RunResultOptions))
 } | {"key": KEY_SCOPE}
 """The table of options and modes. The scope of an option is the last item of its annotation."""
+_WAYS_TO_PROVIDERS = {Mode.AWAY: "quorate run --away", Mode.EACH: "quorate run --each PATTERN --away SCRIPT"}
 
 
 def spell_option(name: str) -> str:
@@ -45,18 +46,32 @@ def list_honoured(mode: Mode) -> list[str]:
 
 def require_honoured(mode: Mode, typed: Mapping[str, Any]) -> None:
     """Raise a UserError for the first option that the mode does not honour, or that conflicts with another one."""
+    require_accepted(mode, typed)
+    require_compatible(typed)
+    for name in typed:
+        scope = SCOPES[name]
+        if scope.requires and scope.requires not in typed:
+            option = spell_option(name)
+            message = f"{option} needs {spell_option(scope.requires)}"
+            raise ContradictoryOptions(message, field=option[2:], fix=_find_fix(scope, mode) or f"omit {option}")
+
+
+def require_accepted(mode: Mode, typed: Mapping[str, Any]) -> None:
+    """Raise a UserError for the first option that the mode refuses, whatever the other options are."""
     for name, value in typed.items():
         if refusing := [part for part in mode if not _accepts(part, SCOPES[name], value)]:
             raise _build_refusal(refusing[0], name, value)
+
+
+def require_compatible(typed: Mapping[str, Any]) -> None:
+    """Raise ContradictoryOptions for the first option that excludes another typed one."""
     for name in typed:
         scope = SCOPES[name]
-        option = spell_option(name)
-        if rivals := [spell_option(other) for other in scope.excludes if other in typed]:
-            message = f"{option} cannot be used with {rivals[0]}"
+        if rival := next((other for other in scope.excludes if other in typed), None):
+            option = spell_option(name)
+            reason = f", because {scope.reasons[rival]}" if rival in scope.reasons else ""
+            message = f"{option} cannot be used with {spell_option(rival)}{reason}"
             raise ContradictoryOptions(message, field=option[2:], fix="pass only one of them")
-        if scope.requires and scope.requires not in typed:
-            message = f"{option} needs {spell_option(scope.requires)}"
-            raise ContradictoryOptions(message, field=option[2:], fix=_find_fix(scope, mode) or f"omit {option}")
 
 
 def note_ignored(mode: Mode, typed: Mapping[str, Any]) -> None:
@@ -71,7 +86,7 @@ def _accepts(mode: Mode, scope: Scope, value: Any) -> bool:
     for modes, is_accepted in scope.only.items():
         if mode in modes:
             return is_accepted(value)
-    return mode in scope.modes | scope.ignored
+    return mode in scope.modes | scope.ignored | scope.deferred
 
 
 def _build_refusal(mode: Mode, name: str, value: Any) -> UserError:
@@ -80,9 +95,11 @@ def _build_refusal(mode: Mode, name: str, value: Any) -> UserError:
     subject = f"{option} {value}" if any(mode in modes for modes in scope.only) else option
     message = f"{subject} cannot be used {MODES[mode].condition}"
     fix = MODES[mode].fix
-    if scope.needs and mode in Mode.JOB | Mode.HERE | Mode.PROJECT:
+    if scope.needs and mode in Mode.JOB | Mode.HERE | NATIVE_PROJECTS:
         message = f"{option} needs {scope.needs}"
-        fix = f"add {scope.needs}, or omit {option}"
+        fix = "omit {option}" if mode in NATIVE_PROJECTS else f"add {scope.needs}, or omit {option}"
+    elif mode is Mode.PROJECT and (ways := [way for other, way in _WAYS_TO_PROVIDERS.items() if other in scope.modes]):
+        fix += f", or use providers with {', or with '.join(ways)}"
     kind = InvalidField if mode in scope.invalid else ContradictoryOptions
     return kind(message, field=option[2:], fix=(_find_fix(scope, mode) or fix).format(option=option))
 
