@@ -30,8 +30,8 @@ class RateBucket:
         self.refused_ms: int | None = None
 
     def take(self, weight: int, rate: int, now_ms: int) -> None:
-        """Spend `weight` of the caller's `rate` points a second, or raise TooFast. A request costs at most a full
-        bucket."""
+        """Spend `weight` of the caller's `rate` points a second, or raise TooFast and spend none. A request costs at
+        most a full bucket."""
         now_us, burst_us = now_ms * 1000, BURST_S * 1_000_000
         until_us = max(self._spent_until_us, now_us) + min(weight * 1_000_000 // rate, burst_us)
         if (early_us := until_us - now_us - burst_us) > 0:

@@ -14,7 +14,7 @@ from quorate.ports import Transport
 
 
 class LedgerRoute:
-    """Implements `Chain`. `speaks` returns whether a peer's responses count as the ledger's: only a sequencer's do.
+    """Implements `Chain`. `speaks` returns whether a response counts as the ledger's: only one from `address` does.
 
     With validators, every message goes to all of them, so that a dead or censoring one causes no delay. `address` is
     then not the sequencer but a virtual id, and `node/peers/quorum_reads.py` counts the validators' responses.

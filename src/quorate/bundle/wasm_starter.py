@@ -224,7 +224,8 @@ _PARTS: dict[str, _Check] = {
 
 def _list_checks(known: KnownStarter) -> dict[str, _Check]:
     """Return a validation function for each setting of a bundle's startup script `known`, in the required order.
-    `empty` has directories to create, `needs` modules to preload, and `adapted` the libraries that are patched."""
+    `empty` has directories to create, `needs` required modules that no source imports, and `adapted` patched
+    modules."""
     return {
         "folder": _is_text,
         "home": _is_text,

@@ -98,7 +98,7 @@ PRELOADED_WITH_NUMPY = [
     "quorate.products.shares.client.sessions.job_hook",
     "quorate.tables.csv_source",
 ]
-"""The modules that the warm process (a preloaded process that forks for each command) imports if it has numpy."""
+"""The modules that the warm process (which forks for each command) imports in advance, in its variant with numpy."""
 
 
 def job_runner(tier: Tier) -> JobRunner | None:

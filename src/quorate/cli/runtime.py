@@ -186,7 +186,7 @@ def _diagnose_native() -> str:
 
 
 def _fitting(quote: Quote) -> int:
-    """Count the offers that fit the job, also those dropped only by `roster`, a limit on machines per operator."""
+    """Count the offers that fit the job, also those dropped only because the roster had no place for them."""
     return len(quote.offers) + sum(line.startswith("rule roster ") for line in quote.removed)
 
 

@@ -140,7 +140,8 @@ class Downloads:
 
     def require_skippable(self, index: str, names: list[str]) -> None:
         """Raise WorldError if a pip index's status 403 for `names` is a denial, and does not just mean "not found". It
-        is a denial if the index was sent a password, or if its front page lists one of the names."""
+        is a denial if the index was sent a password and is not declared open, or if its front page lists one of the
+        names."""
         if self.has_password(index) and not is_declared_open(index):
             raise self.describe_forbidden(index, names)
         if listed := [name for name in names if normalised(name) in (self._list_front_page(index) or ())]:

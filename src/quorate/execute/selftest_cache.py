@@ -38,7 +38,8 @@ async def lock_note(note: Path) -> AsyncIterator[None]:
 
 
 def environment_fingerprint(packages: Iterable[str], own: Iterable[Path], *more: object) -> bytes:
-    """Return a fingerprint of all that a test depends on: `packages`, Quorate's `own` files, `more`, and this boot."""
+    """Return a fingerprint of all that a test depends on, including `packages`, Quorate's `own` files and `more`. It
+    changes on reboot and when a package is reinstalled."""
     origins = [spec.origin for spec in map(find_spec, packages) if spec and spec.origin]
     files = [os.path.realpath(sys.executable), *origins, worker_jail.__file__, *sorted(map(str, own))]
     mtimes = [(file, os.stat(file).st_mtime_ns) for file in files]

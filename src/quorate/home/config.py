@@ -109,7 +109,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     stated_bandwidth_bytes_per_s: Count = 0
     base_micro: int = BASE_MICRO
     per_mega_fuel_micro: int = MEGA_FUEL_MICRO
-    attempt_micro: int = 20  # the price of a vote in a round without a quorum
+    attempt_micro: int = 20  # the minimum pay for a started run, as in a round without a quorum
     prove_micro: tuple[Count, ...] = (1_000, 2_000, 6_000, 20_000, 80_000)
     """The prices of proofs of 2^10, 2^12, 2^14, 2^16 and 2^18 rows. If this is empty, the provider makes no proofs."""
     tier_per_mille: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1000

@@ -31,7 +31,7 @@ from quorate.language.state import KEY_BYTES_MAX, Change, ContractState
 
 _REQUEST = struct.Struct("<IIIIIIQQ16s16sI32s")
 _ANSWER = struct.Struct("<IIiIQqII")
-_CELL = struct.Struct("<q")  # a cell, the contract's only type of value
+_CELL = struct.Struct("<q")  # a cell, which is a signed 64-bit integer
 _BALANCE = struct.Struct("<16sQ")
 _RECORD = struct.Struct("<IIBB")
 ANSWER_BYTES: Final = _ANSWER.size + RESULTS_MAX * _CELL.size

@@ -132,7 +132,7 @@ def get_contract_head(state: State, time_ms: int, contract: Digest, accounts: Se
 
 
 def _build_head(record: ContractRecord, panel: Panel) -> Head:
-    """Return the contract's head, with the providers that run it (`panel`) and the nodes with its state (`holders`)."""
+    """Return the contract's head. `panel` runs the contract, and the nodes in `holders` should have its state."""
     return Head(
         deployment=record.deployment,
         state=record.state,

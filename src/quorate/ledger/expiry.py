@@ -50,7 +50,7 @@ def _sweep_expired_rows(state: State, hour: int) -> State:
     for key, offer in [*state.offers.items()]:
         if offer.expires_ms < now:
             state = _remove_offer(state, key, offer)
-    # A dispute's pledge (its deposit) is returned only if the jury overturns the result. At expiry it is burnt.
+    # A dispute's pledge (deposit) is returned only if the jury overturns the result. Any left at expiry is burnt.
     burnt = state.council.burnt_micro + sum(case.pledge_micro for case in state.cases.values() if case.until_ms < now)
     lost_scores = _drop_expired(state.lost_scores, now, until_ms=lambda lost: lost[-1].until_ms)
     for name, lost in [*lost_scores.items()]:

@@ -120,7 +120,7 @@ class Proof(Part, frozen=True):
     method: ProofMethod
     replicas: Annotated[int, msgspec.Meta(ge=1, le=COHORT_MAX)]
     threshold: Annotated[int, msgspec.Meta(ge=0, le=COHORT_MAX)]
-    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]  # the share of claims that are rerun
+    one_in: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)]  # one claim in this many is rerun
 
     def __post_init__(self) -> None:
         if self.method != "quorum" and self.replicas != 1:

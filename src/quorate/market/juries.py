@@ -85,10 +85,10 @@ def find_copy_mismatch(copy: Job, first: Job) -> str:
 
 
 def with_first_requester_harmed(dispute: Dispute) -> Dispute:
-    """Return the dispute with the original requester (`sender`) as the harmed party, who receives forfeited bonds.
+    """Return the dispute with the original requester (`sender`) as the harmed party, who gets the rest of the bonds.
 
-    This applies if a second jury, on appeal, agrees with neither the job's members nor the first jury. The members that
-    the first jury refuted were then wrong too, so the ledger does not compensate them.
+    This applies if a second jury, on appeal, finds a result other than that of the job's members or the first jury. The
+    members that the first jury refuted were then wrong too, so the ledger does not compensate them.
     """
     return msgspec.structs.replace(dispute, harmed=(dispute.sender,))
 

@@ -1,9 +1,9 @@
 """The queries with which a node finds offers, and the limits on a job's roster of candidates (docs/adr/market.md).
 
 A query names a *subject*, such as a kind of program, and providers respond with a *card*, a summary of their offer. A
-node searches in widening *rings* until it has `WANTED` offers: its neighbourhood (a group of related operators), its
-region, and everywhere. A *slice* is a sixteenth of a ring, by the first hex digit of the providers' ids. A query is
-sent to a *topic*, which names subject, ring and slice. Stated regions are unverified, so nearness is judged by response
+node searches in widening *rings* until it has enough offers: its neighbourhood (a group of related operators), its
+region, and everywhere. A *slice* is a sixteenth of a ring, by the first hex digit of the providers' ids. A query goes
+to a *topic*, which names subject, ring and slice. Stated regions are unverified, so nearness is judged by response
 time.
 """
 

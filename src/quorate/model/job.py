@@ -298,7 +298,7 @@ class Job(Value, frozen=True, tag="job"):
     salted: KeyBytes  # the other commitment to the input, a salted digest
     key_commitment: KeyBytes
     out_key_commitment: KeyBytes
-    ownership_proof: KeyBytes  # a Schnorr-style proof that binds the result to the requester
+    ownership_proof: KeyBytes  # proves knowledge of the commitment's opening and of the ownership key
     module_keys: Annotated[bytes, msgspec.Meta(max_length=1024), Since(12)] = b""
 
     @property

@@ -57,8 +57,8 @@ class Rules(NamedTuple):
     relays_reveals: bool = False  # the requester's node forwards openings between members
     trims_copies: bool = False  # the backup copies of jobs omit redundant data
     bills_crashes_by_use: bool = False
-    bonds_follow_price: bool = False  # a refuted member loses a multiple of its pay
-    holds_deposits: bool = False  # posting results or proofs to the ledger costs a fee
+    bonds_follow_price: bool = False  # a provider that its requester refutes loses a multiple of its pay
+    holds_deposits: bool = False  # posting a result or a proof to the ledger takes a deposit
     lends_by_owner: bool = False  # members ask each other for a blob by its owner and digest
 
     def allows(self, capability: str) -> bool:

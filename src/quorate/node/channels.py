@@ -123,7 +123,7 @@ class ChannelSide(Asker):
                 self.machines.step(key, channel.Resumed(), turn)
 
     def wind_up(self, found: Obligations, turn: Turn) -> None:
-        """Request the channels that the ledger lists as open, while this node accepts no new work."""
+        """Request the open channels that this node does not know, while it accepts no new work."""
         for key in found.channels:
             self.ask_for(key, turn)
 

@@ -67,7 +67,7 @@ def reviewed(policy: Policy, file: str = "policy") -> PolicyReport:
             found = [(example, matches[1]) for example, matches in samples.tried(allow, deny) if matches[0]]
             if (example := next((one for one, is_denied in found if is_denied), None)) is not None:
                 conflicts.append(Conflict(place, allow.name, deny.name, example, all(one for _, one in found)))
-    # A rule that reads no fact allows everything, and is meant to have exceptions.
+    # A rule that allows without reading any fact allows everything, and is meant to have exceptions.
     general = {rule.name for rule in policy.rules if not rule.reads}
     conflicts = [one for one in conflicts if one.is_total or one.allow not in general]
     closed = tuple(place for place in BESIDE_JOB if not any(rule.allows for rule in policy.at[place].rules))

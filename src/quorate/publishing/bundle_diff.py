@@ -148,7 +148,8 @@ def _compare_file(
         return Change(title, "added" if after else "removed", *sizes)
     if (before.sha256, before.size_bytes) == (after.sha256, after.size_bytes):
         return None
-    # A withheld (private) file has a salted digest. Equal ones prove equal content, but the salts may differ.
+    # A withheld (private) file has a salted digest. Equal ones prove equal content. Unequal ones prove nothing, because
+    # the salts may differ.
     if before.is_withheld or after.is_withheld or before in old.placeholders or after in new.placeholders:
         return Change(title, "unknown", *sizes)
     first = old.find_content(name, before)

@@ -51,7 +51,7 @@ def choose_limits(usual: RecipeLimits, offered: JobLimits, ran: RanHere, elapsed
 def lower_output_limit(limits: RecipeLimits, result: Element) -> RecipeLimits:
     """Return the limits with the output limit lowered to what the result needs.
 
-    A job on a network gets an output limit of all that its providers can store. Its script cannot see that limit, so
+    The output limit of a job on a network may be all that its providers can store. Its script cannot see that limit, so
     lowering it is safe. The memory limit must stay, because the job's receipt names it.
     """
     needed_bytes = round_up(max(INLINE_TOTAL_BYTES_MAX, int(_measure_result(result) * SPACE_MARGIN)))

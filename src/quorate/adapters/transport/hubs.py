@@ -58,7 +58,8 @@ def ranked_hubs(node: NodeId, hubs: Mapping[NodeId, str]) -> list[str]:
 
 
 class HubRoutes(RelayedRoutes):
-    """A hub's links. It reopens its session only for a new certificate, to ban a non-member, or to repair a link."""
+    """A hub's links. It reopens its session only for a new certificate, to ban a non-member, or to repair its link to
+    another hub."""
 
     def __init__(self, settings: MeshSettings, above: Above) -> None:
         super().__init__(settings, above)

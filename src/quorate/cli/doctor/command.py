@@ -492,9 +492,9 @@ class FeatureKind(StrEnum):
 
     REAL = "real"
     SMALL = "small"  # real at a small scale
-    CHECKED = "checked"  # the checking half is real, and the producing half is simulated
+    CHECKED = "checked"
     SIMULATED = "simulated"
-    REFUSED = "refused"  # a request for it is refused, with the reason
+    REFUSED = "refused"
     DOCUMENT = "document"  # a document or a process
 
 

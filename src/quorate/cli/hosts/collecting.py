@@ -1,6 +1,6 @@
 """Downloads the results of a detached run (--on or --slurm) to the user's machine, and signs its bundle there.
 
-The *ticket* is the local record of the run. A path on the host begins with `PROJECT` (the project's copy), `OUT` (a
+The *ticket* is the local record of the run. A result's path begins with `PROJECT` (the project's copy), `OUT` (a
 rerun's --out) or `MADE` (files to sign or merge here, such as `OWN_FILES`, which says which files are results).
 """
 

@@ -1,5 +1,5 @@
 """Requests the quote of a draft from the node, either to print it or to reject a job before it is sent. To *fit* a
-draft is to choose its open limits and proof method from the offers. `lanes` are the ways to run a native script."""
+draft is to choose its open limits and proof method from the offers. A script's `lanes` are native and WebAssembly."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Implements `run`, `submit` and `quote` for a `--privacy` that includes `split`, which cuts a model in three.
 
-The middle layers run as an ordinary model job. The first run here or, with `follows_shares`, on secret shares.
+The middle layers run as an ordinary model job. The first layers run here or, with `follows_shares`, on secret shares.
 """
 
 from __future__ import annotations

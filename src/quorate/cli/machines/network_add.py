@@ -304,7 +304,7 @@ def _await_approval(made: NewInvitation, name: str) -> None:
 
 
 def _require_work(joined: JoinedNode) -> None:
-    """Raise WorldError if the machine is a member, but cannot run scripts. A drained or recovering node is accepted."""
+    """Raise WorldError if the machine is a member, but cannot run scripts. Being drained or in recovery is no error."""
     for problem in joined.problems:
         if describe_problem_code(problem.code).stops_work and problem.code != "not_serving":
             message = f"it has joined, but does not work: {quote_remote(problem.cause)}"

@@ -16,7 +16,7 @@ from quorate.execute.functions.catalogue import CatalogueModel
 from quorate.execute.functions.model_install import ModelInstaller
 from quorate.node.roles.provider.available_memory import require_room
 
-PLAIN_STEPS = 10  # the number of progress lines that are printed when no bar is shown
+PLAIN_STEPS = 10  # the most progress lines that are printed when no bar is shown
 
 
 def install_model(model: CatalogueModel, folder: Path | None, providers: int) -> None:

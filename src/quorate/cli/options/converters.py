@@ -98,7 +98,7 @@ def _rewrite_times(arguments: list[Argument], is_booking: bool) -> None:
 
     from quorate.cli.options.typed_times import typed_time
 
-    now = last = datetime.now(UTC)  # with `is_booking` (a reservation), each time counts from the previous one
+    now = last = datetime.now(UTC)  # with `is_booking` (a reservation), a duration counts from the previous time
     earliest = datetime.fromtimestamp(0.001, UTC)  # the API treats 0 as "not set"
     for argument in arguments:
         token = argument.tokens[0]

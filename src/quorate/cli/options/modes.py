@@ -9,7 +9,8 @@ from typing import Any, NamedTuple
 
 
 class Mode(Flag):
-    """What a command does. It has exactly one of the modes from JOB to AWAY, and may add HERE, SUBMIT or QUOTE."""
+    """What a command does. It has one of the modes from JOB to AWAY, and may add HERE, SUBMIT or QUOTE. A bundle for
+    WebAssembly has both BUNDLE and WASM_BUNDLE."""
 
     NONE = 0
     JOB = auto()

@@ -31,12 +31,13 @@ from quorate.model.units import MIB
 TOKENIZER, CONFIG = COMPANIONS = ("tokenizer.json", "config.json")
 """The files that belong to a model, as Hugging Face names them. They stay with the client."""
 COMPANION_BYTES_MAX = 32 * MIB
-ONE_IN = 20  # by default, one job in this many is checked by a second run
+ONE_IN = 20  # by default, one job in this many is checked by a second run, unless the model is random
 ONE_IN_MAX = 10**6
 
 
 class ModelStart(NamedTuple):
-    """A validated model with its input `tensors`. `is_cut` marks truncated text. One job in `one_in` is rerun."""
+    """A validated model with its input `tensors`. `is_cut` marks truncated text. `one_in` is the user's rate of spot
+    checks (one job in N, or 0 for never), or None for the default."""
 
     program: Program
     model: bytes

@@ -1,5 +1,6 @@
 """Packs a job's steps for the native runtime: locks their packages, and builds the program and its settings. A step of
-kind "function" belongs to a `map`, which can resume after an interruption only if its jobs are unchanged."""
+kind "function" calls a Python function. An interrupted `map` of such calls can resume only if its jobs are
+unchanged."""
 
 from __future__ import annotations
 

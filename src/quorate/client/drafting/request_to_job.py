@@ -231,7 +231,7 @@ def _read_given_files(
     request: RunRequest, runnable: Runnable, data: GivenData, found: Sequence[FoundFile]
 ) -> tuple[tuple[RunFile, ...], GivenData]:
     """Return the user's files for the job's input, and `data` extended with a script's large files."""
-    if runnable.steps and not request.is_uploaded:  # files from a web form are deleted before the job is submitted
+    if runnable.steps and not request.is_uploaded:  # uploaded files are deleted before the job is submitted
         found, large = split_large(request, found, runnable.files)
         require_native(request, large, has_runtime_choice=runnable.has_runtime_choice)
         data = data.with_files(large)

@@ -35,7 +35,7 @@ def _engine(guard: GuardLimits) -> WasmtimeEngine:
 
 
 def outline_of(module: bytes, name: str, guard: GuardLimits = DEFAULT) -> Outline:
-    """Validate a module without compiling it, and return its outline. `name` is the field of any error."""
+    """Validate a module as a provider does, without compiling it, and return its outline. Errors name field `name`."""
     try:
         return _engine(guard).validate(module)
     except (errors.NotWasm, errors.MalformedModule, errors.TooLarge, errors.ForbiddenImport) as error:

@@ -7,7 +7,7 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
-PLACES = 6  # digits shown of a float
+PLACES = 6  # the decimal places shown of a float, or its significant digits if it is smaller than 0.1
 
 
 def plain_value(value: Any) -> Any:

@@ -184,8 +184,7 @@ class FunctionCalls(Generic[R]):
 
     def _wait(self, timeout_s: float | None = None) -> None:
         """Wait for all calls and save their files. If no job gave a result, raise the first job's error. `finish` comes
-        last, as it deletes the list of jobs on disk, from which an interrupted map can still get its values and
-        files."""
+        last, as it may delete the journal, which an interrupted map needs to find its jobs again."""
         began_s = time.monotonic()
         while self._step(timeout_s, began_s):
             pass

@@ -112,7 +112,7 @@ def _without_own_code(workspace: Workspace) -> Workspace:
             settings = starter_settings(file.content)
             kept = [(name, settings[name]) for name in _RELEASED_SETTINGS if name not in _SETTINGS_OF_THE_RELEASE]
             files.append(RunFile(STARTER, ascii(kept).encode()))
-        elif file.path == SETTINGS_FILE:  # it may be random; a seed that the user set counts as an option
+        elif file.path == SETTINGS_FILE:  # the seed may be random; a user's seed counts as an option
             unseeded = msgspec.structs.replace(decode(file.content, RunSettings), seed=bytes(32))
             files.append(RunFile(SETTINGS_FILE, encode(unseeded)))
         elif not file.path.startswith(GUEST_PACKAGE):

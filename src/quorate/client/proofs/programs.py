@@ -38,7 +38,8 @@ class ProvableProgram(NamedTuple):
 
     def for_run(self, arguments: Sequence[Argument], hidden: Collection[str]) -> ProvableProgram:
         """Return the program for a call whose `hidden` parameters must stay secret. It differs only for a large module,
-        which is translated for the public arguments. Raises NotProvable, ProofTooLong or WrongArguments."""
+        which is translated for the public arguments. Raises NotProvable or ProofTooLong if a module's run cannot be
+        proved, and WrongArguments."""
         if self.translation is None:
             return self
         numbers = cast("Sequence[int]", arguments)

@@ -375,7 +375,7 @@ class RunRecord:
                     yield Unsent(path, _shown(source, self._folder), kind == "folders" and os.path.isdir(source))
 
     def _is_needed(self, kind: str, root: Path, inner: str) -> bool:
-        """Return whether the run needs a path that a record entry of this `kind` matched. Only make records "files"."""
+        """Return whether the run needs a path that a record entry of this `kind` matched. Kind `files` is from make."""
         if kind == "files" and not os.path.isfile(root / inner):
             return False
         return kind in ("missing", "folders") or self._would_be_sent(root, inner)

@@ -40,7 +40,8 @@ def assume_data_set(draft: Draft) -> Draft:
 def add_sealing_time(draft: Draft) -> Draft:
     """Extend the run's timeout by the time that members need to seal large results after the run.
 
-    The user's own times are kept: a timeout that differs from the time limit, or an expiry (`has_named_clock`).
+    A timeout that differs from the time limit was set by the user, and is kept. The expiry is extended too, unless
+    `draft.lanes` says that the user set it or the transfer timeout (`has_named_clock`).
     """
     more_ms = estimate_sealing_ms(draft.limits.output_bytes)
     if not more_ms or draft.timeouts.run_ms != draft.limits.run_ms:

@@ -1,7 +1,7 @@
 """Chooses conda packages. The priorities are: pinned versions, the R that saved a notebook, the versions of the
-requested date (`--as-of`), and last the optional packages.
+requested date (`--as-of`, or else a snapshot's), and last the optional packages.
 
-A requirement with an `if_missing` message is one that the code names. `question.nearest` is `--nearest-versions`.
+Optional packages with an `if_missing` message come before the others. `question.nearest` is `--nearest-versions`.
 """
 
 from __future__ import annotations

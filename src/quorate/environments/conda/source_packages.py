@@ -53,7 +53,7 @@ class WithSources(NamedTuple):
 
 
 class _NeedsLater(Exception):
-    """Raised with (names, cause) if sources from the `--as-of` date fail, but conda-forge has later versions."""
+    """Raised with (names, cause) if sources from the requested date fail, but conda-forge has later versions."""
 
 
 class SourcePackages:
@@ -72,7 +72,7 @@ class SourcePackages:
         self._day = format_day(question.times_s[R_BASE]) if R_BASE in question.times_s else ""
         self._stated_sources = wishes
         self._sources = dict(wishes)
-        self._too_late: set[str] = set()  # packages that conda-forge added long after the `--as-of` date
+        self._too_late: set[str] = set()  # packages that conda-forge added long after the requested date
         self._asked = without_unused_pins(question)
         self._buildable = set(self._asked.buildable)
         self._requirements = {one.name: one for one in self._asked.requirements}

@@ -147,7 +147,7 @@ _ON_DEMAND = (
     (WITH_PANDAS, r"\.zst\b", "zstandard"),
     (WITH_PANDAS, r"calamine", "python_calamine"),
 )
-"""Rows of (libraries, pattern, modules): a library loads the modules if the script's code matches the pattern."""
+"""Rows of (libraries, pattern, modules): a library probably loads the modules if the code matches the pattern."""
 _ENGINE = re.compile(r"""(?:(?:engine|backend|flavor) ?= ?["']|["'](?=html5lib))(\w+)["']""")
 
 

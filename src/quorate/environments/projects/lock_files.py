@@ -287,7 +287,7 @@ def _need_in_line(line: str, extra: str) -> LockedNeed:
 
 
 def _without_groups(marker: str, default_groups: Iterable[str]) -> str:
-    """Replace a marker's tests for groups and extras with `os_name` tests that are true only for `default_groups`."""
+    """Replace a marker's tests for groups and extras with their outcome for `default_groups` and no extras."""
 
     def decide(found: re.Match[str]) -> str:
         is_chosen = found[3] == "dependency_groups" and found[1] in default_groups

@@ -39,7 +39,7 @@ COMPILED = frozenset(
     {"contourpy", "kiwisolver", "lxml", "markupsafe", "matplotlib", "numpy", "pandas", "pillow", "pyyaml", "regex"}
     | {"scikit-learn", "scipy", "statsmodels"}
 )
-"""Packages with compiled code that the larger WebAssembly runtime includes. pip is not asked for pure-Python ones."""
+"""Compiled packages that the larger WebAssembly runtime includes. Asking pip for pure versions would waste seconds."""
 LOCK_FILES = ("pylock.toml", "uv.lock", "poetry.lock", "pdm.lock", "Pipfile.lock")
 OWN_NAME = "quorate"
 _NOT_IN_OWN_CHECKOUT = (
@@ -206,7 +206,8 @@ class Project:
 
     @cached_property
     def lock_paths(self) -> list[Path]:
-        """The project's lock files. A pylock.NAME.toml counts only if there is no other lock file to choose from."""
+        """The project's lock files. A pylock.NAME.toml counts only if it is the only lock file, as several may serve
+        other uses."""
         paths = [self.folder / name for name in LOCK_FILES if os.path.isfile(self.folder / name)]
         named = [] if paths else sorted(self.folder.glob("pylock.*.toml"))
         return paths or (named if len(named) == 1 else [])

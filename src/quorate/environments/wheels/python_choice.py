@@ -129,7 +129,8 @@ def choose_python(
 def _find_python_of_list(declarations: Declarations, catalog: Catalog) -> PythonRequest | None:
     """Return the newest Python that an old list of pins should run on, if that is older than the default.
 
-    Pure wheels state no upper limit, so take the Python of the newest pin's date, plus `DEPRECATION_RELEASES`.
+    Pure wheels state no upper limit, so take the Python of the newest pin's date, plus `DEPRECATION_RELEASES`. That
+    requires a pin or an upper bound for every required package.
     """
     declared = declarations.for_python(root_python(), is_checked=False)
     files = PinnedFiles(declared, catalog)

@@ -24,7 +24,7 @@ def unpack(
 ) -> ImageUnpacked:
     """Write an image's root file system. Write nothing if the image is refused or needs more than `room_bytes`.
 
-    `is_pinned` prepares it for the determinism shim. `is_revised` (flag `v2`) also adds a user account and /var/tmp.
+    `is_pinned` prepares it for the determinism shim. `is_revised` (flag `v2`) does too, and adds a user and /var/tmp.
     """
     tree = RootTree(image)
     size = tree.disk_bytes

@@ -8,6 +8,6 @@ from quorate.execute.native.editions import FIRST_EDITION
 
 
 def catalogue_build(model: CatalogueModel) -> bytes:
-    """Return a digest of the model's files, wheels and code, and the runtime's edition. None needs to be installed."""
+    """Return a digest of the model's files, wheels and code, and the runtime's edition. It needs no installed model."""
     entry = FIRST_EDITION.entry()
     return digest("function build", model.target.encode(), conversion_name(model).encode(), entry.encode())

@@ -127,7 +127,7 @@ def _trap(status: RunStatus, remark: str) -> WarmWorkerEnded:
 
 def _is_confirmed(function: Any, order: CallFunction) -> bool:
     if order.expected is not None and _optional_attr(function, "check"):
-        with contextlib.suppress(Exception):  # `expected` comes from another provider, and may be bad
+        with contextlib.suppress(Exception):  # another provider's bad output must not make this run fail
             return function.check(order.data, order.arguments, order.files, order.expected) is True
     return False
 

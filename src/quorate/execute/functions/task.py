@@ -69,7 +69,7 @@ class CallFunction(Frame, frozen=True):
     files: dict[str, bytes]
     output_bytes: int
     expected: bytes | None = None
-    adds_fingerprint: bool = False  # for self-tests: append the model's raw scores to the output
+    adds_fingerprint: bool = False  # for self-tests: append the model's scores to the output
 
 
 class FunctionLoaded(Frame, frozen=True):

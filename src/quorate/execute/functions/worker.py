@@ -1,4 +1,5 @@
-"""Manages the *template*, a process that has loaded a function for sale, and its forks, which run and meter calls."""
+"""Manages the *template*, a process that has loaded a function for sale, and its forks, which run the calls. Calls are
+metered from outside the jail."""
 
 from __future__ import annotations
 

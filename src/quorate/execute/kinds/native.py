@@ -1,5 +1,5 @@
 """Native scripts, which run in ordinary CPython, R or a shell. The program is the lock file of their packages, and the
-scripts are among the job's files. `execute/native/` runs them. Only editions after the first have a starter."""
+scripts are among the job's files. `execute/native/` runs them. In edition 1, a job carries its own starter."""
 
 from __future__ import annotations
 

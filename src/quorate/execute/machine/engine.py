@@ -136,7 +136,7 @@ async def _send_file(machine: qemu.Machine, path: Path, size_bytes: int) -> None
 
 
 def _choose_memory(task: Task) -> int:
-    """Return the machine's memory size. Each size needs its own boot snapshot, so only powers of two are used."""
+    """Return the machine's memory size: a power of two, as each size needs its own snapshot. Unused pages are free."""
     size_bytes = MEMORY_BYTES_MIN
     while size_bytes < min(task.limits.memory_bytes + GUEST_BYTES, memory_total() // 2):
         size_bytes *= 2

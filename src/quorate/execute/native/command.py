@@ -91,7 +91,7 @@ def _disk_folder(task: Task, started_ms: int) -> str:
 
 
 def _files_for_inputs(task: Task, *, is_on_disk: bool) -> dict[str, bytes]:
-    """Return OUTPUT_LIMIT, which caps copies: opening an input for update, as SQLite always does, copies it."""
+    """Return OUTPUT_LIMIT, which caps copies: opening an input for update, as SQLite does by default, copies it."""
     limits = task.limits
     room_bytes = min(limits.disk_bytes or limits.memory_bytes, limits.memory_bytes) // 4
     size_bytes = limits.output_bytes if is_on_disk else min(limits.output_bytes, room_bytes)

@@ -1,5 +1,5 @@
 """The engines that run native scripts, for the local user and for a provider. The *store* caches packages and the
-*root* (the runtime's /usr). `elsewhere` supplies packages that the indexes lack. `lack` says why no script can run."""
+*root* (the runtime's /usr). `elsewhere` is a second source of packages. `lack` says why no script can run."""
 
 from __future__ import annotations
 

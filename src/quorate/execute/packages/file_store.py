@@ -23,7 +23,8 @@ from quorate.model.locks.wheel_lock import Wheel
 PinnedPackage = Wheel | CondaPackage | SourceArchive
 PinnedFile = PinnedPackage | OriginalFile
 PackageSource = Callable[[bytes, int, Path], Awaitable[bool]]
-"""An untrusted source, such as a peer. It writes the file with this SHA-256 and size to the path, or returns False."""
+"""An untrusted source, such as a peer. It writes the file with this SHA-256 and size to the path, or returns False if
+it has none."""
 CONTENT, PUBLIC = "package", "public"
 DOWN_S = 60
 """How long other sources are tried first after an index failed to respond, so that not every file waits for it."""

@@ -44,7 +44,7 @@ class CompileFailed(Exception):
 
 
 def cpu_s_for(module_bytes: int, settings: PoolSettings) -> float:
-    """Return the CPU time limit: `compile_s`, plus as much again for each 2 MiB of the module."""
+    """Return the CPU time limit: `compile_s`, plus as much again per 2 MiB. Threads that share a core use more."""
     return min(CPU_S_MAX, settings.compile_s * (1 + module_bytes / (2 * MIB)))
 
 

@@ -33,8 +33,8 @@ OPTIONS = (
     ("--bind", scratch.PROGRESS, "/dev/progress"),
 )
 LAUNCHER = {"/dev/job/launcher": Path(__file__).with_name("launcher.bin").read_bytes()}
-"""The jail's first program, which applies Landlock and then starts the command. It is read at import, before the
-supervisor switches to another user and replaces its /tmp."""
+"""On x86-64, the jail's first program, which applies Landlock and then starts the command. It is read at import, before
+the supervisor switches to another user and replaces its /tmp."""
 COVERED = {"/proc/locks": b""}
 """Files to mask. /proc/locks would list the open file description locks of all jails, whatever their namespace."""
 NOT_STARTED = b"bwrap: execvp "

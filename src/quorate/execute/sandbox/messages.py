@@ -40,7 +40,7 @@ class ImageUnpacked(Frame, frozen=True):
     disk_bytes: int
     working_folder: str
     scratch_folder: str  # the image's /var/tmp, or ""
-    takes_preload: bool  # whether the shim can be preloaded into the image's programs
+    takes_preload: bool  # whether the file that preloads the shim can be added to the image
 
 
 class JailProgress(Frame, frozen=True, tag="JailNews"):

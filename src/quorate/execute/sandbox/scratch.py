@@ -2,7 +2,7 @@
 
 BASE shows the directory from which the mounts come, TREE has the writable files, and SHARED is /dev/shm. MERGED is the
 overlay on a directory of a container image, and SPARE its work directory. `disk_tree` may put TREE on a disk. The
-tracer has no namespaces, so with `is_traced` they are all in a temporary directory.
+tracer has no namespaces or overlays, so with `is_traced` the first three are in a temporary directory.
 """
 
 from __future__ import annotations

@@ -379,7 +379,7 @@ class WasmtimeEngine:
         if not (task.limits.bills_crashes_by_use and self._is_fuel_stale):
             return ended
         if world.taker is not None and world.taker.has_notice():
-            # The guest may have seen the notice that it will be stopped, so a repeat could differ. It is not voted on.
+            # The guest may have seen the notice to stop, so a repeat could differ. Such a job is not voted on.
             return ended
         # The guest's clocks depend on the fuel used and not on the budget, so a repeat takes the same path.
         quiet = world._replace(listener=None, taker=None)

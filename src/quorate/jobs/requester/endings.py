@@ -382,7 +382,7 @@ def fail_with_status(state: JobState, status: str, now: Millis) -> JobStep:
 def complete_if_delivered(state: JobState, now: Millis) -> JobStep:
     """Complete a job whose providers agree, once this node has stored enough of their results.
 
-    A job on secret shares also waits `JOINT_PATIENCE_MS` for the last share, in case one of the others is false.
+    A job on secret shares also waits for missing shares: up to `JOINT_PATIENCE_MS`, or longer while one is arriving.
     """
     tally = state.current.tally
     terms = state.terms

@@ -520,7 +520,7 @@ ANSWER_REFUSALS = frozenset({"offer_expired", "offer_changed", "offer_used"})  #
 CREDITS_BACK = "credits_are_free_again"
 """A status that this node sets itself when a refusal for lack of credits no longer applies (see
 `node/roles/requester/credit_shortfalls.py`)."""
-# After these refusals, the job is matched again.
+# After these refusals, the job is matched again, unless the ledger refused a bid.
 RETRY_STATUSES = frozenset(
     {"offer_not_standing", "offer_expired", "agreement_expired", "price_below_offer", "bond_uncovered", CREDITS_BACK}
 )

@@ -544,7 +544,8 @@ def _compute_allowed_silence_ms(state: JobState, last_ms: Millis) -> int:
     `last_ms`. A contract call omits the time for a restart, so that a silent provider is reported before the next call.
     """
     if spare_members.list_spare_members(state) or spare_members.select_next_cohort(state)[0]:
-        # In a vote that waits for slow members, allow more silence, or a short outage would replace all that work.
+        # If the vote waits for busy members, a long round allows more silence. Otherwise a short outage would replace
+        # every member that is still working.
         is_patient = is_patient_vote(state.value.core)
         return max(SILENCE_MS, min(last_ms - state.stage_ms, TRANSFER_MS)) if is_patient else SILENCE_MS
     return max(SILENCE_MS if state.value.core.is_drawn_by_ledger else RETURN_MS, last_ms - state.stage_ms)

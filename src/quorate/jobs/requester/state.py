@@ -181,7 +181,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     wraps: tuple[Wrap, ...] = ()
     evidence: tuple[MemberEvidence, ...] = ()
     rounds: tuple[Round, ...] = ()
-    decided_ms: Millis = Millis(0)  # when the outcome of the vote became certain
+    decided_ms: Millis = Millis(0)  # when the vote was decided; in "collecting", the time of the last fetch
     begun: bool = False
     arrivals: tuple[Arrival, ...] = ()
     verdict: Verdict | None = None

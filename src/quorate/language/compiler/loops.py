@@ -33,8 +33,8 @@ def statement(scope: NameScope, node: ast.stmt) -> bool:
 def _heap_mark(scope: NameScope, node: ast.While | ast.For) -> ast.expr | None:
     """Save the heap's fill level, so that each iteration can free the previous one's bytes. Return None if it must not.
 
-    Freeing is unsafe if the loop reassigns a bytes variable (one of two `cells`) that was set before the loop, because
-    only such a variable can carry bytes from one iteration to the next. A library (a named module) never frees.
+    Freeing is unsafe if the loop reassigns a bytes variable (it takes two `cells`) that was set before the loop: only
+    such a variable can carry bytes from one iteration to the next. A library's loops (in a named module) never free.
     """
     if not scope.has_heap or scope.module.name:
         return None

@@ -28,7 +28,7 @@ def pay_service_members(state: State, row: ServiceRow, earned: Mapping[NodeId, i
     now = state.time_ms
     due = Counter(dict(row.debts))
     due.update(earned)
-    # An ended service has no later day to pay its debts, so its highest daily limit (`former_day_micro`) applies.
+    # An ended service has no later day to pay its debts, so the highest daily limit under which they arose applies.
     former_micro = 0 if row.is_live else row.former_day_micro - compute_spent_today(record, now)
     shares = _prorate_dues(due, min(record.balance_micro, max(compute_left_today(record, now), former_micro)))
     for member, share in sorted(shares.items()):

@@ -134,8 +134,8 @@ def change_service(state: State, call: Incoming[ChangeService]) -> Done:
     if not row.is_live:
         state = replace(state, service_names=state.service_names.without(record.name))
     elif state.rules.enforces_rent and record.meter.idle_ms:
-        # While a service is `idle`, pay its debts now. Otherwise raising the daily limit, and lowering it before the
-        # next bill, would restart the countdown to the service's end for free.
+        # If the countdown to the service's end runs (`idle_ms`), pay its debts now. Otherwise raising the daily limit,
+        # and lowering it before the next bill, would restart the countdown for free.
         state, row = pay_service_members(state, row, {})
     return publish_service(state, adjust_read_replicas(state, row, len(record.copies), call.block))
 

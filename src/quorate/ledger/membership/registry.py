@@ -188,7 +188,7 @@ def _check_member_names(state: State, value: Register) -> None:
     refuse_if(bool(others), Status.NEIGHBOURHOOD_MISMATCH, min(others, default=""))
     is_open = state.genesis.joining.puzzle_bits and value.role != "validator"
     refuse_if(value.operator == UNINVITED and not is_open, Status.NOT_ADMITTED, "this needs an invitation")
-    # or one governor could fill the network, whose size limit depends on `hubs`, the nodes that relay messages
+    # Without this limit, a single governor could fill the network. `hubs` are the nodes that relay messages.
     if value.operator == UNINVITED and state.governors.threshold > 1:
         limit = (MEMBERS_MAX if state.genesis.hubs else DIRECT_MEMBERS_MAX) // 2
         is_full = sum(account.operator == UNINVITED for account in members) >= limit

@@ -18,7 +18,7 @@ _PLAIN = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._@-]*")
 
 class Cause(Part, frozen=True):
     """The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
-    clause's text. The clause names `authorities` keys that must sign it, and `signed` of them have. `parents` are the
+    clause's text. The clause names `authorities` keys that may sign it, and `signed` of them have. `parents` are the
     jobs whose outputs this job reads. `policy` is empty if no policy was consulted."""
 
     clause: Word

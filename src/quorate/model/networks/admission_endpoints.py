@@ -25,7 +25,7 @@ class Desks(Value, frozen=True, tag="desks"):
 
 class DesksAnswer(Value, frozen=True, tag="desks_answer"):
     """The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, as the caller
-    may not know its certificate. `connect` has the governor's addresses, trusted only if that certificate is known."""
+    may not know its certificate. `connect` has its mesh addresses, trusted only if that certificate is known."""
 
     first_protocol = 10
     size_max = MIB

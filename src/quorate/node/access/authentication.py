@@ -1,5 +1,5 @@
 """Authentication and rate limits of callers. The routes call `identify`, and `Endpoint.call` uses the other methods. A
-caller's `space` is its tenant's id. Its `party` is the same, except that all ticket holders share one party."""
+caller's `space` and `party` are its tenant's id. Ticket holders each have their own space, but share one party."""
 
 from __future__ import annotations
 

@@ -79,7 +79,7 @@ class GrantBook:
                 one.outputs = frozenset(outputs)
 
     def sealed(self, caller: Caller, job: bytes) -> tuple[bytes, ...]:
-        """Return the wrapped keys of a job's result. A caller without a tenant, such as the owner, gets all of them."""
+        """Return the wrapped keys of a job's result. The owner and the owner's tokens get those of all recipients."""
         among = self._all.values() if caller.identities is None else self._received(caller)
         fitting = (one for one in among if (one.grant.kind, one.grant.object) == ("result", job))
         return tuple(one.grant.sealed for one in fitting if one.grant.sealed and self._is_valid(one))

@@ -98,8 +98,8 @@ class TenantUsage:
         return QuotaUse(jobs_open, spend_micro, today.sent_bytes, self._gate.streams[space])
 
     def forget_holders(self) -> None:
-        """Close the settled jobs of ticket holders. `used` does so at a caller's next request, which they seldom
-        send."""
+        """Close the settled jobs of ticket holders, who seldom send the further request that would make `used` do
+        so."""
         for space in self._unsettled.keys() - self._gate.tenants.keys():
             self.used(space)
             if not self._unsettled[space]:

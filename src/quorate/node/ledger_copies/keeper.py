@@ -50,7 +50,7 @@ class Keeper:
         return "" if self.fix else self.summary
 
     def _on_request(self, message: Message, turn: Turn) -> None:
-        """Save the request if its sender `speaks` for the ledger, and respond with what is stored."""
+        """Respond to a sender that `speaks` for the ledger. Save its request if it follows the last one, and fits."""
         node = self._node
         if not node.ports.chain.speaks(message.sender):
             return

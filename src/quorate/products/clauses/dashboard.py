@@ -11,7 +11,7 @@ from quorate.errors import NoNetwork, UnknownCase
 from quorate.model.responses.case_views import AgentView, CaseLine, CaseView
 
 ROWS = 50
-CARE_MAX = 3  # the most warnings on a page
+CARE_MAX = 3  # the most warnings about owed payments on a page
 ENTRIES_MAX = 200
 TONES: Mapping[str, Tone] = {
     **dict.fromkeys(("done", "paid", "stands"), "good"),

@@ -155,7 +155,7 @@ async def _search_log(services: Services, name: str, text: str, before: int | No
 async def _query_members(
     services: Services, name: str, last: int
 ) -> tuple[Serving | None, tuple[MessageLine, ...], str]:
-    """Return the service's *head* (current version) and log as far as members sent them, and an error for the rest."""
+    """Return the service's *head* (latest state) and log as far as members sent them, and an error for the rest."""
     serving = None
     try:
         async with asyncio.timeout(MEMBERS_S):

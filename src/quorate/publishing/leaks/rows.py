@@ -27,7 +27,7 @@ EDGE_ROWS = 100
 """This many rows at the start and at the end are always indexed, because programs tend to print those."""
 THOROUGH_LINES = 20_000
 """After this many row-like lines, only lines with an identifier and one in every `LINE_STRIDE` are compared. A line is
-*row-like* if at least two of its words occur in the table."""
+*row-like* if at least two of its words occur in the table, and it does not start like a statistic, such as "mean"."""
 LINE_STRIDE = 64
 MATCHES_MAX = 100_000
 EVIDENCE_BITS = 12

@@ -256,7 +256,7 @@ class Project:
             raise ContradictoryOptions(message, field="seeds", fix="let them pass on plain files in the project")
         if marks or (settings.steps[1:] and not is_shared):
             view = view._replace(tree=view.tree._replace(files={**view.tree.files, **marks, SEPARATE_STEPS_FILE: b""}))
-        if self._remakes_all:  # A step's seed is derived from its arguments, so using ALWAYS_MAKE would change it.
+        if self._remakes_all:  # A later step's seed depends on its arguments, so ALWAYS_MAKE would change it.
             steps = (
                 replace(one, arguments=("--always-make", *one.arguments)) if one.kind == "make" else one
                 for one in settings.steps

@@ -9,7 +9,8 @@ from quorate.execute.models.split.worker_messages import TailNeeds
 
 
 def tail_input(returned: NamedArrays, needs: TailNeeds) -> dict[str, Any]:
-    """Cut the padding off the middle's first output, and add the inputs that stayed at the client (`needs.sides`)."""
+    """Cut the padding off the middle's first output, and add the inputs that stayed at the client (`needs.sides`). The
+    tail checks the shapes."""
     given = dict(returned)
     for name in list(given)[: bool(needs.length)]:
         given[name] = given[name][:, : needs.length] if given[name].ndim > 1 else given[name]

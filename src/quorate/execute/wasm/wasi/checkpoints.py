@@ -1,4 +1,5 @@
-"""Reports the saves of a guest that can be stopped and resumed. A save is its file `/resume`, its output and its files.
+"""Reports the saves of a guest that can be stopped and resumed. A save is its file `/resume`, with its output and files
+at that moment.
 
 A guest saves by closing `/resume` after writing it, so no save is half written, and the next run repeats no output.
 """

@@ -67,7 +67,7 @@ def fd_tell(session: WasiSession, number: int, offset_at: int) -> None:
 
 
 def fd_close(session: WasiSession, number: int) -> None:
-    """Close a descriptor. In a job that can be resumed, closing `/resume` after a write saves its state to `taker`."""
+    """Close a descriptor. In a job that can be resumed, closing a writable `/resume` offers a save to `taker`."""
     opened = session.descriptors.get(number)
     session.descriptors.close(number)
     if session.taker and opened.inode is session.tree.resume and opened.rights & Right.WRITE:

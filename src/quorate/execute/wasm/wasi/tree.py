@@ -1,6 +1,6 @@
 """The file system of one run: a tree in memory, whose root is also the working directory.
 
-Besides the job's files, the root has the read-only (`fixed`) `dev` and `usr`, `tmp`, and the file `resume`, in which a
+Besides the job's files, the root has `tmp`, the read-only (`fixed`) `dev` and `usr`, and the file `resume`, in which a
 guest saves its state. Listings omit these, so a program that walks its working directory finds only the user's files.
 """
 

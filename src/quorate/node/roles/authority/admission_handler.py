@@ -32,7 +32,7 @@ STRANGER = bytes(4)
 
 async def answer(authority: AuthorityRole, question: bytes) -> bytes:
     """Return the encoded response or refusal, and never raise. In every protocol, an empty request asks for the terms
-    of joining, which include the network's `hubs` (nodes that relay messages)."""
+    of joining, which say whether the network has `hubs` (nodes that relay messages)."""
     try:
         return encode(await _dispatch(authority, question))
     except Exception as error:

@@ -63,8 +63,8 @@ page of the first 256 MiB, but only to the last page of each further 256 MiB, as
 
 
 class Passed(NamedTuple):
-    """The self-test's results: the capabilities and tiers (WebAssembly's light and full sets of limits) that passed,
-    the memory that a guest got, the engine's version, the jail's isolation `layers`, and a guest's speed on a core."""
+    """The self-test's results: the capabilities and tiers (WebAssembly's sets of limits) that passed, the memory that a
+    guest got, the engine's version, the jail's isolation `layers`, and a guest's speed on a whole core."""
 
     capabilities: tuple[str, ...]
     memory_bytes: int
@@ -74,7 +74,8 @@ class Passed(NamedTuple):
 
 
 async def self_test(config: NodeConfig, engine: Engine) -> Passed:
-    engine_version = await _engine_name(engine)  # first, because a worker caches only its first machine code
+    # `engine` must already be started. Its name is read first, because a worker caches only its first machine code.
+    engine_version = await _engine_name(engine)
     capabilities, layers = await _test_capabilities(engine)
     tiers, memory_bytes, fuel_per_s = await _test_tiers(config, engine)
     return Passed((*capabilities, *tiers), memory_bytes, engine_version, layers, fuel_per_s)

@@ -95,9 +95,9 @@ class PolicyEnforcement:
         return Counter(_class_of(state.value.core) for state in self._jobs() if not state.ended_ms)
 
     def _count_for_quota(self, under_way: Counter[_JobClass], new: _JobClass) -> int:
-        """Count the running jobs that use the new job's quota. While a policy declares an emergency in the region, a
-        job that is *firm* (not preemptible) ignores preemptible ones, as providers stop those if they need the
-        machines."""
+        """Count the running jobs that use the new job's quota. In an *emergency*, orders have raised the region's quota
+        in each enforced policy that has one. A *firm* (not preemptible) job then ignores preemptible ones, as providers
+        stop those if they need the machines."""
         is_emergency = self._node.policies.book.is_emergency(new.region, self._node.ports.clock.now_ms())
         firm, stoppable = (under_way[_JobClass(new.region, is_stoppable)] for is_stoppable in (False, True))
         return firm if is_emergency and not new.is_stoppable else firm + stoppable

@@ -30,8 +30,8 @@ def unspent_in(users: Sequence[Path]) -> list[str]:
 
 
 def _unspent_micro(folder: NoteFolder | TicketFolder) -> int | None:
-    """Return the value, or None if it is spent or was never paid. A damaged file counts as unspent, with the value
-    0."""
+    """Return the value, or None if it is spent or was never paid. A damaged file may be repaired, so it counts as
+    unspent, with the value 0."""
     if folder.is_used or folder.has("closed") or (folder.has("refused") and not folder.has("seen")):
         return None
     try:

@@ -1,4 +1,5 @@
-"""Searches and verifies an agent's log, whose checkpoints are *anchored* on the ledger. Long operations yield."""
+"""Searches and verifies an agent's log, and traces its cases. The log is *anchored* when the ledger records its root.
+Long operations yield, so that cases keep running."""
 
 from __future__ import annotations
 

@@ -38,7 +38,8 @@ class Exporter(ExportHandler):
         self._scanned = 0
 
     async def export(self, caller: Caller, options: ExportOptions) -> bytes:
-        """Return a case's export as a zip. First *anchor* the log (record it on the ledger) if the case needs that."""
+        """Return a case's export as a zip. If no *anchor* (a record of the log on the ledger) covers the case's
+        entries, the log is anchored first."""
         tools, chain = self._tools, self._chain(self._cases.named(options.case))
         await tools.journal.saved()
         case, last = chain[0], chain[0].entries[-1]

@@ -111,7 +111,7 @@ class StepJobs:
         )
 
     async def vote(self, case: CaseState, run: StepRun) -> Voted:
-        """Wait for the job and its receipt, and return the outcome. `go_on` is the step's condition for continuing."""
+        """Wait for the job, and return its outcome. A result counts as verified only if its receipt proves it."""
         clause = self._text_store.clause(case.start.clause)
         step = clause.step(run.step.name)
         receipt = None

@@ -1,6 +1,6 @@
 """Stores an agent's signed texts: clauses, policies and emergency orders, which raise a policy's quotas for a time. Old
-versions are kept for their cases. A text's *authorities* are the keys that must sign it. A clause's private (sealed)
-input file is *pinned* if the signatures bind its salted digest."""
+versions are kept for their cases. Enough of a text's *authorities* must sign it. A clause's private (sealed) input file
+is *pinned* if the signatures bind its salted digest."""
 
 from __future__ import annotations
 

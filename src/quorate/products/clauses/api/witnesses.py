@@ -1,5 +1,5 @@
 """The endpoints for witnesses, who need no account at the node. Each statement is signed, and the agent accepts it only
-from a witness that the cover contract of one of its clauses lists. The response `Heard` says whether it was new."""
+from a witness that the cover contract of one of its clauses lists. `Heard` is the response to a statement."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""`quorate audit`: searches and checks an audit log, and deletes its files. *Anchored* means proven on the ledger."""
+"""`quorate audit`: searches and checks an agent's audit log, and deletes files that the log refers to. *Anchored* means
+proven on the ledger."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ from quorate.products.clauses.rules.cover import CoverState, CoverTerms, KeyedTe
 
 FOLDER = "covers"
 TRIES = 5
-GRACE_MS = 30 * DAY_MS  # how long a cover keeps its money after its end date
+GRACE_MS = 30 * DAY_MS  # the default wait after a cover's end date, before its balance can be returned
 _ID, _NAME = re.compile(r"[0-9a-f]{64}"), re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
@@ -123,7 +123,7 @@ def name_cover(home: Path, name: str, contract: str, once_for: tuple[str, ...] =
 
 
 def key_called(home: Path, name: str) -> tuple[str, ...] | None:
-    """Return the event fields for which a cover pays only once (`once_for`), or None if no cover has this name."""
+    """Return a cover's locally stored `once_for` (the event fields in its payment key), or None for an unknown name."""
     if not (path := name_file(home, name)).exists():
         return None
     path = path.with_name(f"{cover_called(home, name)}.once-for")

@@ -122,7 +122,7 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     domain: str
     risk: str
     priority: int
-    authorities: Authorities  # who must sign the clause
+    authorities: Authorities  # who may sign the clause, and how many of them must
     on: Trigger
     keep_ms: int  # how long the files of an ended case are kept
     steps: tuple[Step, ...]

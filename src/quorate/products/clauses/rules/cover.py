@@ -1,5 +1,5 @@
 """The terms, state and approval arguments of the contracts `contracts/cover` and `contracts/keyed_cover`. A cover pays
-once per *key*: the event's id or, in a *keyed* cover, the values of the event fields that `once_for` names."""
+once per *key*: the event's id or, if a *keyed* cover names event fields in `once_for`, their values."""
 
 from __future__ import annotations
 

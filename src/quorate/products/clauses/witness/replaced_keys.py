@@ -1,4 +1,4 @@
-"""Finds signers whose keys were replaced. Texts are still verified with a DID's first keys, which may be stolen."""
+"""Finds signers whose keys were replaced. A did:quorate signs texts only with its first keys, which may be stolen."""
 
 from __future__ import annotations
 

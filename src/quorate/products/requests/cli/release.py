@@ -1,6 +1,6 @@
 """`quorate request release`, `refuse` and `list`: record and list the output checkers' decisions on requests. A *held
-run* is a run on the real data whose outputs stay with the owner until they are released. An *INTERNAL file* is a draft
-answer that further checkers must sign. The *record* is the owner's signed list of decisions."""
+run* is a run on the real data whose outputs await the checkers' review. An *INTERNAL file* is a draft answer that
+further checkers must sign. The *record* is the owner's signed list of decisions."""
 
 import os
 from collections.abc import Mapping, Sequence

@@ -1,5 +1,5 @@
-"""`quorate request show` and `run`: the owner reads a request and runs it on the real data. The run is then *held*: its
-outputs stay on this machine until checkers release them. A *flag* is a finding of the automatic output checks."""
+"""`quorate request show` and `run`: the owner reads a request and runs it on the real data. The run is then *held*: the
+analyst gets no output until checkers release it. A *flag* is a finding of the automatic output checks."""
 
 import os
 from collections.abc import Callable, Iterable

@@ -1,4 +1,5 @@
-"""`quorate request audit`, and `quorate verify` for a request, an answer or a *record* (an owner's decisions)."""
+"""`quorate request audit`, and `quorate verify` for a request, an answer or a *record* (an owner's decisions). Nothing
+is run."""
 
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Finds small counts that an output hides behind a text (a *mask*), but that follow from totals or other numbers."""
+"""Finds small counts that an output hides (*masks*), but that follow from totals, other numbers or another output."""
 
 from __future__ import annotations
 

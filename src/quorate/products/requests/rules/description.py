@@ -43,7 +43,7 @@ class Column(Document, frozen=True, omit_defaults=True):
     empty: Annotated[float, msgspec.Meta(ge=0, le=1)] = 0.0
     """The share of missing values in the mock."""
     unique: bool = False
-    identifying: bool = False  # an output that contains one of its values is flagged
+    identifying: bool = False  # outputs are searched for its values, except numbers of up to 4 digits
     key: str = ""
     """`table.column`, if the values refer to the rows of another table."""
     stored: str = ""

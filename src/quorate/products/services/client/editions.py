@@ -34,7 +34,8 @@ class ServicePast(NamedTuple):
     inherits_state: bool = False
 
     def next_edition(self, requested: int | None, newest: int = NATIVE_EDITION) -> int:
-        """Return the next version's edition, up to the network's `newest`. Raises InvalidField."""
+        """Return the next version's edition, unless a new app needs the native one. `newest` is the network's newest
+        edition. Raises InvalidField."""
         if requested is None:
             return self.edition or min(newest, EDITION)
         if not 1 <= requested <= NATIVE_EDITION:

@@ -29,7 +29,7 @@ class ServiceStanding(NamedTuple):
 
 
 def halt_on_ledger(record: ServiceRecord, now_ms: int) -> HealthCode | None:
-    """Return why the service is halted, if the ledger's record alone shows it. `day_used` is the daily cost limit."""
+    """Return why the service is halted, if the ledger's record alone shows it."""
     if has_lapsed(record, now_ms):
         return "lapsed"
     if record.status != "running":

@@ -47,7 +47,8 @@ replace a module that some Python versions lack."""
 
 
 def pack_native_app(place: AppPlace, app: AppCode, versions: VersionOptions, note: Callable[[str], None]) -> PythonApp:
-    """Return the app with its lock and the harness, our code that calls it. Raises a UserError or a WorldError."""
+    """Return the app with its lock and harness (our code that calls it). Raises a UserError, or a WorldError if an
+    index fails."""
     locked = lock_packages(_list_needs(place, app, versions), note)
     refuse_in_service(locked)
     for line in locked.warnings:

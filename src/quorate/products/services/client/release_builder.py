@@ -127,8 +127,9 @@ class PackedRelease(NamedTuple):
 
 
 class NativeChoice(NamedTuple):
-    """An automatic choice, for `reason`, of edition 3 (native) over 2 (WebAssembly). `pack` repacks with other options.
-    `is_optional` is set if edition 2 has the project's Python, its package versions, and all that the app imports."""
+    """An automatic choice, for `reason`, of edition 3 (native) over 2 (WebAssembly). `pack` repacks the app with other
+    options and another edition. `is_optional` is set if edition 2 has the project's Python, its package versions, and
+    all that the app imports."""
 
     reason: str
     options: PackOptions

@@ -47,9 +47,9 @@ SERVICE_METRICS = {
 
 
 class _ExportedService:
-    """Turns per-minute reports into counters that never decrease. `_reported` keeps each member's latest ones, and
-    `_earlier_runs` those from before its restart. `_closed` sums the no longer reported minutes before
-    `_first_minute`."""
+    """Turns per-minute reports into counters that never decrease. `_reported` keeps each member's latest ones, even if
+    it stops responding, and `_earlier_runs` those from before its restart. `_closed` sums the minutes before
+    `_first_minute`, which are no longer reported."""
 
     def __init__(self, grant: TrafficGrant, first_minute: int) -> None:
         self.grant = grant

@@ -36,7 +36,8 @@ def is_upload_ready(record: ServiceRecord, own: NodeId, reports: Mapping[NodeId,
 
     `reports` says which other replicas have the body, and `overdue` for how many transfer times `own` has had it. The
     leader waits one such time for slow replicas, since a replica that has the body may refuse to sign. A follower
-    blames the leader for a queued message's wait, so it queues only if the leader is silent or has had enough time.
+    blames the leader for a queued message's wait, so it queues only if the leader has no recent report on the upload,
+    or has had enough time.
     """
     if 1 + sum(reports.values()) < record.needed:
         return False

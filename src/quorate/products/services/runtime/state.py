@@ -66,7 +66,7 @@ class PieceReader:
         return data
 
     def inode(self, item: FolderItem, fixed: bool) -> Inode:
-        """Create an item's inode. Chunks store no times, so a file gets the request's, and never looks unchanged."""
+        """Create an item's inode. Chunks store no times, so a file gets the request's, which defeats stale caches."""
         inode = PieceFolder(self, item) if item.is_folder else PieceFile(self, item.piece, item.size_bytes)
         inode.number = next(self._numbers)
         inode.fixed = fixed
@@ -115,7 +115,7 @@ class PieceFile(FileInode):
 
     def __init__(self, reader: PieceReader, piece: Digest | None = None, size: int = 0) -> None:
         self._reader, self._piece = reader, piece
-        self.size = self._first_size = self._kept = size  # how much of the original content was never truncated
+        self.size = self._first_size = self._kept = size  # `_kept` original bytes were never truncated
         self._changed: dict[int, bytearray] = {}
 
     def read(self, offset: int, size: int) -> bytes:

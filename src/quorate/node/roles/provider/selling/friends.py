@@ -26,7 +26,7 @@ class _OnCredit(NamedTuple):
 
 
 class FriendSales:
-    """Checks and bills the jobs of friends. `standing` returns the provider's public offer, which is open to all."""
+    """Checks and bills the jobs of friends. `standing` returns the provider's public offer."""
 
     def __init__(self, node: Node, leases: Mapping[bytes, LeaseState], standing: Callable[[], Offer]) -> None:
         self.friends = node.part(Friends)

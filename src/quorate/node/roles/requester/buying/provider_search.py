@@ -1,8 +1,8 @@
 """Queries the mesh for providers, and passes their replies (*cards* that summarise an offer) to `Offers`.
 
 In a small network one query (*call*) reaches all nodes. In a large one each requirement has its own search, which
-widens by *rings* (related operators, region, everywhere) until enough offers fit. A search that found too few is
-repeated on demand, after a growing pause (docs/adr/market.md).
+widens by *rings* until enough offers fit: related operators, region, everywhere, or only the regions that a public job
+names. A search that found too few is repeated on demand, after a growing pause (docs/adr/market.md).
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ from quorate.verify.stark.statements import BETA
 AGREEING_MIN = 3
 """The smallest quorum that a client chooses by itself."""
 EARLY_MS_MAX = 2 * AHEAD_MS_MAX
-"""How long a job may predate its event. The sender's clock may be ahead of the agent's, and that of the ledger."""
+"""How long a job may predate its event: the sender's clock may lead the agent's, which may lead the ledger's."""
 _ANY_EDITION = re.compile(r"python 3\.[0-9]+ [0-9a-f]{16}")
 """Matches any edition: an export outlives its release, and an honest member runs only an edition that it has."""
 

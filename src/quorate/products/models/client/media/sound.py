@@ -22,7 +22,7 @@ RATE = 16_000
 SAMPLE_BYTES = 2
 STEP, PAUSE_STEPS = RATE // 50, 20
 """Loudness is measured every 20 ms, and a pause is the quietest 0.4 s."""
-SEARCHED = 20 * RATE  # how many samples before a piece's latest end are searched for a pause
+SEARCHED = 20 * RATE  # the most samples that are searched for a pause at a piece's end
 OPPOSED_CORRELATION = -0.5
 PEAK_MAX = 16  # a larger sample means that the file is damaged
 

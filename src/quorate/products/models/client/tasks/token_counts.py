@@ -29,7 +29,7 @@ SHORT_REQUEST_BYTES = 1800
 
 def require_fit(plan: Plan) -> None:
     """Raise a ValueError with cause and fix if the model would refuse the input for its length."""
-    if plan.model.is_added:  # a provider added it: its tokenizer is third-party code, which runs only in a jail
+    if plan.model.is_added:  # a provider's own template and tokenizer are third-party code, run only in a jail
         return
     with contextlib.suppress(ImportError):  # without the extra `models`, only the providers count
         if plan.model.task == "chat":

@@ -13,7 +13,7 @@ LENGTH_RATIO_MIN = 0.9
 """German, French and Romanian are usually longer than English."""
 MEASURED_CHARACTERS_MIN = 40  # the lengths of shorter sentences are not compared
 UNCHANGED_WORDS = 3  # this many copied words in a row count as untranslated
-UNKNOWN_WORDS_MIN = 10  # this many words without a common English one look foreign
+UNKNOWN_WORDS_MIN = 10  # the fewest words that look foreign just because no common English one is among them
 
 _ENGLISH = re.compile(
     "the|and|of|that|with|from|this|these|those|it|its|you|your|they|their|them|she|his|our|were|been|has|have|had|not"

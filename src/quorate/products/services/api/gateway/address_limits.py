@@ -20,7 +20,7 @@ LOOK_UPS_MAX, LOOK_UPS_S = 10, 10.0
 """How many unknown service names an address may look up per period. The node makes 20 look-ups a second in all."""
 KNOWN_NAMES_MAX = 1_024
 STREAMS_MAX, STREAM_S = 32, 1.25 * LEASE_MS / 1000
-"""How many event streams an address may open, and how long the node stays subscribed after a stream's last reader."""
+"""How many different streams an address may read, and how long the node stays subscribed after the last reader."""
 BODIES_BYTES = 12 * MIB
 """Enough for four of the largest unchunked responses, and less than a member queues for one gateway."""
 LARGE_BODIES_BYTES = 96 * MIB

@@ -50,7 +50,7 @@ LARGE_BODIES_BYTES = 512 * MIB
 BODY_S = 900
 """The time in which a whole request body must arrive."""
 SPARE_BYTES = 256 * MIB
-"""Reserve memory for replies to *messages*: requests that, unlike reads, have already changed the service's state."""
+"""Reserve memory for replies to *messages* (requests that may change state), which have already taken effect."""
 NO_ROOM = sentence(
     503,
     "the message was processed, but this gateway has no memory free for the response: with an Idempotency-Key it is "

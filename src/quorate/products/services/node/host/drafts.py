@@ -39,7 +39,7 @@ DRAFTS_MAX = 3
 
 @dataclass
 class _Draft:
-    """The `attempt`-th draft after one head. `said_ms` is when it was last sent, `ran_ms` when our run of it ended."""
+    """The `attempt`-th draft after one head. `said_ms` times the next resend, and `ran_ms` is when our run ended."""
 
     said: SlotDrafted
     statement: DraftResult

@@ -73,7 +73,7 @@ class HostedService:
 
     @property
     def head(self) -> ServiceHead:
-        """The head (summary of the state) after the latest agreed slot (batch of messages) that this member ran."""
+        """The latest agreed head (summary of the state) that this member has reached."""
         return self.replica.head
 
     @property

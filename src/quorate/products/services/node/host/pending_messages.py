@@ -25,7 +25,7 @@ class WaitingMessage:
     message: ServiceMessage
     sender: NodeId
     since_ms: int
-    sent_ms: int  # when its sender last resent it
+    sent_ms: int  # when it last arrived; on a follower, only from `sender`
     passed_on_ms: int = 0  # when it was last forwarded to the leader
     gateways: set[NodeId] = field(default_factory=set)
 

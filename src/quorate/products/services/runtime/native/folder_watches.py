@@ -76,7 +76,7 @@ class FolderRecord:
 
 
 class FolderWatches:
-    """The inotify watches of one jail. A directory beyond the limit of watches is rescanned for each call."""
+    """The inotify watches of one jail. A directory that cannot be watched is rescanned for each call."""
 
     def __init__(self) -> None:
         self._folders: dict[int, FolderRecord] = {}

@@ -109,7 +109,8 @@ class LiveFolder:
             self._scan_folder(self.root, self._top)
 
     def move(self, pieces: Pieces, layers: Layers) -> None:
-        """Make the content match `layers`: a release's files under a state. Raises MalformedBytes or OSError."""
+        """Make the content match `layers`: a release's files under a state. Raises MalformedBytes, or OSError if space
+        runs out."""
         if self.root.source != layers:
             self._move_folder(pieces, self.root, self._top, layers)
 

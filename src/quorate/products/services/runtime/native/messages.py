@@ -37,7 +37,8 @@ class NativeSetup(frames.Frame, frozen=True):
 
 
 class RunNativeCall(frames.Frame, frozen=True):
-    """Requests a call on the state `folder`. The app gets `request`, and may output up to `output_bytes_max`."""
+    """Requests a call on the state `folder`. Our code in the jail gets `request`, and may output up to
+    `output_bytes_max`."""
 
     folder: Digest
     size_bytes: int
