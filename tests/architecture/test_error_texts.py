@@ -34,35 +34,32 @@ EXCEPTIONS = {
 """How many such places a file may have, and why."""
 
 DECODERS = {
-    "a job's detail, or a quote's": {
+    "a node, which may be of an earlier release, sends the detail of a job, a quote or a refusal as one line": {
         "api/error_codes.py",
         "cli/jobs/explain_output.py",
         "client/submission/preemption.py",
-        "errors.py",
-        "market/shortage_report.py",
-        "node/roles/requester/views.py",
     },
-    "a refusal by a provider or the ledger": {
+    "the stored state of a job has its detail as one line": {"node/roles/requester/views.py"},
+    "the message of an error may quote a line from any of these sources": {"errors.py"},
+    "a provider or the ledger, which may be of an earlier release, sends its refusal as one line": {
         "jobs/ledger_refusals.py",
         "jobs/requester/endings.py",
         "jobs/requester/lifecycle.py",
     },
-    "what the code of a job prints or raises": {
-        "client/formatting/run_endings.py",
+    "a job prints the line in its log": {"client/formatting/run_endings.py"},
+    "the checks of `quorate_models` also run in jobs, so they raise a ValueError with the line": {
         "products/models/client/tasks/__init__.py",
     },
-    "why an engine or its child process cannot run": {
+    "a failed self-test may quote the line in a frame from the jail's supervisor process": {
         "client/drafting/runtime_choice.py",
-        "client/local/local_run.py",
-        "execute/functions/model_install.py",
         "execute/machine/agent.py",
         "execute/native/install.py",
-        "execute/sandbox/backend.py",
-        "node/roles/provider/functions.py",
         "node/roles/provider/problems.py",
     },
+    "`Execution.failure` is one line, which also arrives from workers and from Slurm": {"client/local/local_run.py"},
+    "the child process that converts a model sends its error as one line": {"node/roles/provider/functions.py"},
 }
-"""The files that call `cause_and_fix`, by the line that arrives there as text."""
+"""The files that call `cause_and_fix`, by the reason why the line arrives there as text."""
 
 
 def list_caught_names(tree: ast.AST) -> set[tuple[str, int]]:
@@ -137,4 +134,4 @@ def test_no_code_rewrites_or_matches_the_text_of_an_error(sources: dict[str, str
 
 def test_a_line_is_decoded_only_where_it_arrives_as_text(sources: dict[str, str]) -> None:
     callers = {name for name, text in sources.items() if re.search(r"\bcause_and_fix\(", text)}
-    assert callers - set().union(*DECODERS.values()) == set()
+    assert callers == set().union(*DECODERS.values())

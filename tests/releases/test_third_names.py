@@ -152,7 +152,7 @@ def test_a_job_whose_edition_nobody_offers_names_the_release_that_the_providers_
     first, second, *_, newest = (f"native:{edition.entry()}" for edition in EDITIONS)
     program = native_draft(then=["one.py"]).program
     advise = kind_of(program).how_to_offer
-    assert "upgrade Quorate on the providers" in advise(program, [first])
+    assert "upgrade Quorate on the providers" in advise(program, [first])[1]
     needed = f"Quorate {NEWEST_EDITION.release} or later" if NEWEST_EDITION.release else "your release of Quorate"
-    assert f"install {needed} on the providers" in advise(program, [first, second])
-    assert "install Quorate 0.4.0 or later" in advise(native_program(NO_PACKAGES, edition=EDITIONS[1])[0], [newest])
+    assert f"install {needed} on the providers" in advise(program, [first, second])[1]
+    assert "install Quorate 0.4.0 or later" in advise(native_program(NO_PACKAGES, edition=EDITIONS[1])[0], [newest])[1]

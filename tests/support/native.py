@@ -29,7 +29,7 @@ def native_visible(*runtimes: str) -> Iterator[None]:
     with runtimes_visible(*runtimes), pytest.MonkeyPatch.context() as patch:
         patch.delenv(host_requirements.VARIABLE, raising=False)
         if lack := host_requirements.lack():
-            pytest.skip(lack)
+            pytest.skip(str(lack))
         if not STORE.has_root():
             pytest.skip("the runtime native is not installed: quorate runtime add native")
         yield

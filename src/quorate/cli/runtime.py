@@ -180,7 +180,7 @@ def _diagnose_native() -> str:
     if host_requirements.is_hidden() or not store.is_installed():
         return ""
     try:
-        return host_requirements.lack(is_own=True) or asyncio.run(self_test_once(store))
+        return str(host_requirements.lack(is_own=True) or asyncio.run(self_test_once(store)))
     except errors.UnsupportedMachine as error:
         return str(error)
 

@@ -163,9 +163,9 @@ class ProgramKind:
         """Return the extra trust assumptions that a receipt lists for this kind."""
         return ()
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        """Return a hint for when no provider offers `program`. `offered` holds all providers' capabilities."""
-        return ""
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str] | None:
+        """Return why no provider offers `program`, and the fix. `offered` holds all providers' capabilities."""
+        return None
 
     def require_use(self, resources: Resources, stored_bytes: int) -> None:
         """Raise ContradictoryOptions if the job requests a GPU, or less storage than `stored_bytes`, which is the

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from quorate.errors import cause_and_fix
 from quorate.execute.kinds import kind_of
 from quorate.market.offer_book import Listing
 from quorate.market.outlier_filter import TOO_DEAR
@@ -25,7 +24,7 @@ NO_PROVER = "no provider sells proof stark"
 def too_few(core: JobCore, found: int, listings: Sequence[Listing], rules: Sequence[str]) -> str:
     """Return the message for a job whose offers fill only `found` positions. `rules` has each removed offer's rule."""
     counts = Counter(rules)
-    cause, fix = cause_and_fix(_describe_cause(core, found, listings))
+    cause, fix = _describe_cause(core, found, listings)
     if counts["engine"] and not fix:
         fix = "request fewer replicas, or wait until all providers run the same engine"
     if counts["bond"] and not fix:
@@ -68,14 +67,15 @@ def absent_operator(core: JobCore, listings: Sequence[Listing]) -> str:
     )
 
 
-def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> str:
+def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> tuple[str, str]:
+    """Return the cause of the shortage and its fix, which may be empty."""
     wanted, regions = core.regions, sorted({listing.offer.region for listing in listings})
     if wanted and regions and not set(wanted) & set(regions):
-        return f"no provider is in region {' or '.join(wanted)}; the available regions are: {', '.join(regions)}"
+        return f"no provider is in region {' or '.join(wanted)}; the available regions are: {', '.join(regions)}", ""
     program, offered = core.program, {word for one in listings for word in one.offer.capabilities}
     if offered and not rules_among(one.offer.protocol for one in listings).allows(program.capabilities[0]):
         fix = "have its founder run quorate network upgrade"
-        return f"the protocol of this network is too old for {program.kind.replace('_', ' ')} jobs; fix: {fix}"
+        return f"the protocol of this network is too old for {program.kind.replace('_', ' ')} jobs", fix
     if (
         offered
         and program.capabilities[0] not in offered
@@ -87,20 +87,19 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> s
     if offered and program.needs_second_engine and len(able) < min(len(everybody), method_of(core.proof).places):
         return (
             f"the program is a component or uses newer features of WebAssembly, which only {len(able)} of "
-            f"{len(everybody)} operators offer; fix: have the providers install Quorate 0.6.0 or later, or pass --here"
+            f"{len(everybody)} operators offer",
+            "have the providers install Quorate 0.6.0 or later, or pass --here",
         )
     if offered and (lack := _describe_enclave_gap(core, [one.offer for one in listings])):
         return lack
     if offered and method_of(core.proof).is_proved and not any(one.offer.prices.prove_micro for one in listings):
         fix = "pass --proof quorum, or wait a minute if the providers are new, because they test their prover first"
-        return f"{NO_PROVER}; fix: {fix}"
+        return NO_PROVER, fix
     code = core.demands.enclave_code
     codes = {o.offer.enclave.measurement for o in listings if o.offer.enclave}
     if code and codes and code not in codes:
-        return (
-            f"no enclave runs the code {code.hex()[:8]} that your installation expects; fix: install the providers' "
-            "version of Quorate"
-        )
+        fix = "install the providers' version of Quorate"
+        return f"no enclave runs the code {code.hex()[:8]} that your installation expects", fix
     proof, width = core.proof, method_of(core.proof).places
     what = f"{width} replicas need {width}" if width == proof.replicas else f"proof {proof.method} needs {width}"
     demands = core.demands
@@ -110,21 +109,20 @@ def _describe_cause(core: JobCore, found: int, listings: Sequence[Listing]) -> s
     )
     if tier_of(core).is_joint:
         fix = "name or invite other operators; quorate network members lists them"
-        return f"the job needs operators of {width} neighbourhoods, but only {found} can run it{among}; fix: {fix}"
-    return f"{what} independent operators, but only {found} can run this job{among}"
+        return f"the job needs operators of {width} neighbourhoods, but only {found} can run it{among}", fix
+    return f"{what} independent operators, but only {found} can run this job{among}", ""
 
 
-def _describe_enclave_gap(core: JobCore, offers: list[Offer]) -> str:
+def _describe_enclave_gap(core: JobCore, offers: list[Offer]) -> tuple[str, str] | None:
     for family in tier_of(core).simulated:
         if not any(family in offer.capabilities for offer in offers):
-            return f"no provider offers {family}; fix: start providers with --{family}"
+            return f"no provider offers {family}", f"start providers with --{family}"
     if not core.demands.launch_measurements:
-        return ""
+        return None
     if not rules_among(offer.protocol for offer in offers).has_hardware_enclaves:
-        return (
-            "this network's protocol is too old for enclave hardware; fix: have its founder run quorate network upgrade"
-        )
+        fix = "have its founder run quorate network upgrade"
+        return "this network's protocol is too old for enclave hardware", fix
     launched = {offer.enclave.measurement for offer in offers if offer.enclave and offer.enclave.family in VM_FAMILIES}
     if launched.isdisjoint(core.demands.launch_measurements):
-        return "no provider has enclave hardware with such a launch measurement; fix: have a provider start that image"
-    return ""
+        return "no provider has enclave hardware with such a launch measurement", "have a provider start that image"
+    return None

@@ -90,4 +90,5 @@ def test_advice_for_large_results_names_the_release_that_the_providers_need() ->
     _, fix = limit_reached(view, NEW_NETWORK_LIMITS, "output_limit", True)  # type: ignore[arg-type, misc]
     assert fix.startswith("pass --output-kib 655360, for which the providers need a newer Quorate")
     first, second = native_program(NO_WHEELS)[0], native_program(NO_PACKAGES, edition=NEWEST_EDITION)[0]
-    assert "need a newer Quorate than 0.3.0 for large files" in kind_of(second).how_to_offer(second, first.capabilities)
+    cause, _ = kind_of(second).how_to_offer(second, first.capabilities)
+    assert "need a newer Quorate than 0.3.0 for large files" in cause

@@ -46,8 +46,9 @@ def test_a_machine_gets_the_first_sandbox_that_it_supports(monkeypatch, tmp_path
     monkeypatch.delenv(VARIABLE, raising=False)
     monkeypatch.setenv("QUORATE_RUNTIMES", str(tmp_path))  # the choice is cached for each value
     monkeypatch.setattr(backend, "can_trace", lambda: can_trace)
-    for need in ("platform", "user_namespaces", "overlay"):
-        fault = "it is forbidden" if need == lacking else ""
+    cause = "it is forbidden"
+    for need, problem in {"platform": cause, "user_namespaces": UnsupportedMachine(cause), "overlay": cause}.items():
+        fault = problem if need == lacking else None
         monkeypatch.setattr(backend, f"diagnose_{need}", lambda *_, fault=fault: fault)
     assert backend.choose_own_backend().name == name
 

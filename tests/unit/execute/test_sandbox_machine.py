@@ -40,7 +40,7 @@ def test_refused_user_namespaces_are_named(files: dict[str, str], words: str, tm
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text(text + "\n")
-    assert re.search(words, diagnose_user_namespaces(tmp_path))
+    assert re.search(words, str(diagnose_user_namespaces(tmp_path)))
 
 
 UNPRIVILEGED = {"Uid": "1000\t1000\t1000\t1000", "NoNewPrivs": "1"} | {

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from tests.support.patience import HUNG_S
 from tests.support.tiny_encoder import write_encoder
 
-from quorate.errors import UnreadableFile
+from quorate.errors import UnreadableFile, UnsupportedMachine
 from quorate.execute.functions import model_install
 from quorate.execute.functions.added.records import recall_model, record_model
 from quorate.execute.functions.added.sources import describe_directory
@@ -35,7 +35,7 @@ RESNET = catalogue()["resnet18"]
 def store(tmp_path, monkeypatch):
     """A store with a root, on a machine that can run it."""
     monkeypatch.setenv("QUORATE_RUNTIMES", str(tmp_path / "runtimes"))
-    monkeypatch.setattr(host_requirements, "lack", lambda: "")
+    monkeypatch.setattr(host_requirements, "lack", lambda: None)
     store = NativeStore()
     (store.root / TREE).mkdir(parents=True)
     return store
@@ -54,7 +54,7 @@ def test_a_model_is_outdated_only_if_another_release_has_installed_it(store, mon
     assert not is_outdated(RESNET)
     shutil.rmtree(store.root)
     assert is_outdated(RESNET)
-    monkeypatch.setattr(host_requirements, "lack", lambda: "QUORATE_NATIVE is off")
+    monkeypatch.setattr(host_requirements, "lack", lambda: UnsupportedMachine("QUORATE_NATIVE is off"))
     assert not is_outdated(RESNET)
 
 

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from quorate.cli.machines.network_upgrade import print_protocol, release_cells
+from quorate.errors import UnsupportedMachine
 from quorate.execute.limits import machine_memory
 from quorate.execute.native import engine
 from quorate.execute.runtimes.published import runtime_named
@@ -114,7 +115,8 @@ async def test_native_is_a_problem_only_while_it_is_turned_on_and_fails(
 ) -> None:
     store = Mock(folder=tmp_path, root=tmp_path)
     monkeypatch.setattr(engine, "diagnose_uninstalled_backend", lambda folder: "")  # this machine may have none
-    monkeypatch.setattr(engine.host_requirements, "lack", lambda: "bubblewrap does not start; fix: allow it")
+    lack = UnsupportedMachine("bubblewrap does not start", fix="allow it")
+    monkeypatch.setattr(engine.host_requirements, "lack", lambda: lack)
     native = engine.OfferedScripts(store, 1, 1000, is_local=False)
     checks = MachineChecks(config, native=native)
     await native._poll()

@@ -148,7 +148,7 @@ def _install_runtime(narrator: Narrator) -> str:
         if not problem:
             return NATIVE
         narrator.step(f"The script will run in {RUNTIME}, because {NATIVE} cannot run here")
-        narrator.line(problem)
+        narrator.line(str(problem))
     add_runtime(narrator)
     return RUNTIME
 

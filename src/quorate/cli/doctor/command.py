@@ -221,7 +221,7 @@ def native_facts() -> dict[str, Any]:
     store = NativeStore()
     add = "quorate runtime add native"
     # `lack` says why it cannot run; `is_own` asks only about the user's own runs.
-    problem = machine.lack(is_own=True) or ("" if store.has_root() else f"not installed; fix: {add}")
+    problem = str(machine.lack(is_own=True) or ("" if store.has_root() else f"not installed; fix: {add}"))
     with JailSupervisors(is_own=True) as supervisors:
         problem = problem or foreground.run(lambda: self_test(store, supervisors))
     offered = "turned on" if store.is_turned_on() else f"only for you; {add} offers it to others"
@@ -230,7 +230,7 @@ def native_facts() -> dict[str, Any]:
         "detail": problem or (f"only for you; {others}" if (others := machine.lack()) else offered),
         "sandbox": choose_own_backend().describe(),
         "layers": supervisors.layers,
-        "cure": list_apparmor_commands() if diagnose_user_namespaces() == APPARMOR else [],
+        "cure": list_apparmor_commands() if diagnose_user_namespaces() is APPARMOR else [],
     }
 
 

@@ -288,8 +288,8 @@ async def prepare_machine(
 
     The user's own runs (`is_own`) need no namespaces. See `install_root` for `on_downloaded`.
     """
-    if problem := host_requirements.lack(is_own=is_own):
-        return _parse_problem(problem)
+    if lack := host_requirements.lack(is_own=is_own):
+        return UnsupportedMachine(lack.message, fix=lack.fix)
     from quorate.client.transport.package_download import from_peers
     from quorate.execute.native.install import install_root
     from quorate.execute.native.selftest import self_test_once
@@ -299,13 +299,10 @@ async def prepare_machine(
         await install_root(NativeStore(), lambda line: note(ProgressNote(line)), from_peers, on_downloaded)
     except (UserError, WorldError) as error:
         return error
-    problem = await self_test_once(NativeStore())
-    return _parse_problem(problem) if problem else None
-
-
-def _parse_problem(line: str) -> UnsupportedMachine:
-    cause, fix = cause_and_fix(line)
-    return UnsupportedMachine(cause, fix=fix)
+    if problem := await self_test_once(NativeStore()):
+        cause, fix = cause_and_fix(problem)
+        return UnsupportedMachine(cause, fix=fix)
+    return None
 
 
 async def _pack(lane: ScriptVariant) -> Packing:

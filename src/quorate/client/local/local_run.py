@@ -402,9 +402,9 @@ def require_providers_sandbox(draft: Draft) -> None:
     """Raise UnsupportedMachine unless this machine can run the untrusted draft in a provider's full sandbox."""
     is_native = unchosen_variants(draft) or kind_of(draft.program).has_wheels
     if is_native and (backend := choose_own_backend()).name != NAMESPACES:
-        cause, fix = cause_and_fix(host_requirements.lack() or f"{backend.reason}; fix: use namespaces")
+        lack = host_requirements.lack() or UnsupportedMachine(backend.reason, fix="use namespaces")
         raise UnsupportedMachine(
-            f"the code of another party needs the full sandbox, but {cause}", field="runtime", fix=fix
+            f"the code of another party needs the full sandbox, but {lack.message}", field="runtime", fix=lack.fix
         )
 
 

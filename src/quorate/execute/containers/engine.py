@@ -97,7 +97,7 @@ class Containers(SandboxEngine):
     async def _self_test(self) -> None:
         processor = PROCESSORS.get(machine_name(), "")
         if problem := diagnose_jail_support(self._place, "QUORATE_HOME") if processor else NEEDS_LINUX:
-            self.lack = problem
+            self.lack = str(problem)
             return
         find_backend(None)  # fail before building the image if no jail backend is suitable
         image = await asyncio.to_thread(probe_image)

@@ -10,7 +10,7 @@ import functools
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from quorate.errors import UnsupportedMachine, WorldError, cause_and_fix
+from quorate.errors import UnsupportedMachine, WorldError
 from quorate.execute.functions.added.records import recall_model, record_model
 from quorate.execute.functions.catalogue import CatalogueModel, conversion_name, converted_folder
 from quorate.execute.functions.catalogue.source_files import DownloadProgress, SourceFiles
@@ -148,7 +148,7 @@ def _conversions(store: NativeStore, model: CatalogueModel) -> dict[str, CacheRe
 
 def _require_native(model: CatalogueModel) -> None:
     if problem := host_requirements.lack():
-        cause, fix = cause_and_fix(problem)
+        fix = problem.fix
         if diagnose_platform():  # the default fix suggests the runtime `python`, which cannot run models
             fix = "sell models on Linux with a processor of level x86-64-v3; any machine can buy them"
-        raise UnsupportedMachine(cause, field=model.name, fix=fix)
+        raise UnsupportedMachine(problem.message, field=model.name, fix=fix)

@@ -90,22 +90,20 @@ class ContainerKind(ProgramKind):
     def is_repeatable(self, program: Program) -> bool:
         return program.profile == REPEATABLE
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
         prefix = f"{CONTAINER}:"
         others = sorted(word.removeprefix(prefix)[:16] for word in offered if word.startswith(prefix))
         if not others:
             fix = "restart the providers with quorate node start --containers or quorate localnet up --containers"
-            return f"no provider runs containers; fix: {fix}"
+            return "no provider runs containers", fix
         processor = program.entry.partition(" ")[0]
         if processor in others and self.is_revised(program):
-            return f"no provider can take the image; fix: {NEEDS_NEWER_PROVIDERS}"
+            return "no provider can take the image", NEEDS_NEWER_PROVIDERS
         if processor in others:
             fix = "upgrade the providers, or pass the command after -- with absolute paths"
-            return f"no provider can start an image in its WORKDIR; fix: {fix}"
-        return (
-            f"the image is for the processor {processor[:16]}, the providers have {others[0]}; "
-            f"fix: docker build --platform linux/{others[0]}"
-        )
+            return "no provider can start an image in its WORKDIR", fix
+        fix = f"docker build --platform linux/{others[0]}"
+        return f"the image is for the processor {processor[:16]}, the providers have {others[0]}", fix
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # do not rely on the requester's node to have checked
@@ -121,8 +119,8 @@ class PinnedContainerKind(ContainerKind):
     any_engine = False
     caveats = (PINS, TIME)
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        return "no provider runs containers with these pins; fix: use the providers' release of Quorate"
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
+        return "no provider runs containers with these pins", "use the providers' release of Quorate"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         return ContainerTask(**msgspec.structs.asdict(super().task(key, core, guest)) | {"is_pinned": True})

@@ -79,8 +79,8 @@ class FunctionKind(ProgramKind):
                 raise InexactFunction(f"{program.entry} is not exact, and only text and floats can be compared roughly")
         return super().difference(program, given, known)
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        return f"no provider sells function {program.entry}; fix: quorate function add {program.entry} on a provider"
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
+        return f"no provider sells function {program.entry}", f"quorate function add {program.entry} on a provider"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         from quorate.execute.functions.task import FunctionTask

@@ -56,8 +56,8 @@ class ModelKind(ProgramKind):
     def compared(self, program: Program) -> str:
         return "all numbers of the output; floats may be off by a thousandth of the largest (float16: a fiftieth)"
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        return "no provider runs models; fix: run pip install 'quorate[models]' on the providers, and restart them"
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
+        return "no provider runs models", "run pip install 'quorate[models]' on the providers, and restart them"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # do not rely on the requester's node to have checked

@@ -67,7 +67,7 @@ class NativeKind(ProgramKind):
             if is_set:
                 raise ContradictoryOptions(f"a native script {reason}", field=field, fix="omit this option")
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
         from quorate.execute.native.editions import entry_has_starter, find_edition  # most commands need no edition
 
         entries = [word.removeprefix(f"{NATIVE}:") for word in offered if word.startswith(f"{NATIVE}:")]
@@ -76,14 +76,14 @@ class NativeKind(ProgramKind):
                 "the providers need a newer Quorate than 0.3.0 for large files, more than 4 GiB of memory, "
                 "conda packages, or anything but a single Python script"
             )
-            return f"{message}; fix: upgrade Quorate on the providers, or run the job with --here"
+            return message, "upgrade Quorate on the providers, or run the job with --here"
         if entries:
             edition = find_edition(program.entry)
             since = edition.release if edition else ""
             release = f"Quorate {since} or later" if since else "your release of Quorate"
             fix = f"install {release} on the providers, or omit --same-processor"
-            return f"no provider has this edition of the runtime native; fix: {fix}"
-        return "no provider has the runtime native; fix: quorate runtime add native"
+            return "no provider has this edition of the runtime native", fix
+        return "no provider has the runtime native", "quorate runtime add native"
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         self.require_options(core)  # do not rely on the requester's node to have checked

@@ -45,10 +45,9 @@ class PlanKind(ProgramKind):
                     fix="omit this option",
                 )
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
-        return (
-            "no provider computes on shares; fix: run pip install 'quorate[shares]' on the providers, and restart them"
-        )
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str]:
+        fix = "run pip install 'quorate[shares]' on the providers, and restart them"
+        return "no provider computes on shares", fix
 
     def task(self, key: bytes, core: JobCore, guest: Guest) -> Task:
         """Build the task, and check the plan and its cost here, because the requester's node is not trusted to."""

@@ -37,9 +37,9 @@ class RuntimeKind(ProgramKind):
     def trusted(self, program: Program, wording: Wording) -> tuple[str, ...]:
         return (wording.say("runtime", entry=ascii(program.entry[:40]), digest=program.digest.hex()[:16]),)
 
-    def how_to_offer(self, program: Program, offered: Collection[str]) -> str:
+    def how_to_offer(self, program: Program, offered: Collection[str]) -> tuple[str, str] | None:
         known = runtime_of(program.digest)
-        return f"no provider has the runtime {known.name}; fix: quorate runtime add {known.name}" if known else ""
+        return (f"no provider has the runtime {known.name}", f"quorate runtime add {known.name}") if known else None
 
     def require_options(self, core: JobCore) -> None:
         if withheld := [word for word in GIVEN if word not in core.program.given]:

@@ -95,7 +95,7 @@ class NativeScripts(SandboxEngine):
         return chain.shift(seen or Glimpse()) if chain else seen
 
     async def start(self) -> None:
-        self.lack = host_requirements.lack(is_own=True)
+        self.lack = str(host_requirements.lack(is_own=True) or "")
         self._data.sweep()
 
     async def close(self) -> None:
@@ -320,7 +320,7 @@ class OfferedScripts(NativeScripts):
             self.failure = self.lack
         elif not self.capabilities or self._has_jail_failed:
             self._has_jail_failed = False
-            problem = host_requirements.lack() or await self._repair_and_test()
+            problem = str(host_requirements.lack() or await self._repair_and_test())
             self.supervisors.close()
             if problem and problem != self.lack:
                 log.error("the native runtime is not offered: %s", problem)

@@ -108,7 +108,8 @@ async def add_native(
             problem = await self_test(store, supervisors)
         if problem:
             store.switch.unlink(missing_ok=True)
-            raise _unsupported(f"native failed its self-test: {problem}")
+            message, fix = cause_and_fix(f"native failed its self-test: {problem}")
+            raise UnsupportedMachine(message, field="runtime", fix=fix or "see `quorate doctor`")
         if supervisors.is_traced:
             note(f"only your own runs can use it: {host_requirements.lack() or 'providers never use the tracer'}")
         store.switch.touch()
@@ -223,9 +224,4 @@ def _merge(draft: Path, changed: list[Path]) -> None:
 
 def _require_machine() -> None:
     if problem := host_requirements.lack(is_own=True):
-        raise _unsupported(problem)
-
-
-def _unsupported(reason: str) -> UnsupportedMachine:
-    message, fix = cause_and_fix(reason)
-    return UnsupportedMachine(message, field="runtime", fix=fix or "see `quorate doctor`")
+        raise UnsupportedMachine(problem.message, field="runtime", fix=problem.fix)

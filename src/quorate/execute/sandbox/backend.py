@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from quorate.errors import InvalidField, cause_and_fix
+from quorate.errors import InvalidField
 from quorate.execute import landlock
 from quorate.execute.runtimes.folder import find_runtimes_folder
 from quorate.execute.sandbox.bubblewrap_program import PINNED_PROGRAM, diagnose_system_bubblewrap, find_bubblewrap
@@ -65,9 +65,9 @@ def _choose_by_machine(runtimes: str | None) -> OwnBackend:
     """Choose the back end from what the machine supports. `runtimes` is only the cache key."""
     if problem := diagnose_platform():
         return OwnBackend(MACHINE, problem)
-    if not (problem := diagnose_user_namespaces() or diagnose_overlay(find_runtimes_folder())):
+    refusal = diagnose_user_namespaces()
+    if not (reason := refusal.message if refusal else diagnose_overlay(find_runtimes_folder())):
         return OwnBackend(NAMESPACES)
-    reason, _ = cause_and_fix(problem)
     return OwnBackend(TRACER, reason) if can_trace() else OwnBackend(MACHINE, f"{reason}, and so is ptrace")
 
 

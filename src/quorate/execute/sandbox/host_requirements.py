@@ -16,14 +16,13 @@ import tempfile
 from functools import cache
 from pathlib import Path
 
+from quorate.errors import UnsupportedMachine
 from quorate.files.user_cache import forbids_execution
 
 REQUIRED_PROGRAM = "bubblewrap"
 """The program that a system needs to run containers, as named in messages for users."""
-APPARMOR = "AppArmor refuses user namespaces to this Python; fix: add the profile that quorate doctor prints"
-REFUSED = (
-    "user namespaces are refused here, as in most containers; "
-    "fix: run Quorate on the host, or start the container with the options in docs/guides/machines/hosting.md"
+APPARMOR = UnsupportedMachine(
+    "AppArmor refuses user namespaces to this Python", fix="add the profile that quorate doctor prints"
 )
 PROFILE = "/etc/apparmor.d/quorate"
 SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
@@ -50,17 +49,19 @@ def describe_processor(name: str) -> str:
     return found[1] if found else ""
 
 
-def diagnose_jail_support(folder: Path, variable: str) -> str:
-    """Return why no jail with namespaces can run programs from `folder`, with the fix, or an empty string."""
+def diagnose_jail_support(folder: Path, variable: str) -> UnsupportedMachine | None:
+    """Return why no jail with namespaces can run programs from `folder`, or None."""
     return diagnose_folder(folder, variable) or diagnose_user_namespaces()
 
 
-def diagnose_folder(folder: Path, variable: str) -> str:
-    """Return why programs cannot run from `folder`, or "". The fix names `variable`, which selects the directory."""
+def diagnose_folder(folder: Path, variable: str) -> UnsupportedMachine | None:
+    """Return why programs cannot run from `folder`, or None. The fix names `variable`, which selects the directory."""
     existing = _find_existing(folder)
     if forbids_execution(existing):
-        return f"{existing} is mounted noexec; fix: mount it with exec, or choose another {variable}"
-    return ""
+        return UnsupportedMachine(
+            f"{existing} is mounted noexec", fix=f"mount it with exec, or choose another {variable}"
+        )
+    return None
 
 
 def _find_existing(folder: Path) -> Path:
@@ -92,17 +93,18 @@ def can_trace() -> bool:
 
 
 @cache
-def diagnose_user_namespaces(proc: Path = Path("/proc")) -> str:
-    """Return why this process cannot create user namespaces, with the fix, or an empty string if it can."""
+def diagnose_user_namespaces(proc: Path = Path("/proc")) -> UnsupportedMachine | None:
+    """Return why this process cannot create user namespaces, or None. The error is cached, so raise only a copy."""
     for name, value in SWITCHES.items():
         if _read_setting(proc / "sys" / name.replace(".", "/")) == "0":
-            return f"user namespaces are turned off; fix: sudo sysctl {name}={value}"
+            return UnsupportedMachine("user namespaces are turned off", fix=f"sudo sysctl {name}={value}")
     is_restricted = _read_setting(proc / "sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
     if is_restricted and _read_setting(proc / "self/attr/apparmor/current") == "unconfined":
         return APPARMOR
     if shutil.which(TRIAL[0]) and subprocess.run(TRIAL, capture_output=True, check=False).returncode:
-        return REFUSED
-    return ""
+        fix = "run Quorate on the host, or start the container with the options in docs/guides/machines/hosting.md"
+        return UnsupportedMachine("user namespaces are refused here, as in most containers", fix=fix)
+    return None
 
 
 def list_apparmor_commands() -> list[str]:

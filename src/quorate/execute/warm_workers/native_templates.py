@@ -63,7 +63,7 @@ async def template_command(
     """Return the command that runs the native sandbox's Python with `arguments`. Missing wheels are downloaded, and
     protected from eviction until `held` is closed. Raises a UserError or a WorldError."""
     if lack := host_requirements.lack():
-        raise UnsupportedMachine(lack, field="runtime")
+        raise UnsupportedMachine(str(lack), field="runtime")
     store = NativeStore()
     await repair_runtime(store)
     with JailSupervisors() as supervisors:

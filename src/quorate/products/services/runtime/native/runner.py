@@ -79,7 +79,7 @@ class NativeMachine(NamedTuple):
             if not self.scripts.capabilities:
                 return self.scripts.lack or "the native runtime is not offered here"
         elif lack := host_requirements.lack():
-            return lack
+            return str(lack)
         elif not self.scripts.store.is_installed():
             return f"the runtime {NATIVE} is not installed here; run `quorate runtime add {NATIVE}`"
         makers = ("", host_requirements.maker())
