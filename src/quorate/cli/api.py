@@ -12,7 +12,7 @@ from quorate.api.runs_description import PORT, RUNS
 from quorate.cli import products
 from quorate.cli.dashboard import check_port
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.files.keys import read_secret, write_secret
 from quorate.home.config import home_folder
@@ -25,7 +25,11 @@ KEY_FILE = "api.key"
 app = App(
     name="api",
     help_epilogue=epilogue(
-        "quorate api\nquorate api --port 0 --json", errors.InvalidField, errors.MissingKey, errors.PortTaken, *WORLD
+        "quorate api\nquorate api --port 0 --json",
+        errors.InvalidField,
+        errors.MissingKey,
+        errors.PortTaken,
+        *SYSTEM_ERRORS,
     ),
 )
 

@@ -13,7 +13,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.keys.keyring import USER
 from quorate.dashboard.sign_in import CODE_S, BrowserSession
@@ -31,7 +31,7 @@ app = App(
         errors.InvalidField,
         errors.MissingKey,
         errors.PortTaken,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
 

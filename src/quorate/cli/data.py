@@ -9,7 +9,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli import products
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.transfer_display import TransferDisplay
 from quorate.model.users.grant import DID
@@ -24,7 +24,9 @@ EXAMPLE = "quorate data add trips.csv\nquorate run month.py 3 --data trips"
 app = App(
     name="data",
     help="Upload large files once, and use them in many jobs.",
-    help_epilogue=epilogue(f"{EXAMPLE}\nquorate data list\nquorate data remove trips", errors.UnknownData, *WORLD),
+    help_epilogue=epilogue(
+        f"{EXAMPLE}\nquorate data list\nquorate data remove trips", errors.UnknownData, *SYSTEM_ERRORS
+    ),
 )
 for command in products.DATA_COMMANDS:
     app.command(command.import_path(products.PACKAGE), name=command.name, help=command.help)
@@ -37,7 +39,7 @@ for command in products.DATA_COMMANDS:
         errors.TooLarge,
         errors.InvalidField,
         errors.DiskFull,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOptions = PLAIN) -> int:
@@ -75,7 +77,9 @@ def add(path: str, /, *, name: str = "", fresh: bool = False, output: OutputOpti
     return foreground.with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate data take GRANT trips", errors.UnknownAccess, errors.NameTaken, *WORLD))
+@app.command(
+    help_epilogue=epilogue("quorate data take GRANT trips", errors.UnknownAccess, errors.NameTaken, *SYSTEM_ERRORS)
+)
 def take(grant: str, name: str, /, *, output: OutputOptions = PLAIN) -> int:
     """Use a data set that someone has granted to you. Nothing is copied.
 
@@ -95,7 +99,7 @@ def take(grant: str, name: str, /, *, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate data list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate data list", *SYSTEM_ERRORS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """List your data sets."""
     views = foreground.with_client(lambda client: client.list_data())
@@ -105,7 +109,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     )
 
 
-@app.command(help_epilogue=epilogue("quorate data remove trips", errors.UnknownData, *WORLD))
+@app.command(help_epilogue=epilogue("quorate data remove trips", errors.UnknownData, *SYSTEM_ERRORS))
 def remove(name: str, /, *, output: OutputOptions = PLAIN) -> int:
     """Remove a data set from your node, and its key from this machine. Your own files are kept.
 

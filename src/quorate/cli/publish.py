@@ -8,7 +8,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ASKED, epilogue
+from quorate.cli.options.help_pages import REQUEST_ERRORS, epilogue
 from quorate.files.project_files import SAVED_COMMAND_FILE
 
 app = App(
@@ -17,7 +17,7 @@ app = App(
         "quorate run --save clean.py --then fit.R\nquorate publish paper.zip\n"
         "quorate publish paper.zip --on lab-server\n"
         "quorate publish paper.zip --withhold data/people.csv\nquorate publish paper.zip --disclose ../regions.csv",
-        *ASKED,
+        *REQUEST_ERRORS,
         errors.UnreadableFile,
         errors.BadText,
         errors.NotAllowed,

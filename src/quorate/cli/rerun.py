@@ -18,7 +18,7 @@ from quorate.cli import products
 from quorate.cli.jobs.run_summary import end_line, files_parts
 from quorate.cli.options.bundle_options import InputOptions, RerunOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ENDED, PAID, WORLD, epilogue
+from quorate.cli.options.help_pages import JOB_END_ERRORS, PAYMENT_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.publishing_notes import print_progress
 from quorate.client.local.places import HERE, Place
@@ -62,9 +62,9 @@ app = App(
         errors.PolicyRefused,
         errors.ContradictoryOptions,
         errors.UnsupportedMachine,
-        *PAID,
-        *ENDED,
-        *WORLD,
+        *PAYMENT_ERRORS,
+        *JOB_END_ERRORS,
+        *SYSTEM_ERRORS,
         done="the rerun produced the same bytes",
     ),
 )

@@ -13,7 +13,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.endpoints import admission
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.credentials.store import CredentialStore
@@ -120,7 +120,7 @@ def _say(view: CredentialView, first: str, output: OutputOptions) -> int:
 
 @app.command(
     help_epilogue=epilogue(
-        f"{EXAMPLE}\nquorate credential issue model flood.py --claim checked_by=university", *REFUSED, *WORLD
+        f"{EXAMPLE}\nquorate credential issue model flood.py --claim checked_by=university", *REFUSED, *SYSTEM_ERRORS
     )
 )
 def issue(
@@ -401,7 +401,7 @@ def _say_audit(found: NodeAudit, output: OutputOptions) -> None:
 @app.command(
     help_epilogue=epilogue(
         "quorate credential audit sales.py --file sales.csv --every 3600",
-        *(errors.WrongResult, errors.JobFailed, errors.InvalidField, errors.MissingExtra, *WORLD),
+        *(errors.WrongResult, errors.JobFailed, errors.InvalidField, errors.MissingExtra, *SYSTEM_ERRORS),
         done="the provider's result was correct",
     )
 )

@@ -10,7 +10,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli.jobs.job_ids import client_of_job
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.model.users.grant import DID, GRANT_DAYS, GrantKind, GrantView, did_of
 
@@ -30,14 +30,21 @@ MAY = {
 app = App(
     name="grant",
     help="Give another person access to a result, job, blob, data set or function.",
-    help_epilogue=epilogue(f"{EXAMPLE}\nquorate grant list", errors.UnknownAccess, *WORLD),
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate grant list", errors.UnknownAccess, *SYSTEM_ERRORS),
 )
 
 
 @app.command(
     help_epilogue=epilogue(
         f"{EXAMPLE}\nquorate grant add CONTRACT.register --kind function --to did:quorate:ID",
-        *(errors.InvalidField, errors.UnknownJob, errors.MissingKey, errors.NotAllowed, errors.UnknownAccess, *WORLD),
+        *(
+            errors.InvalidField,
+            errors.UnknownJob,
+            errors.MissingKey,
+            errors.NotAllowed,
+            errors.UnknownAccess,
+            *SYSTEM_ERRORS,
+        ),
     )
 )
 def add(
@@ -74,7 +81,7 @@ def add(
     return foreground.with_client(work)
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate grant list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate grant list", *SYSTEM_ERRORS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """List the grants that your tenant has given, and those that you have received."""
 
@@ -91,7 +98,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     return foreground.with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate grant remove GRANT", errors.UnknownAccess, *WORLD))
+@app.command(help_epilogue=epilogue("quorate grant remove GRANT", errors.UnknownAccess, *SYSTEM_ERRORS))
 def remove(grant: str, /, *, output: OutputOptions = PLAIN) -> int:
     """Revoke a grant. Anything already read cannot be taken back.
 

@@ -11,7 +11,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli.access import key_recovery
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.keys.keyring import SHARED_MARK, keyring_of
 from quorate.client.pseudonyms import ALLOWANCE_MICRO, fund_pseudonym, identities, new_pseudonym
@@ -30,11 +30,11 @@ Purpose = Annotated[
 app = App(
     name="key",
     help="Show, back up or recover your keys, or create a pseudonym.",
-    help_epilogue=epilogue(f"{EXAMPLE}\nquorate key list", errors.MissingKey, *WORLD),
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate key list", errors.MissingKey, *SYSTEM_ERRORS),
 )
 
 
-@app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NameTaken, errors.MissingKey, *WORLD))
+@app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NameTaken, errors.MissingKey, *SYSTEM_ERRORS))
 def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = PLAIN) -> int:
     """Create a pseudonym: a second identity, which you select with --as.
 
@@ -68,7 +68,7 @@ def new(name: Purpose, /, *, for_tenant: bool = False, output: OutputOptions = P
     return 0
 
 
-@app.command(help_epilogue=epilogue("quorate key fund clinic", errors.TooFewCredits, errors.MissingKey, *WORLD))
+@app.command(help_epilogue=epilogue("quorate key fund clinic", errors.TooFewCredits, errors.MissingKey, *SYSTEM_ERRORS))
 def fund(name: Purpose, /, *, output: OutputOptions = PLAIN) -> int:
     """Send a pseudonym more credits from your node's account.
 
@@ -95,7 +95,9 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-@app.command(help_epilogue=epilogue("quorate key show\nquorate key show --as clinic", errors.MissingKey, *WORLD))
+@app.command(
+    help_epilogue=epilogue("quorate key show\nquorate key show --as clinic", errors.MissingKey, *SYSTEM_ERRORS)
+)
 def show(*, output: OutputOptions = PLAIN) -> int:
     """Print your id, which others need to give you a grant.
 
@@ -143,7 +145,7 @@ def rotate(*, output: OutputOptions = PLAIN) -> int:
     return 0
 
 
-_REFUSED = (errors.MissingKey, errors.WrongKey, errors.UnknownAccount, errors.PolicyRefused, *WORLD)
+_REFUSED = (errors.MissingKey, errors.WrongKey, errors.UnknownAccount, errors.PolicyRefused, *SYSTEM_ERRORS)
 _RECOVER = "quorate key recover --id ID\nquorate key recover ann.share ben.share"
 app.command(key_recovery.hold, help_epilogue=epilogue("quorate key hold", *_REFUSED))
 app.command(

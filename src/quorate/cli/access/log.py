@@ -10,7 +10,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.api.endpoints import access
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.node_address import api_client_for
 from quorate.home.config import home_folder
@@ -19,7 +19,7 @@ from quorate.model.responses.access_views import AccessLine
 SHOWN = 10
 EXAMPLE = "quorate tenant log --refused\nquorate tenant log --export > access.jsonl"
 
-app = App(name="log", help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NotAllowed, *WORLD))
+app = App(name="log", help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NotAllowed, *SYSTEM_ERRORS))
 
 
 @app.default

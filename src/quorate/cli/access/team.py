@@ -14,7 +14,7 @@ from quorate import errors
 from quorate.api.error_codes import error_named
 from quorate.cli.jobs.job_ids import client_of_job
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.run_endings import program_error
 from quorate.client.formatting.units import money, plural, printable, short
@@ -27,7 +27,14 @@ if TYPE_CHECKING:
 
 SHARE = "quorate team share JOB --to did:quorate:ID"
 COPY = "quorate team copy JOB --file sales.csv=june.csv --arguments='--top 5'"
-REFUSALS = (errors.InvalidField, errors.UnknownJob, errors.MissingKey, errors.NotAllowed, errors.PolicyRefused, *WORLD)
+REFUSALS = (
+    errors.InvalidField,
+    errors.UnknownJob,
+    errors.MissingKey,
+    errors.NotAllowed,
+    errors.PolicyRefused,
+    *SYSTEM_ERRORS,
+)
 
 app = App(
     name="team",

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.access_views import (
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Name = Annotated[str, Parameter(help="The name of the tenant.")]
-REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
+REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *SYSTEM_ERRORS)
 ADD = "quorate tenant add research --jobs-open 200 --spend-day 5000000"
 INVITE = "quorate tenant invite research --role submitter"
 
@@ -118,7 +118,7 @@ def invite(
         errors.AlreadyJoined,
         errors.WrongNetwork,
         errors.InvalidField,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def join(invitation: str, /, *, output: OutputOptions = PLAIN) -> int:

@@ -7,13 +7,13 @@ from cyclopts import App
 from quorate import errors
 from quorate.api.endpoints import access
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.teams.access import in_range, token_named
 from quorate.client.wall_clock import now_ms
 from quorate.model.responses.access_views import TOKEN_DAYS, TokenOrder, TokenView
 
-REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *WORLD)
+REFUSALS = (errors.InvalidField, errors.NotSignedIn, errors.NotAllowed, errors.UnknownAccess, *SYSTEM_ERRORS)
 NEW = "quorate token new grafana --scope metrics:read --days 90"
 
 app = App(

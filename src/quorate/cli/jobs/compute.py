@@ -36,7 +36,7 @@ from quorate.cli.jobs.results import RECEIPT_PAGE, RESULT_PAGE, receipt, result
 from quorate.cli.jobs.run import QUOTE_PAGE, RUN_PAGE, SUBMIT_PAGE, quote, run, submit
 from quorate.cli.jobs.run_summary import operators_line
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ASKED, ENDED, FOUND, WORLD, epilogue
+from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, REQUEST_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.option_cache import PreparedApp
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.foreground import with_client
@@ -56,8 +56,8 @@ app = PreparedApp(
     help_epilogue=epilogue(
         "quorate compute submit --wasm ./my_program.wasm --input ./input.json \\\n    --private --replication 4\n"
         "quorate compute status 3fa41b2c --watch\nquorate compute result 3fa41b2c --decrypt",
-        *ASKED,
-        *WORLD,
+        *REQUEST_ERRORS,
+        *SYSTEM_ERRORS,
     ),
 )
 
@@ -65,9 +65,9 @@ app = PreparedApp(
 @app.command(
     help_epilogue=epilogue(
         "quorate status\nquorate status 3fa41b2c --watch",
-        *FOUND,
-        *ENDED,
-        *WORLD,
+        *LOOKUP_ERRORS,
+        *JOB_END_ERRORS,
+        *SYSTEM_ERRORS,
         done="the state was printed (with --watch: the job has a result)",
     )
 )
@@ -241,7 +241,11 @@ def _format_row(view: JobView, name: str) -> tuple[object, ...]:
     return (render.short(view.job), name, age, state, render.elapsed(view.elapsed_ms), paid)
 
 
-@app.command(help_epilogue=epilogue("quorate cancel 3fa41b2c", *FOUND, *WORLD, done="no process of the job is running"))
+@app.command(
+    help_epilogue=epilogue(
+        "quorate cancel 3fa41b2c", *LOOKUP_ERRORS, *SYSTEM_ERRORS, done="no process of the job is running"
+    )
+)
 def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Cancel a job, and wait until all of its processes have stopped."""
     if ticket := find_ticket(job, privacy):
@@ -270,7 +274,7 @@ def cancel(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Output
     return with_sender(job, work)
 
 
-@app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *FOUND, *WORLD))
+@app.command(help_epilogue=epilogue("quorate explain 3fa41b2c", *LOOKUP_ERRORS, *SYSTEM_ERRORS))
 def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: OutputOptions = PLAIN) -> int:
     """Explain how a job ran, and what you still have to trust.
 
@@ -293,7 +297,7 @@ def explain(job: JobArgument = None, *, privacy: OfPrivacy = None, output: Outpu
     return with_sender(job, work)
 
 
-_listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *WORLD))
+_listing = App(name="list", help_epilogue=epilogue("quorate list --limit 20", errors.InvalidField, *SYSTEM_ERRORS))
 _listing.default(list_jobs)
 app.command(_listing)
 app.command(run, help_epilogue=RUN_PAGE)

@@ -13,7 +13,7 @@ from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sen
 from quorate.cli.jobs.live_log import LiveLog, sanitize_output
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ENDED, FOUND, WORLD, epilogue
+from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.client.user_text.user_warnings import build_refutation_field, warn_if_refuted
 
@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 
 LOGS_PAGE = epilogue(
     "quorate logs -f\nquorate logs 3fa41b2c",
-    *FOUND,
+    *LOOKUP_ERRORS,
     errors.NotFinished,
     errors.MissingKey,
     errors.WrongKey,
     errors.ResultGone,
-    *ENDED,
-    *WORLD,
+    *JOB_END_ERRORS,
+    *SYSTEM_ERRORS,
 )
 
 

@@ -12,7 +12,7 @@ from quorate import errors
 from quorate.cli.hosts.tickets import find_ticket
 from quorate.cli.jobs.job_ids import JobArgument, OfPrivacy, job_named, with_sender
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ENDED, FOUND, WORLD, epilogue
+from quorate.cli.options.help_pages import JOB_END_ERRORS, LOOKUP_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import ResultOptions
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import require_place, write_whole
@@ -55,24 +55,24 @@ NO_EVM = EvmOptions()
 RECEIPT = Path("receipt.json")
 RESULT_PAGE = epilogue(
     "quorate result > counts.txt\nquorate result 3fa41b2c --out results",
-    *FOUND,
+    *LOOKUP_ERRORS,
     errors.NotFinished,
     errors.MissingKey,
     errors.WrongKey,
     errors.ResultGone,
-    *ENDED,
-    *WORLD,
+    *JOB_END_ERRORS,
+    *SYSTEM_ERRORS,
 )
 RECEIPT_PAGE = epilogue(
     "quorate receipt 3fa41b2c --out receipt.json\nquorate verify receipt.json\n"
     "quorate receipt 3fa41b2c --bundle study.zip\nquorate receipt 3fa41b2c --evm",
-    *FOUND,
+    *LOOKUP_ERRORS,
     errors.NotFinished,
     errors.NeverSettled,
     errors.AlreadyRefuted,
     errors.ResultGone,
     errors.DiskFull,
-    *WORLD,
+    *SYSTEM_ERRORS,
 )
 
 

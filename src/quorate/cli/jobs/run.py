@@ -17,7 +17,14 @@ from quorate.cli.jobs.run_summary import holding_notes
 from quorate.cli.jobs.submission import reporting_cost, run_as_job, submitted, with_chosen_sender
 from quorate.cli.options.bundle_options import RunResultOptions
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ASKED, ENDED, FILES, PAID, WORLD, epilogue
+from quorate.cli.options.help_pages import (
+    FILES,
+    JOB_END_ERRORS,
+    PAYMENT_ERRORS,
+    REQUEST_ERRORS,
+    SYSTEM_ERRORS,
+    epilogue,
+)
 from quorate.cli.options.job_options import CLOCKS, WHAT, JobOptions, per_mille
 from quorate.cli.options.modes import PROJECTS, SPLITS, Mode
 from quorate.cli.options.option_checks import list_typed, note_ignored
@@ -53,8 +60,8 @@ NO_OPTIONS = JobOptions()
 AS_USUAL = RunResultOptions()
 REFUSALS = (
     *FILES,
-    *ASKED,
-    *PAID,
+    *REQUEST_ERRORS,
+    *PAYMENT_ERRORS,
     errors.UnsentFiles,
     errors.NoSuchFunction,
     errors.NotProvable,
@@ -67,7 +74,7 @@ REFUSALS = (
     errors.NoCrowd,
     errors.NoTicket,
     errors.TicketSpent,
-    *WORLD,
+    *SYSTEM_ERRORS,
 )
 RUN_PAGE = epilogue(
     "quorate run sales.py --file sales.csv\nquorate run sales.py --file sales.csv --here\n"
@@ -90,7 +97,7 @@ RUN_PAGE = epilogue(
     errors.RerunDiffers,
     errors.BadText,
     errors.NotAllowed,
-    *ENDED,
+    *JOB_END_ERRORS,
     done="the program succeeded; its output is on standard output",
 )
 SUBMIT_PAGE = epilogue(

@@ -17,7 +17,7 @@ from quorate.cli.machines.network_upgrade import fetch_releases, print_protocol,
 from quorate.cli.machines.operator_removal import remove_operator
 from quorate.cli.machines.voting_note import assess_voting_here, note_voting, request_voting
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.options.usage_errors import WrongUsage
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
@@ -40,7 +40,7 @@ from quorate.model.responses.voting_capacity import OPERATORS_MIN
 from quorate.model.sentences.unreachable_advice import NAT_ADVICE
 from quorate.model.units import MIB
 
-REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
+REFUSALS = (errors.InvalidField, errors.PolicyRefused, *SYSTEM_ERRORS)
 
 invite_app = App(
     name="invite",
@@ -49,10 +49,10 @@ invite_app = App(
     ),
 )
 invitations_app = App(
-    name="invitations", help_epilogue=epilogue("quorate network invitations", errors.PolicyRefused, *WORLD)
+    name="invitations", help_epilogue=epilogue("quorate network invitations", errors.PolicyRefused, *SYSTEM_ERRORS)
 )
 revoke_app = App(name="revoke", help_epilogue=epilogue("quorate network revoke 3fa9c1d27b04", *REFUSALS))
-members_app = App(name="members", help_epilogue=epilogue("quorate network members", *WORLD))
+members_app = App(name="members", help_epilogue=epilogue("quorate network members", *SYSTEM_ERRORS))
 remove_app = App(
     name="remove",
     help_epilogue=epilogue(

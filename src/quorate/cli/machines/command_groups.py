@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from cyclopts import App
 
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 
 network = App(
     name="network",
     help="Create a network for many machines; invite and remove members.",
-    help_epilogue=epilogue("quorate network create --listen 10.0.0.1:7700", *WORLD),
+    help_epilogue=epilogue("quorate network create --listen 10.0.0.1:7700", *SYSTEM_ERRORS),
 )
 for name, purpose in {
     "invite": "Print an invitation code for new machines.\n\nAnyone who has the code can join, so share it privately.",
@@ -51,7 +51,7 @@ for name, purpose in {
 node = App(
     name="node",
     help="Join a network with this machine; start, show and stop its node.",
-    help_epilogue=epilogue("quorate node status", *WORLD),
+    help_epilogue=epilogue("quorate node status", *SYSTEM_ERRORS),
 )
 node.command("quorate.cli.machines.node_join:join_app", name="join", help="Join a network with an invitation.")
 node.command("quorate.cli.machines.node_control:start_app", name="start", help="Start the node of this machine.")
@@ -78,7 +78,7 @@ for name, purpose in {
 ledger = App(
     name="ledger",
     help="Run the ledger on the validators of several organisations.",
-    help_epilogue=epilogue("quorate ledger invite", *WORLD),
+    help_epilogue=epilogue("quorate ledger invite", *SYSTEM_ERRORS),
 )
 ledger.command(
     "quorate.cli.machines.ledger:invite_app", name="invite", help="Print an invitation code for a new validator."

@@ -7,7 +7,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.invitation_input import invitation_from
 from quorate.home.config import home_folder
@@ -16,12 +16,14 @@ from quorate.node.admission.invitation import Invitation
 desk_app = App(
     name="desk",
     help_epilogue=epilogue(
-        "quorate network desk 10.0.0.2:7710\nquorate network desk --new-key", errors.PolicyRefused, *WORLD
+        "quorate network desk 10.0.0.2:7710\nquorate network desk --new-key", errors.PolicyRefused, *SYSTEM_ERRORS
     ),
 )
 reconnect_app = App(
     name="reconnect",
-    help_epilogue=epilogue("quorate node reconnect 10.0.0.2:7710/HASH", errors.WrongNetwork, errors.NotAMember, *WORLD),
+    help_epilogue=epilogue(
+        "quorate node reconnect 10.0.0.2:7710/HASH", errors.WrongNetwork, errors.NotAMember, *SYSTEM_ERRORS
+    ),
 )
 _INTERRUPTED = "interrupted; run the same command again"
 

@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.api.endpoints import Endpoint, friends
 from quorate.cli.machines.money import Amount
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.formatting.friends import friend_line
 from quorate.client.user_text.friend_names import node_named
@@ -25,7 +25,7 @@ Whose = Annotated[
 app = App(
     name="friend",
     help="Give a friend's node free service or credit. The friend runs its jobs with --buy friend.",
-    help_epilogue=epilogue("quorate friend add anna --free\nquorate friend list", *WORLD),
+    help_epilogue=epilogue("quorate friend add anna --free\nquorate friend list", *SYSTEM_ERRORS),
 )
 
 
@@ -35,7 +35,7 @@ app = App(
         errors.UnknownAccount,
         errors.ContradictoryOptions,
         errors.InvalidField,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def add(
@@ -62,19 +62,23 @@ def add(
     return _request_and_print(of, output, friends.add_friend, FriendOrder(node_named(node), free, credit, vouch))
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate friend list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate friend list", *SYSTEM_ERRORS))
 def listing(*, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Show your friends, their friends, and who owes what."""
     return _request_and_print(of, output, friends.friends, None)
 
 
-@app.command(help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *WORLD))
+@app.command(
+    help_epilogue=epilogue("quorate friend remove anna", errors.UnknownFriend, errors.UnknownAccount, *SYSTEM_ERRORS)
+)
 def remove(node: NodeName, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Remove a friend. Its debt remains."""
     return _request_and_print(of, output, friends.remove_friend, friends.FriendName(node_named(node)))
 
 
-@app.command(help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *WORLD))
+@app.command(
+    help_epilogue=epilogue("quorate friend paid ben 5000", errors.InvalidField, errors.UnknownAccount, *SYSTEM_ERRORS)
+)
 def paid(node: NodeName, amount: Amount, /, *, of: Whose = "", output: OutputOptions = PLAIN) -> int:
     """Record that a friend has repaid you, for example with `quorate account send`."""
     return _request_and_print(of, output, friends.note_repayment, Repayment(node_named(node), amount))

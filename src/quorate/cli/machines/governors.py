@@ -10,7 +10,7 @@ from quorate import errors
 from quorate.api.endpoints import governance
 from quorate.cli.machines.money import Amount
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.networks.governance import GOVERNORS_MAX
@@ -24,11 +24,11 @@ from quorate.model.responses.governance_views import (
 )
 from quorate.model.units import AMOUNT_MAX, MicroCredits
 
-REFUSALS = (errors.InvalidField, errors.PolicyRefused, *WORLD)
+REFUSALS = (errors.InvalidField, errors.PolicyRefused, *SYSTEM_ERRORS)
 INTERRUPTED = "interrupted; quorate network governors shows what the ledger has accepted"
 WAIT_MS = 60_000
 
-governors_app = App(name="governors", help_epilogue=epilogue("quorate network governors", *WORLD))
+governors_app = App(name="governors", help_epilogue=epilogue("quorate network governors", *SYSTEM_ERRORS))
 govern_app = App(
     name="govern",
     help_epilogue=epilogue("quorate network govern node north south west --threshold 3", errors.NotAMember, *REFUSALS),

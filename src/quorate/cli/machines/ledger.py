@@ -13,7 +13,7 @@ from quorate.api.endpoints import admission
 from quorate.cli.machines.admission import REFUSALS, print_invitation
 from quorate.cli.machines.node_join import JOIN_REFUSALS, become_member, read_invitation
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.wall_clock import now_ms
 from quorate.home.config import home_folder
@@ -32,10 +32,10 @@ join_app = App(
         done="this machine votes",
     ),
 )
-status_app = App(name="status", help_epilogue=epilogue("quorate ledger status", errors.LedgerHalted, *WORLD))
+status_app = App(name="status", help_epilogue=epilogue("quorate ledger status", errors.LedgerHalted, *SYSTEM_ERRORS))
 confirm_app = App(
     name="confirm-clock",
-    help_epilogue=epilogue("quorate ledger confirm-clock", errors.ClockSkew, errors.PolicyRefused, *WORLD),
+    help_epilogue=epilogue("quorate ledger confirm-clock", errors.ClockSkew, errors.PolicyRefused, *SYSTEM_ERRORS),
 )
 
 

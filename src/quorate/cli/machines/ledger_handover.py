@@ -13,7 +13,7 @@ from quorate.api import endpoints
 from quorate.api.endpoints import governance
 from quorate.cli.machines.ledger import print_ledger
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
 from quorate.model.responses.views import LedgerView
@@ -30,7 +30,7 @@ hand_over_app = App(
         errors.MissingEngine,
         errors.PortTaken,
         errors.PolicyRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="validators order the ledger, or your consent is saved or withdrawn",
     ),
 )

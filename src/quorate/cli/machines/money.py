@@ -13,7 +13,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli.jobs.job_ids import member_names, named
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.client.keys.keyring import USER
@@ -37,12 +37,12 @@ Owner = Annotated[
 account = App(
     name="account",
     help="Show your credits, and send some.",
-    help_epilogue=epilogue("quorate account\nquorate account --of provider-1", errors.MissingKey, *WORLD),
+    help_epilogue=epilogue("quorate account\nquorate account --of provider-1", errors.MissingKey, *SYSTEM_ERRORS),
 )
 stake = App(
     name="stake",
     help="Add to a provider's stake, its deposit against cheating, or withdraw some.",
-    help_epilogue=epilogue("quorate stake add 100000\nquorate stake take 50000", *WORLD),
+    help_epilogue=epilogue("quorate stake add 100000\nquorate stake take 50000", *SYSTEM_ERRORS),
 )
 
 
@@ -57,7 +57,7 @@ def show(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
 
 @account.command(
     help_epilogue=epilogue(
-        "quorate account send 5000 --to provider-1", errors.TooFewCredits, errors.UnknownAccount, *WORLD
+        "quorate account send 5000 --to provider-1", errors.TooFewCredits, errors.UnknownAccount, *SYSTEM_ERRORS
     )
 )
 def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = PLAIN) -> int:
@@ -74,7 +74,9 @@ def send(amount: Amount, /, *, to: str, of: Owner = "", output: OutputOptions = 
 
 
 @account.command(
-    help_epilogue=epilogue("quorate account scores --recompute", errors.BadCommitment, errors.ResultGone, *WORLD)
+    help_epilogue=epilogue(
+        "quorate account scores --recompute", errors.BadCommitment, errors.ResultGone, *SYSTEM_ERRORS
+    )
 )
 def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Show the reputation score of every operator.
@@ -109,7 +111,7 @@ def scores(*, recompute: bool = False, of: Owner = "", output: OutputOptions = P
     return 0
 
 
-@stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *WORLD))
+@stake.command(help_epilogue=epilogue("quorate stake add 100000", errors.TooFewCredits, *SYSTEM_ERRORS))
 def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Move available credits to your stake, the deposit that backs your jobs."""
     return _run_and_print(
@@ -117,7 +119,9 @@ def add(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> 
     )
 
 
-@stake.command(help_epilogue=epilogue("quorate stake take 50000", errors.TooFewCredits, errors.StakeLocked, *WORLD))
+@stake.command(
+    help_epilogue=epilogue("quorate stake take 50000", errors.TooFewCredits, errors.StakeLocked, *SYSTEM_ERRORS)
+)
 def take(amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Withdraw stake. It is released when no job that it backed can still be disputed, usually after eight days."""
 

@@ -20,7 +20,7 @@ from quorate.cli.machines.join_setup import AUTO, SetupOptions
 from quorate.cli.machines.managed_machines import Machine, MachineFacts, MachineReport
 from quorate.cli.machines.voting_note import assess_voting_here
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.ssh.release_wheel import Release
 from quorate.cli.ssh.ssh_session import (
     SshSession,
@@ -47,7 +47,7 @@ add_app = App(
         "quorate network add gpu1 gpu2 old-desktop admin@nas\nquorate network add pc1 pc2 --directory /scratch/ada",
         errors.InvalidField,
         errors.PolicyRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="every machine has joined",
     ),
 )

@@ -7,7 +7,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.api.endpoints import upgrades
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.model.protocols import NEWEST
 from quorate.model.responses.upgrade_views import MemberRelease, ReleasesView, UpgradeOrder
@@ -20,7 +20,7 @@ upgrade_app = App(
         errors.InvalidField,
         errors.ContradictoryOptions,
         errors.PolicyRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
 

@@ -14,22 +14,25 @@ from quorate.api.endpoints.drain import leave as leave_endpoint
 from quorate.api.endpoints.drain import resume as resume_endpoint
 from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
 
 POLL_S = 0.5
 
-drain_app = App(name="drain", help_epilogue=epilogue("quorate node drain --wait", errors.PolicyRefused, *WORLD))
-resume_app = App(name="resume", help_epilogue=epilogue("quorate node resume", errors.TooFewCredits, *WORLD))
+drain_app = App(name="drain", help_epilogue=epilogue("quorate node drain --wait", errors.PolicyRefused, *SYSTEM_ERRORS))
+resume_app = App(name="resume", help_epilogue=epilogue("quorate node resume", errors.TooFewCredits, *SYSTEM_ERRORS))
 leave_app = App(
-    name="leave", help_epilogue=epilogue("quorate node leave", errors.JobsUnderWay, errors.PolicyRefused, *WORLD)
+    name="leave",
+    help_epilogue=epilogue("quorate node leave", errors.JobsUnderWay, errors.PolicyRefused, *SYSTEM_ERRORS),
 )
-backup_app = App(name="backup", help_epilogue=epilogue("quorate node backup node.zip", errors.PolicyRefused, *WORLD))
+backup_app = App(
+    name="backup", help_epilogue=epilogue("quorate node backup node.zip", errors.PolicyRefused, *SYSTEM_ERRORS)
+)
 seal_key_app = App(
     name="seal-key",
     help_epilogue=epilogue(
-        "quorate node seal-key /media/stick/node.key --allow untested-tpm", errors.PolicyRefused, *WORLD
+        "quorate node seal-key /media/stick/node.key --allow untested-tpm", errors.PolicyRefused, *SYSTEM_ERRORS
     ),
 )
 restore_app = App(
@@ -40,7 +43,7 @@ restore_app = App(
         errors.AlreadyJoined,
         errors.NetworkRunning,
         errors.PolicyRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
 

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.endpoints import prices
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.market.amount_formatting import in_credits
 from quorate.model.responses.provider_price_views import PriceOrder
@@ -21,7 +21,7 @@ price_app = App(
         "quorate node price --floor 2 --auto\nquorate node price --proof 500",
         errors.PolicyRefused,
         errors.TooFast,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
 

@@ -12,7 +12,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli.machines.node_control import print_node
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
 
@@ -20,7 +20,7 @@ COPY_WAIT_S = 10
 
 recovery_file_app = App(
     name="recovery-file",
-    help_epilogue=epilogue("quorate network recovery-file /media/stick/lab.zip", errors.PolicyRefused, *WORLD),
+    help_epilogue=epilogue("quorate network recovery-file /media/stick/lab.zip", errors.PolicyRefused, *SYSTEM_ERRORS),
 )
 recover_app = App(
     name="recover",
@@ -31,10 +31,12 @@ recover_app = App(
         errors.NetworkRunning,
         errors.PolicyRefused,
         errors.LedgerHalted,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
-continue_app = App(name="continue", help_epilogue=epilogue("quorate ledger continue", errors.PolicyRefused, *WORLD))
+continue_app = App(
+    name="continue", help_epilogue=epilogue("quorate ledger continue", errors.PolicyRefused, *SYSTEM_ERRORS)
+)
 
 
 @recovery_file_app.default

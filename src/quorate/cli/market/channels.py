@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.api.endpoints.channels import ChannelName, channels, close_channel, require_channel_id
 from quorate.cli.machines.money import Amount, Owner, folder_of
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.market.amount_formatting import in_credits
@@ -22,14 +22,14 @@ OfProvider = Annotated[str, Parameter(help="A provider of a local network, such 
 app = App(
     name="channel",
     help="Pay one provider for many jobs, without a ledger transaction for each.",
-    help_epilogue=epilogue("quorate channel open provider-1 500000\nquorate channel list", *WORLD),
+    help_epilogue=epilogue("quorate channel open provider-1 500000\nquorate channel list", *SYSTEM_ERRORS),
 )
 
 
 @app.command(
     name="open",
     help_epilogue=epilogue(
-        "quorate channel open provider-1 500000", errors.TooFewCredits, errors.UnknownAccount, *WORLD
+        "quorate channel open provider-1 500000", errors.TooFewCredits, errors.UnknownAccount, *SYSTEM_ERRORS
     ),
 )
 def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOptions = PLAIN) -> int:
@@ -49,7 +49,9 @@ def open_(provider: str, amount: Amount, /, *, of: Owner = "", output: OutputOpt
     return output.answer(view, f"channel {_id(view)} holds {render.money(view.amount_micro)} for {_payee(view)}")
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *WORLD))
+@app.command(
+    name="list", help_epilogue=epilogue("quorate channel list\nquorate channel list --of provider-1", *SYSTEM_ERRORS)
+)
 def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Show the channels that have not ended. On a provider's machine, show those that pay the provider."""
     views = foreground.ask(channels, None, process=of).channels
@@ -59,7 +61,7 @@ def list_(*, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     )
 
 
-@app.command(help_epilogue=epilogue("quorate channel close 91ab77e0", errors.UnknownChannel, *WORLD))
+@app.command(help_epilogue=epilogue("quorate channel close 91ab77e0", errors.UnknownChannel, *SYSTEM_ERRORS))
 def close(channel: str, /, *, of: OfProvider = "", output: OutputOptions = PLAIN) -> int:
     """Close a channel after its jobs. The provider gets what it has earned, and the payer gets the rest.
 

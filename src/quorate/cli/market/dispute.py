@@ -11,7 +11,7 @@ from quorate import errors
 from quorate.cli.jobs.job_ids import member_names, named
 from quorate.cli.jobs.progress import ending
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ app = App(
         errors.JuryTooSmall,
         errors.UnaffordableJob,
         errors.JobRejected,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="the jury has upheld or refuted the result",
     ),
 )

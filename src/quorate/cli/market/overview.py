@@ -10,7 +10,7 @@ from msgspec.structs import asdict
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.market.amount_formatting import in_credits
@@ -24,7 +24,9 @@ ROWS_MAX = 20
 app = App(
     name="market",
     help="Show who offers what, the median prices, and the open auctions.",
-    help_epilogue=epilogue("quorate market\nquorate market --function search --by price", errors.InvalidField, *WORLD),
+    help_epilogue=epilogue(
+        "quorate market\nquorate market --function search --by price", errors.InvalidField, *SYSTEM_ERRORS
+    ),
 )
 
 

@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.cli.jobs.preemptible import describe_reservation, reserved_lines
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.foreground import with_client
 from quorate.market.amount_formatting import in_credits
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 app = App(
     name="reservation",
     help="Reserve machines for a period. Jobs use them with --buy reserved.",
-    help_epilogue=epilogue("quorate reservation add --from 18:00 --until 20:00 --machines 2", *WORLD),
+    help_epilogue=epilogue("quorate reservation add --from 18:00 --until 20:00 --machines 2", *SYSTEM_ERRORS),
 )
 
 
@@ -33,7 +33,7 @@ app = App(
         errors.NoDeal,
         errors.UnaffordableJob,
         errors.TooFewCredits,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def add(
@@ -75,7 +75,7 @@ def add(
     return with_client(work)
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate reservation list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate reservation list", *SYSTEM_ERRORS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """Show your reservations, and what is paid for them."""
     views = with_client(lambda client: client.reservations.list())
@@ -91,7 +91,7 @@ def listing(*, output: OutputOptions = PLAIN) -> int:
     return output.table({"reservations": views}, ("id", "what", "paid", "state"), rows, "no reservations")
 
 
-@app.command(help_epilogue=epilogue("quorate reservation end 91ab", errors.UnknownReservation, *WORLD))
+@app.command(help_epilogue=epilogue("quorate reservation end 91ab", errors.UnknownReservation, *SYSTEM_ERRORS))
 def end(reservation: str, /, *, output: OutputOptions = PLAIN) -> int:
     """End a reservation early. The ten minutes that were paid in advance are not refunded.
 

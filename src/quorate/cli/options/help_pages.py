@@ -12,10 +12,10 @@ from quorate.errors import QuorateError
 Kind = type[QuorateError]
 
 FILES = (errors.UnreadableFile, errors.NotWasm, errors.MalformedModule, errors.ForbiddenImport, errors.MissingEntry)
-ASKED = (errors.TooLarge, errors.AboveCap, errors.ContradictoryOptions, errors.InvalidField)
-PAID = (errors.CohortTooLarge, errors.UnaffordableJob, errors.PolicyRefused)
-WORLD = (errors.NoNetwork, errors.WorldError)
-ENDED = (
+REQUEST_ERRORS = (errors.TooLarge, errors.AboveCap, errors.ContradictoryOptions, errors.InvalidField)
+PAYMENT_ERRORS = (errors.CohortTooLarge, errors.UnaffordableJob, errors.PolicyRefused)
+SYSTEM_ERRORS = (errors.NoNetwork, errors.WorldError)
+JOB_END_ERRORS = (
     errors.JobFailed,
     errors.JobRejected,
     errors.JobCancelled,
@@ -24,7 +24,7 @@ ENDED = (
     errors.RunTimeout,
     errors.VerifyTimeout,
 )
-FOUND = (errors.UnknownJob, errors.InvalidField)
+LOOKUP_ERRORS = (errors.UnknownJob, errors.InvalidField)
 
 
 def epilogue(example: str, *kinds: Kind, done: str = "success", others: str = "") -> str:

@@ -14,7 +14,7 @@ from cyclopts import App
 from quorate import errors
 from quorate.cli.machines.money import Owner, folder_of, provider_folder
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.client.client import Client
@@ -40,7 +40,7 @@ T = TypeVar("T")
 app = App(
     name="note",
     help="Put credits or a job's result into a shared pool as notes, and spend them anonymously.",
-    help_epilogue=epilogue(f"{EXAMPLE}\nquorate note list", *WORLD),
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate note list", *SYSTEM_ERRORS),
 )
 
 
@@ -60,7 +60,7 @@ def _with_notes(owner: str, work: Callable[[Notes], Awaitable[T]], after_interru
         errors.TooFewCredits,
         errors.PolicyRefused,
         errors.TicketSpent,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def add(
@@ -109,7 +109,7 @@ def add(
         errors.InvalidField,
         errors.ContradictoryOptions,
         errors.PolicyRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def payouts(
@@ -163,7 +163,7 @@ def _format_crowd(view: OwnNoteView) -> str:
     return f"{render.plural(view.notes, 'note')} of {render.plural(view.accounts, 'account')}"
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate note list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate note list", *SYSTEM_ERRORS))
 def listing(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """List your notes, their anonymity sets, and the jobs that they paid for.
 
@@ -195,7 +195,7 @@ def _format_row(view: OwnNoteView) -> tuple[str, ...]:
         errors.NoCrowd,
         errors.TicketSpent,
         errors.UnknownAccount,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def spend(note: str, /, *, to: str, out: Path | None = None, of: Owner = "", output: OutputOptions = PLAIN) -> int:
@@ -242,14 +242,14 @@ def receiver_named(to: str) -> str:
         return to
 
 
-@app.command(help_epilogue=epilogue("quorate note renew", errors.PolicyRefused, *WORLD))
+@app.command(help_epilogue=epilogue("quorate note renew", errors.PolicyRefused, *SYSTEM_ERRORS))
 def renew(*, output: OutputOptions = PLAIN) -> int:
     """Turn the unspent money of your anonymous jobs into notes. This links the jobs to each other, but not to you."""
 
     return _print_added(_with_notes("", lambda notes: notes.renew()), output)
 
 
-@app.command(help_epilogue=epilogue("quorate note refund", *WORLD))
+@app.command(help_epilogue=epilogue("quorate note refund", *SYSTEM_ERRORS))
 def refund(*, of: Owner = "", output: OutputOptions = PLAIN) -> int:
     """Refund all your unspent notes of credits. Anyone can then count how many you have spent.
 

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.model.payments.ticket import AMOUNTS_MICRO, PUZZLE_BITS_MAX, TicketTerms
 
@@ -23,11 +23,13 @@ EXAMPLE = "quorate ticket buy 5\nquorate run sales.py --file sales.csv --anonymo
 app = App(
     name="ticket",
     help="Buy tickets, which pay for jobs anonymously.",
-    help_epilogue=epilogue(f"{EXAMPLE}\nquorate ticket list", *WORLD),
+    help_epilogue=epilogue(f"{EXAMPLE}\nquorate ticket list", *SYSTEM_ERRORS),
 )
 
 
-@app.command(help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.TooFewCredits, errors.PolicyRefused, *WORLD))
+@app.command(
+    help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.TooFewCredits, errors.PolicyRefused, *SYSTEM_ERRORS)
+)
 def buy(
     count: int = 1,
     /,
@@ -68,7 +70,7 @@ def _print_bought(views: Sequence[TicketView], output: OutputOptions, empty_mess
     return 0
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate ticket list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate ticket list", *SYSTEM_ERRORS))
 def listing(*, output: OutputOptions = PLAIN) -> int:
     """List your tickets, their anonymity sets (the groups that hide you), and the jobs that they paid for."""
     views = foreground.with_client(lambda client: client.tickets.list())
@@ -89,7 +91,7 @@ def _format_row(view: TicketView) -> tuple[object, ...]:
     )
 
 
-@app.command(help_epilogue=epilogue("quorate ticket renew", errors.PolicyRefused, *WORLD))
+@app.command(help_epilogue=epilogue("quorate ticket renew", errors.PolicyRefused, *SYSTEM_ERRORS))
 def renew(*, output: OutputOptions = PLAIN) -> int:
     """Buy tickets with the unspent money of your anonymous jobs. This links the jobs to each other, but not to you."""
 
@@ -102,7 +104,7 @@ def renew(*, output: OutputOptions = PLAIN) -> int:
     return foreground.with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate ticket refund", *WORLD))
+@app.command(help_epilogue=epilogue("quorate ticket refund", *SYSTEM_ERRORS))
 def refund(*, output: OutputOptions = PLAIN) -> int:
     """Refund all unused tickets. Do this before they expire."""
 
@@ -114,7 +116,7 @@ def refund(*, output: OutputOptions = PLAIN) -> int:
     return foreground.with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate ticket terms --puzzle-bits 20", errors.NotAllowed, *WORLD))
+@app.command(help_epilogue=epilogue("quorate ticket terms --puzzle-bits 20", errors.NotAllowed, *SYSTEM_ERRORS))
 def terms(
     *,
     puzzle_bits: int | None = None,

@@ -8,7 +8,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.client.keys.keyring import AS_VARIABLE, pseudonym_folder
 from quorate.home.agents import stop_agents
@@ -20,13 +20,16 @@ from quorate.products.clauses.cli.agent_requests import AgentName, with_agent
 app = App(
     name="agent",
     help="Manage the agent, a background process that holds your keys and runs the cases of your clauses.",
-    help_epilogue=epilogue("quorate agent up\nquorate agent status", *WORLD),
+    help_epilogue=epilogue("quorate agent up\nquorate agent status", *SYSTEM_ERRORS),
 )
 
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate agent up\nquorate agent up --agent spare", errors.ContradictoryOptions, errors.LogForked, *WORLD
+        "quorate agent up\nquorate agent up --agent spare",
+        errors.ContradictoryOptions,
+        errors.LogForked,
+        *SYSTEM_ERRORS,
     )
 )
 def up(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -41,7 +44,7 @@ def up(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     return status(agent=agent, output=output)
 
 
-@app.command(help_epilogue=epilogue("quorate agent status", *WORLD))
+@app.command(help_epilogue=epilogue("quorate agent status", *SYSTEM_ERRORS))
 def status(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show the agent's owner, and how many cases are open, waiting or owe a payment."""
     view = with_agent(agent, lambda clauses: clauses.agent())

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.client.formatting.units import plural
 from quorate.model.responses.audit_views import EntryKind
@@ -26,7 +26,7 @@ app = App(
     name="audit",
     help="Search and check the audit log, which records every event, decision, step, vote, payment and deletion.",
     help_epilogue=epilogue(
-        "quorate audit search --clause flood\nquorate audit lineage 7c1e\nquorate audit check", *WORLD
+        "quorate audit search --clause flood\nquorate audit lineage 7c1e\nquorate audit check", *SYSTEM_ERRORS
     ),
 )
 
@@ -35,7 +35,7 @@ def with_audits(agent: str, work: Callable[[Audits], Awaitable[T]]) -> T:
     return with_agent(agent, lambda clauses: work(Audits(clauses)))
 
 
-@app.command(help_epilogue=epilogue("quorate audit key", *WORLD))
+@app.command(help_epilogue=epilogue("quorate audit key", *SYSTEM_ERRORS))
 def key(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Print the public key of the audit log. Auditors and witnesses need it, and should get it directly from you."""
     view = with_audits(agent, lambda audits: audits.log())
@@ -44,7 +44,7 @@ def key(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate audit search --region TG --kind payment --since 2027-01-01", errors.InvalidField, *WORLD
+        "quorate audit search --region TG --kind payment --since 2027-01-01", errors.InvalidField, *SYSTEM_ERRORS
     )
 )
 def search(
@@ -101,7 +101,9 @@ def search(
     return 0
 
 
-@app.command(help_epilogue=epilogue("quorate audit lineage 7c1e", errors.UnknownCase, errors.InvalidField, *WORLD))
+@app.command(
+    help_epilogue=epilogue("quorate audit lineage 7c1e", errors.UnknownCase, errors.InvalidField, *SYSTEM_ERRORS)
+)
 def lineage(
     name: Annotated[str, Parameter(name="ID", help="A case, a job, or the SHA-256 of a file. Four digits are enough.")],
     /,
@@ -125,7 +127,7 @@ def lineage(
     return 0
 
 
-@app.command(help_epilogue=epilogue("quorate audit reindex", errors.BrokenLog, *WORLD))
+@app.command(help_epilogue=epilogue("quorate audit reindex", errors.BrokenLog, *SYSTEM_ERRORS))
 def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Delete the search index, and rebuild it from the audit log."""
     view = with_audits(agent, lambda audits: audits.reindex())
@@ -133,7 +135,7 @@ def reindex(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     return output.answer(view, f"{view.entries:,} entries indexed; digest {view.digest[:16]}, {was}")
 
 
-@app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *WORLD))
+@app.command(help_epilogue=epilogue("quorate audit check", errors.BrokenLog, *SYSTEM_ERRORS))
 def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Check the whole log against its checkpoint and the ledger.
 
@@ -168,7 +170,7 @@ def check(*, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
         errors.NotFinished,
         errors.Gone,
         errors.ContradictoryOptions,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def delete(*, reason: str, case: str = "", file: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:

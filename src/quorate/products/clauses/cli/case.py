@@ -13,7 +13,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api.error_codes import exit_code
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.model.responses.case_views import CaseLine, CaseStanding, CaseView
@@ -30,7 +30,7 @@ OWED_QUIET_S = 10  # how long a payment may be owed before a hint is printed
 app = App(
     name="case",
     help="Show, export and repeat cases. A case is one run of a clause for one event.",
-    help_epilogue=epilogue("quorate case list\nquorate case show 7c1e --watch", *WORLD),
+    help_epilogue=epilogue("quorate case list\nquorate case show 7c1e --watch", *SYSTEM_ERRORS),
 )
 rerun.add_commands(app)
 
@@ -42,7 +42,7 @@ rerun.add_commands(app)
         errors.InvalidField,
         errors.PolicyRefused,
         errors.JobFailed,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -62,7 +62,7 @@ def show(case: CaseId, /, *, watch: bool = False, agent: AgentName = "", output:
     return 0
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate case list --clause flood --state owed", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate case list --clause flood --state owed", *SYSTEM_ERRORS))
 def listing(
     *,
     clause: str = "",
@@ -105,7 +105,7 @@ def listing(
         errors.NotFinished,
         errors.InvalidField,
         errors.Gone,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -127,7 +127,12 @@ def rewind(case: CaseId, /, *, to: str, reason: str, agent: AgentName = "", outp
 
 @app.command(
     help_epilogue=epilogue(
-        "quorate case take-over 7c1e", errors.UnknownCase, errors.InvalidField, errors.BadEvent, errors.Gone, *WORLD
+        "quorate case take-over 7c1e",
+        errors.UnknownCase,
+        errors.InvalidField,
+        errors.BadEvent,
+        errors.Gone,
+        *SYSTEM_ERRORS,
     )
 )
 def take_over(case: CaseId, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
@@ -146,7 +151,7 @@ def take_over(case: CaseId, /, *, agent: AgentName = "", output: OutputOptions =
         errors.InvalidField,
         errors.Gone,
         errors.BrokenLog,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def export(

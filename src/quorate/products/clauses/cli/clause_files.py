@@ -11,7 +11,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.drafting.input_sources import module_of
@@ -55,7 +55,8 @@ def add_commands(app: App) -> None:
     read_errors = (errors.UnreadableFile, errors.BadText, errors.BadScript)
     example = "quorate clause new flood"
     app.command(
-        new, help_epilogue=epilogue(example, errors.InvalidField, errors.NameTaken, errors.NoSuchFunction, *WORLD)
+        new,
+        help_epilogue=epilogue(example, errors.InvalidField, errors.NameTaken, errors.NoSuchFunction, *SYSTEM_ERRORS),
     )
     example = "quorate clause check flood.toml --try events.jsonl"
     app.command(check, help_epilogue=epilogue(example, *read_errors, errors.BadEvent, errors.JobFailed))

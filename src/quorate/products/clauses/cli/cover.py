@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.client import Client
 from quorate.client.payments.money import checked_amount
@@ -38,7 +38,7 @@ CoverName = Annotated[str, Parameter(help="The name that a clause gives as `pay`
 app = App(
     name="cover",
     help="Manage covers: contracts that hold money and pay once for each event, when witnesses approve.",
-    help_epilogue=epilogue(f"{NEW}\nquorate cover show cover", *KNOWN, *WORLD),
+    help_epilogue=epilogue(f"{NEW}\nquorate cover show cover", *KNOWN, *SYSTEM_ERRORS),
 )
 
 
@@ -133,7 +133,7 @@ def _span_ms(text: str, field: str) -> int:
         errors.UnknownAccount,
         errors.CohortTooLarge,
         errors.UnaffordableJob,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOptions = PLAIN) -> int:
@@ -181,7 +181,8 @@ def new(name: str, /, *, terms: TermOptions, fund: int = 0, output: OutputOption
 
 
 @app.command(
-    name="fund", help_epilogue=epilogue("quorate cover fund cover 500000", *KNOWN, errors.UnaffordableJob, *WORLD)
+    name="fund",
+    help_epilogue=epilogue("quorate cover fund cover 500000", *KNOWN, errors.UnaffordableJob, *SYSTEM_ERRORS),
 )
 def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) -> int:
     """Pay more money into a cover. Cases that are waiting for money then continue.
@@ -200,7 +201,7 @@ def top_up(name: CoverName, amount: int, /, *, output: OutputOptions = PLAIN) ->
     return foreground.with_client(work)
 
 
-@app.command(help_epilogue=epilogue("quorate cover show cover", *KNOWN, *WORLD))
+@app.command(help_epilogue=epilogue("quorate cover show cover", *KNOWN, *SYSTEM_ERRORS))
 def show(name: CoverName, /, *, output: OutputOptions = PLAIN) -> int:
     """Show the terms of a cover, its money, and what it has paid."""
     contract = cover_called(home_folder(), name)

@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.keys.keyring import keyring_of
@@ -28,7 +28,7 @@ EXAMPLE = "quorate event send rain.json --as met-office"
 app = App(
     name="event",
     help="Sign and send events, which start the cases of clauses.",
-    help_epilogue=epilogue(EXAMPLE, *WORLD),
+    help_epilogue=epilogue(EXAMPLE, *SYSTEM_ERRORS),
 )
 
 
@@ -40,7 +40,7 @@ app = App(
         errors.EventConflict,
         errors.QueueFull,
         errors.MissingKey,
-        *WORLD,
+        *SYSTEM_ERRORS,
     )
 )
 def send(file: Path, /, *, did: str = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from quorate import errors
 from quorate.api.endpoints.policies import adopt_policy, list_policies
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.output_files import write_whole
 from quorate.client.formatting.units import plural
@@ -47,7 +47,7 @@ UNREAD = (errors.UnreadableFile, errors.BadText)
 UNFIT = (errors.TooFewSignatures, errors.StaleText, errors.PolicyRefused)
 SHOWN_MAX = 8
 
-app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
+app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *SYSTEM_ERRORS))
 
 
 @app.command(help_epilogue=epilogue("quorate policy check policy.toml", *UNREAD))
@@ -102,7 +102,7 @@ def _live_question(policy: Policy, given: dict[str, Fields], facts: tuple[str, .
     return replace(question, open=given["quota"]["open"]) if "quota" in named else question
 
 
-@app.command(help_epilogue=epilogue("quorate policy compare policy.toml", *UNREAD, *WORLD))
+@app.command(help_epilogue=epilogue("quorate policy compare policy.toml", *UNREAD, *SYSTEM_ERRORS))
 def compare(file: File, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Show which decisions in the log would change if this policy had applied instead of its earlier versions."""
     policy = read_policy(data := _fill_text(file, stand_ins=True), str(file))
@@ -145,7 +145,7 @@ def sign(file: TextFile, /, *, output: OutputOptions = PLAIN) -> int:
     return output.answer(found, f"{content.id} is signed {signed_by}; next: quorate policy {then}")
 
 
-@app.command(help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *WORLD))
+@app.command(help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *SYSTEM_ERRORS))
 def publish(file: TextFile, /, *, of: Of = "", agent: AgentName = "", output: OutputOptions = PLAIN) -> int:
     """Put a policy or an emergency order into force on this machine. A higher version replaces a lower one.
 
@@ -200,7 +200,7 @@ def _publish_as_user(text: SignedText, agent: str) -> PolicyView:
     return view_of(rulebook_in(home), text.digest)
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate policy list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate policy list", *SYSTEM_ERRORS))
 def listing(*, of: Of = "", output: OutputOptions = PLAIN) -> int:
     """List the policies and emergency orders in force on your node. A tenant sees those of its own client."""
     if is_of_tenant(str(home_folder())) and not of:

@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.client.user_text.signed_text_files import signed_at
 from quorate.model.responses.case_views import TextKind, TextView
@@ -29,11 +29,11 @@ def add_commands(app: App) -> None:
         errors.TooFewSignatures,
         errors.StaleText,
     )
-    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *failures, *WORLD))
-    app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *WORLD))
-    app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *WORLD))
+    app.command(publish, help_epilogue=epilogue("quorate clause publish flood.toml", *failures, *SYSTEM_ERRORS))
+    app.command(listing, name="list", help_epilogue=epilogue("quorate clause list", *SYSTEM_ERRORS))
+    app.command(show, help_epilogue=epilogue("quorate clause show flood@1", errors.UnknownClause, *SYSTEM_ERRORS))
     withdraw_errors = (errors.UnknownClause, errors.StaleText)
-    app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *withdraw_errors, *WORLD))
+    app.command(withdraw, help_epilogue=epilogue("quorate clause withdraw flood", *withdraw_errors, *SYSTEM_ERRORS))
 
 
 def publish(file: Path, /, *, agent: AgentName = "", output: OutputOptions = PLAIN) -> int:

@@ -10,7 +10,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground
 from quorate.client.drafting.input_sources import content_of
 from quorate.products.clauses.audit.entry_files import date_of
@@ -22,7 +22,7 @@ from quorate.products.clauses.cli.audit import with_audits
 def add_commands(app: App) -> None:
     example = "quorate case rerun 7c1e --step flood\nquorate case rerun case.zip"
     rerun_errors = (errors.RerunDiffers, errors.Gone, errors.UnknownCase, errors.InvalidField, errors.BadExport)
-    app.command(rerun, help_epilogue=epilogue(example, *rerun_errors, *WORLD))
+    app.command(rerun, help_epilogue=epilogue(example, *rerun_errors, *SYSTEM_ERRORS))
 
 
 def rerun(

@@ -12,7 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.client.transport.api_client import ApiClient
 from quorate.client.user_text.signed_text_files import text_at
@@ -44,7 +44,7 @@ PAGE = epilogue(
     errors.NotAllowed,
     errors.MissingKey,
     errors.LogForked,
-    *WORLD,
+    *SYSTEM_ERRORS,
 )
 AUTHORITY_BYTES_MAX = 1 << 20
 

@@ -11,7 +11,7 @@ from cyclopts import Group, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import ASKED, ENDED, PAID, WORLD, epilogue
+from quorate.cli.options.help_pages import JOB_END_ERRORS, PAYMENT_ERRORS, REQUEST_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import CLOCKS
 from quorate.cli.terminal import foreground, render
 from quorate.cli.terminal.foreground import with_client
@@ -46,7 +46,7 @@ DEPLOY_PAGE = epilogue(
     errors.PolicyRefused,
     errors.CohortTooLarge,
     errors.ContradictoryOptions,
-    *WORLD,
+    *SYSTEM_ERRORS,
     done="the contract is on the ledger; its id is printed last",
 )
 CALL_PAGE = epilogue(
@@ -56,13 +56,13 @@ CALL_PAGE = epilogue(
     errors.UnknownContract,
     errors.UnknownFunction,
     errors.WrongArguments,
-    *ASKED,
-    *PAID,
-    *ENDED,
+    *REQUEST_ERRORS,
+    *PAYMENT_ERRORS,
+    *JOB_END_ERRORS,
     errors.StateConflict,
     errors.TransferRefused,
     errors.StateUnresolved,
-    *WORLD,
+    *SYSTEM_ERRORS,
     done="the call took effect (or only read)",
     others="51 the contract trapped or aborted: nothing was changed",
 )
@@ -71,7 +71,7 @@ STATE_PAGE = epilogue(
     errors.UnknownContract,
     errors.InvalidField,
     errors.StateUnresolved,
-    *WORLD,
+    *SYSTEM_ERRORS,
 )
 
 

@@ -15,7 +15,7 @@ from cyclopts import App, Parameter
 from quorate import errors
 from quorate.api import error_codes
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import render
 from quorate.client.drafting.contract_calls import function_named
 from quorate.errors import ContradictoryOptions, InvalidField
@@ -226,7 +226,7 @@ def disasm(file: Annotated[Path, Parameter(show_default=False)], *, output: Outp
         errors.UnknownContract,
         errors.StateUnresolved,
         errors.TransferRefused,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="the function returned",
         others="51 the contract trapped or aborted, or needed a balance that was not given",
     )

@@ -12,7 +12,7 @@ from cyclopts import App, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import broken_pipe, foreground, render
 from quorate.cli.terminal.output_files import require_place, write_whole
 from quorate.market.amount_formatting import in_credits
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 OfService = Annotated[str, Parameter(help="The name of the service, as shown by `quorate service list`.")]
-FOUND = (errors.UnknownContract, errors.NotAllowed, *WORLD)
+FOUND = (errors.UnknownContract, errors.NotAllowed, *SYSTEM_ERRORS)
 CALLED = (*FOUND, errors.MissingKey, errors.NotServing)
 RECEIPT = Path("receipt.json")
 PROGRESS_S = 2.0
@@ -54,7 +54,7 @@ def _show(record: ServiceRecord, sentence: str, output: OutputOptions) -> int:
     return output.answer(lines.plain_record(record), sentence)
 
 
-@app.command(name="list", help_epilogue=epilogue("quorate service list", *WORLD))
+@app.command(name="list", help_epilogue=epilogue("quorate service list", *SYSTEM_ERRORS))
 def list_(*, output: OutputOptions = PLAIN) -> int:
     """List your services. A service counts as running only if enough members respond and it has the money to run."""
     found = _run(lambda services: services.standings())
@@ -98,7 +98,7 @@ def show(name: OfService, /, *, output: OutputOptions = PLAIN) -> int:
         'quorate service send ring \'{"turn": "left"}\'\nquorate service send book line=hello --path /sign',
         errors.TooLarge,
         errors.JobFailed,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="the service responded with a status below 400",
     )
 )

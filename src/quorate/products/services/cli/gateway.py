@@ -12,7 +12,7 @@ from cyclopts import App
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.home.config import GATEWAY_SOCKET, home_folder
 from quorate.products.services.api.gateway_endpoints import open_gateway
@@ -29,7 +29,7 @@ app = App(
         errors.InvalidField,
         errors.ContradictoryOptions,
         errors.PortTaken,
-        *WORLD,
+        *SYSTEM_ERRORS,
     ),
 )
 

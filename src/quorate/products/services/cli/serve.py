@@ -9,7 +9,7 @@ from cyclopts import App, Group, Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import WORLD, epilogue
+from quorate.cli.options.help_pages import SYSTEM_ERRORS, epilogue
 from quorate.cli.terminal import foreground, render
 from quorate.client.user_text.typed_numbers import whole_number
 from quorate.errors import quote_word
@@ -40,7 +40,7 @@ app = App(
         errors.CohortTooLarge,
         errors.TooFewCredits,
         errors.NotServing,
-        *WORLD,
+        *SYSTEM_ERRORS,
         done="the new version is serving requests",
     ),
 )

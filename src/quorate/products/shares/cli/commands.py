@@ -14,7 +14,7 @@ from msgspec.structs import asdict
 from quorate import errors
 from quorate.cli.jobs.job_ids import JobArgument, job_named
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import FOUND, PAID, WORLD, epilogue
+from quorate.cli.options.help_pages import LOOKUP_ERRORS, PAYMENT_ERRORS, SYSTEM_ERRORS, epilogue
 from quorate.cli.options.job_options import CHECKED, CLOCKS, OPERATORS_HELP, TableOptions
 from quorate.cli.options.option_cache import PreparedApp
 from quorate.cli.terminal import render
@@ -32,7 +32,7 @@ F = TypeVar("F", bound=Callable[..., int])
 WHO = f"Three operators compute on secret shares of your table. One share alone reveals nothing. {TWO_CAN_READ}"
 REFUSALS = (
     *(errors.UnreadableFile, errors.BadTable, errors.InvalidField, errors.CouldOverflow, errors.MissingExtra),
-    *(errors.BadPlan, *PAID, errors.SessionFailed, *WORLD),
+    *(errors.BadPlan, *PAYMENT_ERRORS, errors.SessionFailed, *SYSTEM_ERRORS),
 )
 BINS, BINS_MAX = 8, 256
 FUNCTIONS: list[dict[str, str]] = []
@@ -348,7 +348,9 @@ def list_functions(*, output: OutputOptions = PLAIN) -> int:
 
 
 @app.command(
-    help_epilogue=epilogue("quorate shares blame 3fa41b2c", *FOUND, errors.NotFinished, errors.MissingKey, *WORLD)
+    help_epilogue=epilogue(
+        "quorate shares blame 3fa41b2c", *LOOKUP_ERRORS, errors.NotFinished, errors.MissingKey, *SYSTEM_ERRORS
+    )
 )
 def blame(job: JobArgument = None, *, output: OutputOptions = PLAIN) -> int:
     """Identify the operator that cheated in a job, or narrow it down to two.

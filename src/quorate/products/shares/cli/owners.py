@@ -13,7 +13,7 @@ from cyclopts import Parameter
 
 from quorate import errors
 from quorate.cli.options.global_options import PLAIN, OutputOptions
-from quorate.cli.options.help_pages import PAID, WORLD, Kind, epilogue
+from quorate.cli.options.help_pages import PAYMENT_ERRORS, SYSTEM_ERRORS, Kind, epilogue
 from quorate.cli.options.job_options import TableFileOptions
 from quorate.cli.terminal import foreground, render
 
@@ -307,9 +307,9 @@ def withdraw(proposal: ProposalFolder, *, output: OutputOptions = PLAIN) -> int:
 def add_owner_commands(app: PreparedApp) -> None:
     proposals = "propose study.py --with clinic-b\nquorate shares propose average --with a,b,c --size 1000 --clip 1"
     keys = errors.NotAsProposed, errors.KeysGiven, errors.BudgetSpent, errors.PolicyRefused
-    gathered = errors.OwnersMissing, errors.SessionFailed, *PAID, *WORLD
+    gathered = errors.OwnersMissing, errors.SessionFailed, *PAYMENT_ERRORS, *SYSTEM_ERRORS
     pages: dict[Callable[..., int], tuple[str, tuple[Kind, ...]]] = {
-        propose: (proposals, (errors.BadPlan, errors.UnknownAccount, *PAID, *WORLD)),
+        propose: (proposals, (errors.BadPlan, errors.UnknownAccount, *PAYMENT_ERRORS, *SYSTEM_ERRORS)),
         join: ("join study.proposal labs.csv", (*TABLE, *keys)),
         gather: ("gather study.proposal patients.csv", (*TABLE, *gathered)),
         withdraw: ("withdraw study.proposal", (errors.KeysGiven,)),
