@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
 
 TIMES_MAX = 4  # with subtotals among them, the other rows may add up to this multiple of the total
-CLOSE = 0.01
+CLOSE = 0.01  # the relative difference within which a total matches its parts in one period
 UNMATCHED_MAX = 0.2
 """How far a total may differ from the sum of its parts, relatively, because some years may lack their total."""
-ROUGHLY = 0.1
+ROUGHLY = 0.1  # the relative difference that `_adds_up_roughly` allows in one period
 GOLDEN_RATIO = (1 + 5**0.5) / 2
 
 
@@ -41,7 +41,7 @@ def summing_group(sums: RowSums, keys: Sequence[TextColumn], left: Any, has_numb
         others = values[~inside].sum()
         if own <= 0 or others < own / 2:
             continue
-        # The two sides of a ledger balance without being totals. If one is a multiple, there may be subtotals.
+        # In bookkeeping, two groups such as debits and credits have equal sums, and neither is a total.
         if abs(others - own) <= UNMATCHED_MAX * own and is_ledger_side(keys, rows[inside], rows):
             continue
         # Count in units of the greatest common divisor, because 100 + 200 = 300 is as likely as 1 + 2 = 3.

@@ -51,7 +51,7 @@ class Request(Document, frozen=True, omit_defaults=True):
     purpose: Annotated[str, msgspec.Meta(min_length=1, max_length=PURPOSE_CHARACTERS_MAX)]
     asked: Annotated[tuple[OutputName, ...], msgspec.Meta(min_length=1, max_length=ASKED_MAX)]
     expires_ms: Annotated[int, msgspec.Meta(ge=1, le=CLOCK_MS_MAX)]
-    described: OutputNotes = ()
+    described: OutputNotes = ()  # the analyst's notes on the wanted outputs
 
 
 def index_notes(notes: OutputNotes) -> dict[str, str]:

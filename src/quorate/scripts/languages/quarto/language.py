@@ -12,7 +12,7 @@ PROJECT_FILES = ("_quarto.yml", "_quarto.yaml")
 
 
 def _list_commands(text: str) -> str:
-    """Return shell commands with the document's needs. Quarto uses knitr if there is R code, and otherwise Jupyter."""
+    """Return shell text that names the programs which the document needs. With R code, Quarto needs no Jupyter."""
     from quorate.scripts.languages.r.markdown import read_document  # lazy: only Quarto jobs need it
 
     chunks = [chunk for chunk in read_document(text, is_sure=True).chunks if chunk.engine in ("r", "python", "bash")]

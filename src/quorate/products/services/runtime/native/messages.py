@@ -11,7 +11,7 @@ from quorate.model.units import Digest
 from quorate.products.services.runtime.piece_exchange import PieceFound, PiecesMade, PieceWanted
 
 IMPORT_MS = 120_000
-"""The CPU time limit for an import, or, at a deployment, for the import and the migration together."""
+"""The CPU time limit for importing the app. At a deployment, it covers the import and the migration together."""
 WALL_FACTOR = 3
 """The wall-clock limit as a multiple of the CPU time limit. It is higher because processors are shared."""
 READ_GRACE_S = 1.0
@@ -45,7 +45,7 @@ class RunNativeCall(frames.Frame, frozen=True):
     request: bytes
     output_bytes_max: int
     is_read: bool
-    is_start: bool
+    is_start: bool  # the call starts the app, and serves no request
     migrate: str
 
 
@@ -61,7 +61,7 @@ class NativeCallEnded(frames.Frame, frozen=True):
     letters: SentFiles = ()  # messages to other services
     failure: str = ""
     status: int = 500
-    pieces: tuple[bytes, ...] = ()
+    pieces: tuple[bytes, ...] = ()  # chunks of the new state, for the runner to store
     is_leaving: bool = False
     held_bytes: int = 0
 
