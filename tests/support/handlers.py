@@ -235,6 +235,9 @@ class BoxedHandler:
     def granted(self, caller: object, job: bytes) -> tuple[bytes, ...]:
         return ()
 
+    def raise_if_lost(self, text: str, accounts: object) -> None:
+        """This node was never restored, so it has lost no job."""
+
     def require_room(self) -> None:
         """There is always enough."""
 

@@ -191,7 +191,8 @@ type Answer struct {
 
 func (Answer) ValueNoun() string { return "answer" }
 
-// The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp.
+// The response: a signed `MessageAnswered`, and the service's state (`ServiceHead`) after that message's batch. One
+// *stamp*, a batch signature, covers both.
 type AnswerAttested struct {
 	Answered MemberWord `json:"answered"`
 	Head     Signed     `json:"head"`
@@ -700,7 +701,8 @@ type Block struct {
 
 func (Block) ValueNoun() string { return "block" }
 
-// An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`.
+// An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`, the node
+// that submitted them.
 type BlockEntry struct {
 	Courier      Digest   `json:"courier"`
 	Transactions []Signed `json:"transactions"`
@@ -814,11 +816,11 @@ type CallRoll struct {
 
 func (CallRoll) ValueNoun() string { return "call_roll" }
 
-// How a contract call ended. `state` and `version` are those of the contract's head after the settlement. `applied`:
-// the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded and
-// changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the call
-// failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has. `unseen`:
-// the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
+// How a contract call ended. `state` and `version` are those of the contract's *head*, its newest state, afterwards.
+// `applied`: the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded
+// and changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the
+// call failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has.
+// `unseen`: the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
 type CallSettled struct {
 	Contract Digest `json:"contract"`
 	Result   string `json:"result"`
@@ -899,8 +901,8 @@ type CaseNews struct {
 func (CaseNews) ValueNoun() string { return "case_news" }
 
 // The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
-// clause's text. The clause has `authorities` authorities, and `signed` of them have signed it. `parents` are the jobs
-// whose outputs this job reads. `policy` is empty if no policy was consulted.
+// clause's text. The clause names `authorities` keys that may sign it, and `signed` of them have. `parents` are the
+// jobs whose outputs this job reads. `policy` is empty if no policy was consulted.
 type Cause struct {
 	Clause      string   `json:"clause"`
 	Digest      Digest   `json:"digest"`
@@ -915,7 +917,7 @@ type Cause struct {
 }
 
 // Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state and
-// can run again. An ended service is gone, and its balance is refunded. The transaction expires like a transfer.
+// can run again. An ended one is gone, and its balance is refunded. The transaction expires like a transfer.
 type ChangeService struct {
 	Network     Digest        `json:"network"`
 	Service     Digest        `json:"service"`
@@ -1044,7 +1046,7 @@ type ClaimBody struct {
 
 func (ClaimBody) ValueNoun() string { return "claim_body" }
 
-// Asks the ledger to settle a forced round from the evidence that it has. Anyone may send it after the reveal window.
+// Asks the ledger to settle a forced round from its evidence. Anyone may send it after the reveal window.
 type CloseForced struct {
 	Network   Digest `json:"network"`
 	Agreement Digest `json:"agreement"`
@@ -1103,10 +1105,10 @@ type Contract struct {
 
 func (Contract) ValueNoun() string { return "contract" }
 
-// The head that the call runs on: the contract's `state` and `version`, and the `engine` of its panel. `balances`
-// always has the balance of the contract, including `deposit_micro`, which the caller pays when the call takes effect.
-// It also has the balances of other accounts that the caller looked up. The ledger opens the escrow only if all of
-// this is true at that moment.
+// What the call runs on: the contract's current `state` and `version`, and the `engine` of the providers that run its
+// calls. `balances` always has the contract's balance, including `deposit_micro`, which the caller pays when the call
+// takes effect. It also has the balances of other accounts that the caller looked up. The ledger opens the escrow only
+// if all of this is true at that moment.
 type ContractCall struct {
 	Contract     Digest    `json:"contract"`
 	State        Digest    `json:"state"`
@@ -1149,7 +1151,7 @@ type CopyKept struct {
 
 func (CopyKept) ValueNoun() string { return "copy_kept" }
 
-// Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store.
+// Piece `index` of the copy `stream`. `mark`, the ledger's position, is set if the copy is complete up to here.
 type CopyPiece struct {
 	Stream Digest `json:"stream"`
 	Index  int64  `json:"index"`
@@ -1305,7 +1307,7 @@ type Deployment struct {
 
 func (Deployment) ValueNoun() string { return "deployment" }
 
-// Moves money from the signer's free balance to its stake, from which bonds are taken. It expires like a transfer.
+// Moves money from the signer's free balance to its stake, which backs its bonds. It expires like a transfer.
 type DepositStake struct {
 	Network     Digest `json:"network"`
 	AmountMicro int64  `json:"amount_micro"`
@@ -1357,8 +1359,8 @@ type Desks struct {
 
 func (Desks) ValueNoun() string { return "desks" }
 
-// The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the caller
-// may not know its certificate. `connect` is as in `Welcome`, and is trusted only if that certificate is known.
+// The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, as the caller may
+// not know its certificate. `connect` has its mesh addresses, trusted only if that certificate is known.
 type DesksAnswer struct {
 	Desks     Desks     `json:"desks"`
 	Connect   []string  `json:"connect"`
@@ -1434,8 +1436,8 @@ type DrawChannel struct {
 
 func (DrawChannel) ValueNoun() string { return "draw_channel" }
 
-// Asks the ledger to draw a new panel for a contract. `after_ms` is the time of the panel that it replaces, or 0 for
-// the first one.
+// Asks the ledger to draw a new *panel* for a contract: the providers that run its calls. `after_ms` is the time of
+// the panel that it replaces, or 0 for the first one.
 type DrawPanel struct {
 	Network  Digest `json:"network"`
 	Contract Digest `json:"contract"`
@@ -1523,7 +1525,7 @@ type EngineAnswer struct {
 func (EngineAnswer) ValueNoun() string { return "engine_answer" }
 
 // Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the stamps
-// of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to them.
+// of quoted evidence, and blobs (`parcels`). Unsigned statements come first, as others may refer to them.
 type Envelope struct {
 	Stamp   *Stamp   `json:"stamp"`
 	Plain   []Plain  `json:"plain"`
@@ -1703,9 +1705,9 @@ type ForceReveal struct {
 
 func (ForceReveal) ValueNoun() string { return "force_reveal" }
 
-// Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
-// requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
-// it loses its store while its bond is at stake.
+// Starts a *forced round*, which votes on the ledger, by opening its commit and reveal windows. A member sends it,
+// with its assignment and commitment, if the requester's side stalls or cheats. `sealed_opening` is an optional backup
+// that only the member can decrypt, in case it loses its store while its bond is at stake.
 type ForceRound struct {
 	Network       Digest   `json:"network"`
 	Agreement     Digest   `json:"agreement"`
@@ -1725,7 +1727,7 @@ type ForwardOpening struct {
 func (ForwardOpening) ValueNoun() string { return "forward_opening" }
 
 // The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
-// consensus engine use the following ports. `seat` has the validator's consensus keys.
+// consensus engine listen on the next port numbers. `seat` has the validator's consensus keys.
 type FoundingCard struct {
 	Operator     string    `json:"operator"`
 	Address      string    `json:"address"`
@@ -1836,8 +1838,8 @@ type GenesisAccount struct {
 	StakeMicro    int64     `json:"stake_micro"`
 }
 
-// A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is not
-// the digest of `deployment`, because deployments of that release had no `proof` field.
+// A contract and its current state, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id
+// is not the digest of `deployment`, because deployments of that release had no `proof` field.
 type GenesisContract struct {
 	Contract     Digest     `json:"contract"`
 	Deployment   Deployment `json:"deployment"`
@@ -2026,8 +2028,8 @@ type Holdings struct {
 	PayoutNoteMicro int64          `json:"payout_note_micro"`
 }
 
-// A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute in
-// which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
+// A provider's terms for hosting services. It signs their slots (numbered batches of messages) with the Ed25519 `key`.
+// The prices are per minute in which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
 type HostingOffer struct {
 	Key              Digest `json:"key"`
 	MinuteMicro      int64  `json:"minute_micro"`
@@ -2593,7 +2595,7 @@ type MessageOutcome struct {
 	Letters  []ServiceLetter `json:"letters"`
 }
 
-// The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted it.
+// The sender refuses the message with this id for now; `reply` says why. Another member may have accepted it.
 type MessageRefused struct {
 	Service Digest   `json:"service"`
 	Message Digest   `json:"message"`
@@ -2796,8 +2798,8 @@ type NumberedEvent struct {
 }
 
 // An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
-// ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
-// opening. It may do so after `commit_by_ms`.
+// ended it. `sealed_opening` is the ledger's encrypted backup of an opening. It is set if the node is a member whose
+// bond is at stake, and has not yet revealed this opening. It may do so after `commit_by_ms`.
 type Obligation struct {
 	Agreement     Digest `json:"agreement"`
 	MayCancel     bool   `json:"may_cancel"`
@@ -3051,9 +3053,9 @@ type Panel struct {
 	Due     bool     `json:"due"`
 }
 
-// Ledger event: a panel was drawn for a contract. `candidates` has one provider of each operator that could run the
-// contract at that moment, all with `engine`. `beacon` decides their order (`cohort.selection.panel_order`). The first
-// ones that still have a valid offer run the calls.
+// Ledger event: a *panel*, the providers that run a contract's calls, was drawn. `candidates` has one provider of each
+// operator that could run the contract at that moment, all with `engine`. `beacon` decides their order
+// (`cohort.selection.panel_order`). The first ones that still have a valid offer run the calls.
 type PanelDrawn struct {
 	Network    Digest   `json:"network"`
 	Contract   Digest   `json:"contract"`
@@ -3240,7 +3242,7 @@ type Program struct {
 func (Program) ValueNoun() string { return "program" }
 
 // The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
-// means the network's share. A re-run or a spot check covers one job in `one_in`.
+// means the network's default fraction. A re-run or a spot check covers one job in `one_in`.
 type Proof struct {
 	Method    string `json:"method"`
 	Replicas  int64  `json:"replicas"`
@@ -3293,8 +3295,8 @@ type ProposalFile struct {
 func (ProposalFile) ValueNoun() string { return "proposal_file" }
 
 // The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
-// owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length of a
-// vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0.
+// owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip` is a
+// vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0.
 type ProposalSheet struct {
 	Salt         Digest           `json:"salt"`
 	Columns      []ProposedColumn `json:"columns"`
@@ -4022,7 +4024,7 @@ func (ServiceReceipt) ValueNoun() string { return "service_receipt" }
 
 // The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from `nonce`,
 // and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting replicas, and
-// `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's first slot.
+// `copies` are read-only. The leader's `term` began at `start`; `first`, if set, is its first slot.
 type ServiceRecord struct {
 	Service      Digest        `json:"service"`
 	Revision     int64         `json:"revision"`
@@ -4348,8 +4350,8 @@ type SpendNote struct {
 func (SpendNote) ValueNoun() string { return "spend_note" }
 
 // The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job, and
-// those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples means
-// that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or empty.
+// those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples mean
+// that it was inconclusive. `follows` is the id of a job on secret shares that ran the first layers, or empty.
 type SplitTerms struct {
 	Mode             string `json:"mode"`
 	First            int64  `json:"first"`
@@ -4394,7 +4396,7 @@ type StandingEntry struct {
 	FreeStakeMicro int64  `json:"free_stake_micro"`
 }
 
-// An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its `size`.
+// An argument of a proved call. An int `value` has 8 little-endian bytes. A hidden one has only its `size`.
 type StarkArgument struct {
 	Name  string  `json:"name"`
 	Kind  string  `json:"kind"`
@@ -4453,8 +4455,7 @@ type StateChange struct {
 }
 
 // One program of a job. `path` is its file, and is empty for `make`. A step of the kind `module` runs `module` as
-// `python -m` does. Python looks for imports in `import_folders` first. The first step also gets the arguments of the
-// job.
+// `python -m` does. Python looks in `import_folders` first. The first step also gets the job's arguments.
 type Step struct {
 	Kind          string   `json:"kind"`
 	Path          string   `json:"path"`
@@ -4881,7 +4882,8 @@ type WheelLock struct {
 
 func (WheelLock) ValueNoun() string { return "wheel_lock" }
 
-// The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel.
+// The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel. A round
+// is *forced* if a member moves its vote to the ledger, because the requester's side stalls or cheats.
 type Windows struct {
 	CommitMs int64 `json:"commit_ms"`
 	RevealMs int64 `json:"reveal_ms"`
@@ -4889,9 +4891,9 @@ type Windows struct {
 }
 
 // Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the cause
-// `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are equal,
-// and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must respond
-// by then, or its offers become invalid.
+// `force`, which moves a round's vote to the ledger, members commit until `commit_by_ms`, and reveal after it. With
+// `cancel` and `settle`, both times are equal, and until then a member may post its commitment or force its round.
+// With `roll` (a check that members are online), a member must respond by then, or its offers become invalid.
 type WindowsOpened struct {
 	Network    Digest `json:"network"`
 	Agreement  Digest `json:"agreement"`
@@ -4954,7 +4956,7 @@ type LaterKeys struct {
 
 func (LaterKeys) ValueNoun() string { return "later_keys" }
 
-// An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new identity.
+// An identity file: the key seeds, and a checksum without which a damaged seed would give a new identity.
 type SecretKeys struct {
 	Suite     string `json:"suite"`
 	CreatedMs int64  `json:"created_ms"`
@@ -4985,7 +4987,7 @@ type AccessLine struct {
 	Outcome string `json:"outcome"`
 }
 
-// Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is empty.
+// Lines of the access log, newest first. For older lines pass `before`, unless 0, even if this page is empty.
 type AccessPage struct {
 	Lines  []AccessLine `json:"lines"`
 	Before int64        `json:"before"`
@@ -5373,8 +5375,8 @@ type HeldData struct {
 	MissingChunks int64  `json:"missing_chunks"`
 }
 
-// A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
-// from era 1 up to the checkpoint's era.
+// A checkpoint's claim that the log had this `root` at `size` events. An *era* is the term of one set of validators.
+// `eras` has the digests of these sets from era 1 up to the checkpoint's era.
 type HistoryClaim struct {
 	Network string   `json:"network"`
 	Eras    []string `json:"eras"`
@@ -5401,8 +5403,9 @@ type IndexView struct {
 }
 
 // A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
-// operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
-// the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first two.
+// operator, so whoever has the code gets several votes. `neighbourhood`, a group of related operators, defaults to the
+// operator's existing one, or to the operator itself. `role` is provider, requester or validator; if empty, the
+// invitee picks one of the first two.
 type InvitationOrder struct {
 	Operator      string `json:"operator"`
 	Neighbourhood string `json:"neighbourhood"`
@@ -5899,8 +5902,8 @@ type PolicyVerdict struct {
 	Warnings  []string `json:"warnings"`
 }
 
-// A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities is
-// the operator's own. `until_ms` is when an order expires.
+// A policy, or an emergency order, which raises a policy's quotas until `until_ms`. Of the keys that may sign it
+// (`authorities`), `signers` have done so. A policy without authorities is the operator's own.
 type PolicyView struct {
 	Kind        string   `json:"kind"`
 	Name        string   `json:"name"`
@@ -6075,9 +6078,9 @@ type Quote struct {
 	SealsProgram      bool          `json:"seals_program"`
 }
 
-// A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
-// `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
-// measured response time.
+// A provider in the roster, the list of a job's candidates. Its chance in the draw is set by `weight`, which depends
+// on its score and its price. `drawn` is its position in the draw from 1, or 0. A run there costs at most
+// `most_micro`. `answer_ms` is its last measured response time.
 type RankedNode struct {
 	Node         string `json:"node"`
 	Operator     string `json:"operator"`
@@ -6116,7 +6119,7 @@ type RemovalView struct {
 	Revoked string `json:"revoked"`
 }
 
-// A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`.
+// A node that was left out, and the first rule of `market.matching` that it failed.
 type RemovedNode struct {
 	Node   string `json:"node"`
 	Rule   string `json:"rule"`
@@ -6326,8 +6329,8 @@ type TextList struct {
 	Texts []TextView `json:"texts"`
 }
 
-// A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are the
-// `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger.
+// A published clause, policy or emergency order. `digest` is the SHA-256 of `text`, which is empty in lists. Of the
+// keys that may sign it (`authorities`), `signers` did; `needed` were required. `waits_for` is a clause's trigger.
 type TextView struct {
 	Kind        string   `json:"kind"`
 	Name        string   `json:"name"`

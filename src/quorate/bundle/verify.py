@@ -184,6 +184,7 @@ class BundleCheck(msgspec.Struct, frozen=True, kw_only=True):
         return self.outcome == "valid"
 
     def to_dict(self) -> dict[str, Any]:
+        """Return the report as JSON-compatible dictionaries and tuples."""
         plain: dict[str, Any] = msgspec.to_builtins(self)
         return plain
 

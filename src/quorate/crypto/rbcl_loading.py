@@ -59,7 +59,7 @@ def _loaded(library: bytes) -> ctypes.CDLL:
 
 
 def _from_memory(library: bytes) -> ctypes.CDLL:
-    # Not every Python build has `os.memfd_create`. If the call fails, `open` raises ValueError for its result, -1.
+    # Not every Python build offers this call. If the call fails, `open` raises ValueError for its result, -1.
     with open(ctypes.CDLL(None).memfd_create(b"libsodium", _MFD_CLOEXEC), "wb") as file:
         file.write(library)
         file.flush()

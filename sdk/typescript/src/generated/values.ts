@@ -199,7 +199,8 @@ export interface Answer {
 }
 
 /**
- * The response: a signed `MessageAnswered`, and the `ServiceHead` after its slot, under the same stamp.
+ * The response: a signed `MessageAnswered`, and the service's state (`ServiceHead`) after that message's batch. One
+ * *stamp*, a batch signature, covers both.
  */
 export interface AnswerAttested {
   readonly type: "answer_attested";
@@ -767,7 +768,8 @@ export interface Block {
 }
 
 /**
- * An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`.
+ * An entry that consensus orders: transactions with all their batch signatures. Responses go to `courier`, the node
+ * that submitted them.
  */
 export interface BlockEntry {
   readonly type: "block_entry";
@@ -894,11 +896,11 @@ export interface CallRoll {
 }
 
 /**
- * How a contract call ended. `state` and `version` are those of the contract's head after the settlement. `applied`:
- * the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded and
- * changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the call
- * failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has. `unseen`:
- * the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
+ * How a contract call ended. `state` and `version` are those of the contract's *head*, its newest state, afterwards.
+ * `applied`: the head has advanced, and the payments include the deposit and the transfers. `read`: the call succeeded
+ * and changed nothing. The other results change nothing and refund the deposit. `failed`: the members agree that the
+ * call failed. `conflict`: another call was settled first. `unpayable`: the call pays an id that no account has.
+ * `unseen`: the outcome was not posted to the ledger. `void`: no outcome was accepted and delivered.
  */
 export interface CallSettled {
   readonly contract: Uint8Array;
@@ -990,8 +992,8 @@ export interface CaseNews {
 
 /**
  * The step of a case that a job belongs to. `clause` and `policy` are name@version. `digest` is the SHA-256 of the
- * clause's text. The clause has `authorities` authorities, and `signed` of them have signed it. `parents` are the jobs
- * whose outputs this job reads. `policy` is empty if no policy was consulted.
+ * clause's text. The clause names `authorities` keys that may sign it, and `signed` of them have. `parents` are the
+ * jobs whose outputs this job reads. `policy` is empty if no policy was consulted.
  */
 export interface Cause {
   readonly clause: string;
@@ -1008,7 +1010,7 @@ export interface Cause {
 
 /**
  * Transaction: the owner adds `amount_micro`, and may set `terms` or `status`. A stopped service keeps its state and
- * can run again. An ended service is gone, and its balance is refunded. The transaction expires like a transfer.
+ * can run again. An ended one is gone, and its balance is refunded. The transaction expires like a transfer.
  */
 export interface ChangeService {
   readonly type: "change_service";
@@ -1149,7 +1151,7 @@ export interface ClaimBody {
 }
 
 /**
- * Asks the ledger to settle a forced round from the evidence that it has. Anyone may send it after the reveal window.
+ * Asks the ledger to settle a forced round from its evidence. Anyone may send it after the reveal window.
  */
 export interface CloseForced {
   readonly type: "close_forced";
@@ -1214,10 +1216,10 @@ export interface Contract {
 }
 
 /**
- * The head that the call runs on: the contract's `state` and `version`, and the `engine` of its panel. `balances`
- * always has the balance of the contract, including `deposit_micro`, which the caller pays when the call takes effect.
- * It also has the balances of other accounts that the caller looked up. The ledger opens the escrow only if all of
- * this is true at that moment.
+ * What the call runs on: the contract's current `state` and `version`, and the `engine` of the providers that run its
+ * calls. `balances` always has the contract's balance, including `deposit_micro`, which the caller pays when the call
+ * takes effect. It also has the balances of other accounts that the caller looked up. The ledger opens the escrow only
+ * if all of this is true at that moment.
  */
 export interface ContractCall {
   readonly contract: Uint8Array;
@@ -1266,7 +1268,7 @@ export interface CopyKept {
 }
 
 /**
- * Piece number `index` of the copy `stream`. `mark` is set if the pieces up to here form a complete store.
+ * Piece `index` of the copy `stream`. `mark`, the ledger's position, is set if the copy is complete up to here.
  */
 export interface CopyPiece {
   readonly type: "copy_piece";
@@ -1443,7 +1445,7 @@ export interface Deployment {
 }
 
 /**
- * Moves money from the signer's free balance to its stake, from which bonds are taken. It expires like a transfer.
+ * Moves money from the signer's free balance to its stake, which backs its bonds. It expires like a transfer.
  */
 export interface DepositStake {
   readonly type: "deposit";
@@ -1500,8 +1502,8 @@ export interface Desks {
 }
 
 /**
- * The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, because the caller
- * may not know its certificate. `connect` is as in `Welcome`, and is trusted only if that certificate is known.
+ * The response to a `DesksRequest`. The node with the keys `bundle` signs the request and `desks`, as the caller may
+ * not know its certificate. `connect` has its mesh addresses, trusted only if that certificate is known.
  */
 export interface DesksAnswer {
   readonly type: "desks_answer";
@@ -1586,8 +1588,8 @@ export interface DrawChannel {
 }
 
 /**
- * Asks the ledger to draw a new panel for a contract. `after_ms` is the time of the panel that it replaces, or 0 for
- * the first one.
+ * Asks the ledger to draw a new *panel* for a contract: the providers that run its calls. `after_ms` is the time of
+ * the panel that it replaces, or 0 for the first one.
  */
 export interface DrawPanel {
   readonly type: "draw_panel";
@@ -1689,7 +1691,7 @@ export interface EngineAnswer {
 
 /**
  * Everything that one node sends to another at once: unsigned statements, signed leaves with their stamp, the stamps
- * of quoted evidence, and blobs (`parcels`). Unsigned statements come first, because others may refer to them.
+ * of quoted evidence, and blobs (`parcels`). Unsigned statements come first, as others may refer to them.
  */
 export interface Envelope {
   readonly type: "envelope";
@@ -1892,9 +1894,9 @@ export interface ForceReveal {
 }
 
 /**
- * Opens the commit and reveal windows for a round. A member sends it, with its assignment and commitment, if the
- * requester's side stalls or cheats. `sealed_opening` is an optional backup that only the member can decrypt, in case
- * it loses its store while its bond is at stake.
+ * Starts a *forced round*, which votes on the ledger, by opening its commit and reveal windows. A member sends it,
+ * with its assignment and commitment, if the requester's side stalls or cheats. `sealed_opening` is an optional backup
+ * that only the member can decrypt, in case it loses its store while its bond is at stake.
  */
 export interface ForceRound {
   readonly type: "force_round";
@@ -1916,7 +1918,7 @@ export interface ForwardOpening {
 
 /**
  * The public keys of one founding organisation. Its admission endpoint is at `address`. Its validator, node and
- * consensus engine use the following ports. `seat` has the validator's consensus keys.
+ * consensus engine listen on the next port numbers. `seat` has the validator's consensus keys.
  */
 export interface FoundingCard {
   readonly type: "founding_card";
@@ -2038,8 +2040,8 @@ export interface GenesisAccount {
 }
 
 /**
- * A contract and its head, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id is not
- * the digest of `deployment`, because deployments of that release had no `proof` field.
+ * A contract and its current state, migrated from a network of release 0.1.0. It keeps its old id, `contract`. That id
+ * is not the digest of `deployment`, because deployments of that release had no `proof` field.
  */
 export interface GenesisContract {
   readonly contract: Uint8Array;
@@ -2254,8 +2256,8 @@ export interface Holdings {
 }
 
 /**
- * A provider's terms for hosting services. It signs their slots with the Ed25519 `key`. The prices are per minute in
- * which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
+ * A provider's terms for hosting services. It signs their slots (numbered batches of messages) with the Ed25519 `key`.
+ * The prices are per minute in which a message arrives, per 10^9 fuel, and per mebibyte stored for a day.
  */
 export interface HostingOffer {
   readonly key: Uint8Array;
@@ -2890,7 +2892,7 @@ export interface MessageOutcome {
 }
 
 /**
- * The sender refuses the message with this id for now, and `reply` says why. Another member may have accepted it.
+ * The sender refuses the message with this id for now; `reply` says why. Another member may have accepted it.
  */
 export interface MessageRefused {
   readonly type: "message_refused";
@@ -3116,8 +3118,8 @@ export interface NumberedEvent {
 
 /**
  * An open agreement in which the node has to act. `may_cancel` means that the node made the agreement and has not
- * ended it. `sealed_opening` is set if the node is a member whose bond is at stake, and has not yet revealed this
- * opening. It may do so after `commit_by_ms`.
+ * ended it. `sealed_opening` is the ledger's encrypted backup of an opening. It is set if the node is a member whose
+ * bond is at stake, and has not yet revealed this opening. It may do so after `commit_by_ms`.
  */
 export interface Obligation {
   readonly agreement: Uint8Array;
@@ -3395,9 +3397,9 @@ export interface Panel {
 }
 
 /**
- * Ledger event: a panel was drawn for a contract. `candidates` has one provider of each operator that could run the
- * contract at that moment, all with `engine`. `beacon` decides their order (`cohort.selection.panel_order`). The first
- * ones that still have a valid offer run the calls.
+ * Ledger event: a *panel*, the providers that run a contract's calls, was drawn. `candidates` has one provider of each
+ * operator that could run the contract at that moment, all with `engine`. `beacon` decides their order
+ * (`cohort.selection.panel_order`). The first ones that still have a valid offer run the calls.
  */
 export interface PanelDrawn {
   readonly type: "panel_drawn";
@@ -3613,7 +3615,7 @@ export interface Program {
 
 /**
  * The proof method. `replicas` is K, the number of members. `threshold` is T, how many of them must agree; in a job, 0
- * means the network's share. A re-run or a spot check covers one job in `one_in`.
+ * means the network's default fraction. A re-run or a spot check covers one job in `one_in`.
  */
 export interface Proof {
   readonly method: "attestation" | "own" | "quorum" | "rerun" | "spot" | "stark" | "trust";
@@ -3674,8 +3676,8 @@ export interface ProposalFile {
 
 /**
  * The part of a proposal that owners need and operators do not see. `columns` describes the plan's inputs, except each
- * owner's last input. Rows are matched by the column `key`, if set. For an average, `clip` is the maximum length of a
- * vector in units of 10^-places (0 for no limit), and owners add noise if `epsilon_milli` is above 0.
+ * owner's last, a 1 that counts the owners. Rows are matched by the column `key`, if set. For an average, `clip` is a
+ * vector's maximum length in units of 10^-places (0 for no limit). Owners add noise if `epsilon_milli` > 0.
  */
 export interface ProposalSheet {
   readonly type: "proposal_sheet";
@@ -4478,7 +4480,7 @@ export interface ServiceReceipt {
 /**
  * The ledger's record of a service. Each change raises `revision`. The owner derives the service's key from `nonce`,
  * and `key_check` identifies that key. Members need the capabilities in `needs`. `seats` are the voting replicas, and
- * `copies` are read-only. The leader's `term` began at `start`; if `first` is set, it is the term's first slot.
+ * `copies` are read-only. The leader's `term` began at `start`; `first`, if set, is its first slot.
  */
 export interface ServiceRecord {
   readonly service: Uint8Array;
@@ -4837,8 +4839,8 @@ export interface SpendNote {
 
 /**
  * The requester's description of a model split. Of the model's `layers`, those up to `first` ran before the job, and
- * those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples means
- * that it was inconclusive. `follows` is the id of the job on secret shares that ran the first layers, or empty.
+ * those after `second` run after it. A test attack on `samples` inputs recovered `recovered_percent`; 0 samples mean
+ * that it was inconclusive. `follows` is the id of a job on secret shares that ran the first layers, or empty.
  */
 export interface SplitTerms {
   readonly mode: "bottleneck" | "obfuscate";
@@ -4889,7 +4891,7 @@ export interface StandingEntry {
 }
 
 /**
- * An argument of a proved call. An int `value` has 8 bytes, little-endian. A hidden argument has only its `size`.
+ * An argument of a proved call. An int `value` has 8 little-endian bytes. A hidden one has only its `size`.
  */
 export interface StarkArgument {
   readonly name: string;
@@ -4955,8 +4957,7 @@ export interface StateChange {
 
 /**
  * One program of a job. `path` is its file, and is empty for `make`. A step of the kind `module` runs `module` as
- * `python -m` does. Python looks for imports in `import_folders` first. The first step also gets the arguments of the
- * job.
+ * `python -m` does. Python looks in `import_folders` first. The first step also gets the job's arguments.
  */
 export interface Step {
   readonly kind: "function" | "make" | "module" | "notebook" | "python" | "r" | "r_markdown" | "r_notebook" | "shell";
@@ -5441,7 +5442,8 @@ export interface WheelLock {
 }
 
 /**
- * The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel.
+ * The time windows, in milliseconds of block time, to commit and reveal in a forced round, and after a cancel. A round
+ * is *forced* if a member moves its vote to the ledger, because the requester's side stalls or cheats.
  */
 export interface Windows {
   readonly commit_ms: bigint;
@@ -5451,9 +5453,9 @@ export interface Windows {
 
 /**
  * Ledger event: time windows have opened, and the agreement ends after `reveal_by_ms` at the earliest. With the cause
- * `force`, members commit until `commit_by_ms`, and reveal after it. With `cancel` and `settle`, both times are equal,
- * and until then a member may post its commitment or force its round. With `roll` (a roll call), a member must respond
- * by then, or its offers become invalid.
+ * `force`, which moves a round's vote to the ledger, members commit until `commit_by_ms`, and reveal after it. With
+ * `cancel` and `settle`, both times are equal, and until then a member may post its commitment or force its round.
+ * With `roll` (a check that members are online), a member must respond by then, or its offers become invalid.
  */
 export interface WindowsOpened {
   readonly type: "windows_opened";
@@ -5523,7 +5525,7 @@ export interface LaterKeys {
 }
 
 /**
- * An identity file: the seeds of the keys, and a checksum without which a damaged seed would give a new identity.
+ * An identity file: the key seeds, and a checksum without which a damaged seed would give a new identity.
  */
 export interface SecretKeys {
   readonly type: "secret_keys";
@@ -5558,7 +5560,7 @@ export interface AccessLine {
 }
 
 /**
- * Lines of the access log, newest first. Unless `before` is 0, pass it to get older lines, even if this page is empty.
+ * Lines of the access log, newest first. For older lines pass `before`, unless 0, even if this page is empty.
  */
 export interface AccessPage {
   readonly lines: ReadonlyArray<AccessLine>;
@@ -6022,8 +6024,8 @@ export interface HeldData {
 }
 
 /**
- * A checkpoint's claim that the log had this `root` at `size` events. `eras` has the digests of the validator sets
- * from era 1 up to the checkpoint's era.
+ * A checkpoint's claim that the log had this `root` at `size` events. An *era* is the term of one set of validators.
+ * `eras` has the digests of these sets from era 1 up to the checkpoint's era.
  */
 export interface HistoryClaim {
   readonly network: string;
@@ -6058,8 +6060,9 @@ export interface IndexView {
 
 /**
  * A request for an invitation. Without an `operator`, a new one is created; with `*`, each machine becomes its own
- * operator, so whoever has the code gets several votes. `neighbourhood` defaults to the operator's existing one, or to
- * the operator itself. `role` is provider, requester or validator; if empty, the invitee picks one of the first two.
+ * operator, so whoever has the code gets several votes. `neighbourhood`, a group of related operators, defaults to the
+ * operator's existing one, or to the operator itself. `role` is provider, requester or validator; if empty, the
+ * invitee picks one of the first two.
  */
 export interface InvitationOrder {
   readonly operator: string;
@@ -6632,8 +6635,8 @@ export interface PolicyVerdict {
 }
 
 /**
- * A policy or an emergency order. `signers` are the `authorities` that have signed it. A policy without authorities is
- * the operator's own. `until_ms` is when an order expires.
+ * A policy, or an emergency order, which raises a policy's quotas until `until_ms`. Of the keys that may sign it
+ * (`authorities`), `signers` have done so. A policy without authorities is the operator's own.
  */
 export interface PolicyView {
   readonly kind: "order" | "policy";
@@ -6830,9 +6833,9 @@ export interface Quote {
 }
 
 /**
- * A provider in the roster. Its chance in the draw is set by `weight`, which depends on its score and its price.
- * `drawn` is its position in the draw from 1, or 0. A run there costs at most `most_micro`. `answer_ms` is its last
- * measured response time.
+ * A provider in the roster, the list of a job's candidates. Its chance in the draw is set by `weight`, which depends
+ * on its score and its price. `drawn` is its position in the draw from 1, or 0. A run there costs at most
+ * `most_micro`. `answer_ms` is its last measured response time.
  */
 export interface RankedNode {
   readonly node: string;
@@ -6881,7 +6884,7 @@ export interface RemovalView {
 }
 
 /**
- * A node that was left out, and the first rule that it failed, in the order of `market.matching.RULES`.
+ * A node that was left out, and the first rule of `market.matching` that it failed.
  */
 export interface RemovedNode {
   readonly node: string;
@@ -7139,8 +7142,8 @@ export interface TextList {
 }
 
 /**
- * A published clause, policy or order. `digest` is the SHA-256 of `text`, which is empty in lists. `signers` are the
- * `authorities` that have signed; `needed` signatures were required. `waits_for` describes a clause's trigger.
+ * A published clause, policy or emergency order. `digest` is the SHA-256 of `text`, which is empty in lists. Of the
+ * keys that may sign it (`authorities`), `signers` did; `needed` were required. `waits_for` is a clause's trigger.
  */
 export interface TextView {
   readonly kind: "clause" | "order" | "policy";
@@ -8220,7 +8223,7 @@ export interface Verbs {
    */
   give_service_key: { takes: { body: KeyForMember }; gives: void };
   /**
-   * Add the requests, latency and errors of a service to `/metrics`, or remove them if the request has no grant.
+   * Add a service's requests, latency and errors to `/metrics`, or remove them if the request's `grant` is absent.
    */
   export_service_metrics: { takes: { body: TrafficExport }; gives: void };
   /**

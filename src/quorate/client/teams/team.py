@@ -171,7 +171,7 @@ class TeamClient:
         return await self.open_job(job, require_copyable)
 
     async def open_job(self, job: str, require_fit: Callable[[JobCore], None]) -> OriginalJob:
-        """Return a job with its input (internal). `require_fit` may reject it before any large download."""
+        """Return a job with its input. For internal use. `require_fit` may reject it before any large download."""
         from quorate.client.teams.job_copies import OriginalJob
 
         job_id = await self._id(job)

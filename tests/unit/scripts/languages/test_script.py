@@ -78,7 +78,7 @@ def test_the_imports_choose_the_runtimes() -> None:
     assert packed("import pandas")[1] == packed("def f(): import pandas")[1] == ["python"]
     with pytest.raises(MissingPackage, match="python-small has no module pandas; fix: --runtime python has it"):
         packed("import pandas", "python-small")
-    with pytest.raises(InvalidField, match="only a script"):
+    with pytest.raises(InvalidField, match="runtime: this option applies only to scripts"):
         builder_of(RunRequest(program="a.wasm", runtime="python"))
 
 
