@@ -272,7 +272,7 @@ def test_a_job_is_sent_once_and_only_at_its_price(board: Dashboard, client: Quor
         ({"arguments": "'"}, {}, "arguments:"),
         ({}, {"file": ("../out", b"")}, "is not a valid name for a file"),
         ({}, {"program": ("a.py", b"open('in.csv')")}, "a.py reads in.csv, which is not among the files"),
-        ({"skip-missing": "yes"}, {}, "only of scripts"),
+        ({"skip-missing": "yes"}, {}, "only to scripts"),
         ({}, {"program": ("a.txt", b"words")}, "program: a.txt"),
     ],
 )
