@@ -51,7 +51,6 @@ from quorate.texts.signed import read_signed, sign, signers_of
 KEY = ServiceKey(bytes(32))
 PIECES = HeldPieces()
 SITE, _ = put_folder(PIECES, {"index.html": b"home", "404.html": b"gone", "a b/c.css": bytes(100)})
-OF_SERVICES = ("web", "release", "slot", "keeping", "service", "service_calls", "visiting")
 OF_JOBS = ("job", "offer", "envelope", "agreement", "opening", "receipt")
 HEADS = (
     b"GET /a%20b/c.css?x=1\nrange: bytes=1-9\nif-none-match: W/*\ncookie: a=1; quorate-seen=2",
@@ -118,8 +117,7 @@ def _sound(value: Value) -> None:
 
 
 def _samples() -> list[Value]:
-    modules = {f"quorate.model.{name}" for name in OF_SERVICES}
-    kinds = [kind for name, kind in KINDS.items() if name in OF_JOBS or kind.__module__ in modules]
+    kinds = [kind for name, kind in KINDS.items() if name in OF_JOBS or ".model.services." in kind.__module__]
     return [sample for kind in kinds for sample in samples(kind).values()]
 
 

@@ -14,7 +14,10 @@ from tests.support.repository import SOURCE
 
 ENGLISH = re.compile(r"(?<= )(the|a|an|of|is|are|no|not|by|it|its|to|and|that|with|for|in|on|root)(?= )")
 """A text with such a word is a sentence. Names and the domains of digests have none."""
-SPARED = {f"quorate.model.{name}" for name in ("frozen_sentences", "encoding", "decoding", "cbor_layout")}
+SPARED = {
+    "quorate.model.sentences.frozen_sentences",
+    *(f"quorate.model.serialization.{name}" for name in ("encoding", "decoding", "cbor_layout")),
+}
 """The frozen table, and the modules whose texts are Python."""
 AS_WRITTEN = SourceFileLoader.get_code
 
