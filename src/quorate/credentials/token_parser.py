@@ -55,7 +55,7 @@ class CredentialFields(msgspec.Struct, frozen=True):
 
 
 class _Packing(msgspec.Struct, frozen=True):
-    bits: Literal[1, 2, 4, 8]
+    bits: Literal[1, 2, 4, 8]  # the size of each credential's status in the list
 
 
 class ListFields(msgspec.Struct, frozen=True):

@@ -15,7 +15,7 @@ SOURCES: Final = "03537b5d3e55d57a"
 """The digest of `accelerator/`. It is part of the file name, so that a build of other sources is never loaded."""
 FILE: Final = Path(sys.executable).parent / f"quorate-accelerator-{SOURCES}.so"
 
-_ELEMENT_BYTES: Final = 32
+_ELEMENT_BYTES: Final = 32  # a scalar or a point
 _SIGNING_KEY_BYTES: Final = 4032
 _PUBLIC_BYTES: Final = 1952
 _SIGNATURE_BYTES: Final = 3309

@@ -53,7 +53,7 @@ class InputCommitment:
     """Both commitments to one input."""
 
     pedersen: Point
-    salted: Digest
+    salted: Digest  # the digest of the salt and the input
 
 
 def commit(opening: InputOpening) -> Point:

@@ -15,7 +15,7 @@ from quorate.model.signing.identity import KeyBundle, Suite
 
 PREFIX = "did:key:z"
 DID_CHARS_MAX = 5000
-BUNDLE_CODE = 0x300001
+BUNDLE_CODE = 0x300001  # the private-use multicodec code for a whole key bundle
 _CODES = {Suite.ED25519: 0xED, Suite.ML_DSA_44: 0x1210, Suite.ML_DSA_65: 0x1211, Suite.ML_DSA_87: 0x1212}
 _ALPHABET = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 _DIGITS = {letter: value for value, letter in enumerate(_ALPHABET)}

@@ -38,8 +38,8 @@ FIELD = "ownership_proof"
 class OwnershipStatement(NamedTuple):
     """The statement that is proved. `owner` is X, the public ownership key of the job."""
 
-    job_core: Digest
-    commitment: bytes
+    job_core: Digest  # see `sealed_core`
+    commitment: bytes  # the Pedersen commitment to the input
     key_commitment: bytes
     ciphertext: bytes
     owner: bytes

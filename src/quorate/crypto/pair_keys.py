@@ -33,12 +33,12 @@ from quorate.model.units import NodeId
 
 ASK, GRANT, SEALED = b"a", b"g", b"s"
 """The first byte of each type of message."""
-_SIZES = struct.Struct(">cHHH")
-_HEAD = struct.Struct(">cQQ")
-_NONCE = struct.Struct(">IQ")
-_GRANTED = struct.Struct(f">Q{KEY_BYTES}s")
+_SIZES = struct.Struct(">cHHH")  # a key exchange's header: its type, and the sizes of bundle, note and body
+_HEAD = struct.Struct(">cQQ")  # an encrypted message's header: its type, the serial number and the counter
+_NONCE = struct.Struct(">IQ")  # the channel and the counter
+_GRANTED = struct.Struct(f">Q{KEY_BYTES}s")  # a grant's plaintext: the serial number and its key
 _SIGNED_BYTES_MAX = 16 * 1024
-_READERS_KEPT = 256
+_READERS_KEPT = 256  # the size of the cache of decryption ciphers
 _DOMAIN = "pair key"
 
 

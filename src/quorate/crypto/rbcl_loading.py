@@ -17,7 +17,7 @@ from types import ModuleType
 
 from quorate.errors import UnsupportedMachine
 
-HOLDER = "rbcl._sodium"
+HOLDER = "rbcl._sodium"  # the module of rbcl that holds the loaded libsodium
 _MFD_CLOEXEC = 1
 
 

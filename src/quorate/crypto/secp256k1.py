@@ -14,7 +14,7 @@ from quorate.crypto.signing import Identity
 
 ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 _PRIME = 2**256 - 2**32 - 977
-_V_EVEN = 27
+_V_EVEN = 27  # a signature's recovery id `v` if its nonce point has an even y
 _CURVE = ec.SECP256K1()
 _HASHED = utils.Prehashed(SHA256())
 

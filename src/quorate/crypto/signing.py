@@ -45,8 +45,8 @@ _ML_DSA: dict[Suite, tuple[Callable[[bytes], MlDsaPublic], Callable[[bytes], MlD
 }
 
 
-_SHORT = "short: "
-_DATELESS_ENTRIES = b"\x68dateless\xf5\x6acreated_ms\x00"
+_SHORT = "short: "  # the prefix of a short signature's domain
+_DATELESS_ENTRIES = b"\x68dateless\xf5\x6acreated_ms\x00"  # the CBOR of `dateless: true, created_ms: 0`
 
 
 class _SecretKeys(Value, frozen=True, tag="secret_keys"):

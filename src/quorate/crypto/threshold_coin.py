@@ -25,7 +25,7 @@ from quorate.errors import BadSignature
 GENERATOR = bytes.fromhex("e2f2ae0a6abc4e71a884a961c500515f58e30b6aa582dd8db6a65945e08d2d76")
 PROOF_BYTES = 2 * SCALAR_BYTES
 
-_PROVED_BYTES = POINT_BYTES + PROOF_BYTES
+_PROVED_BYTES = POINT_BYTES + PROOF_BYTES  # one point of a toss, with its proof
 _DEALING_PROOFS = 3
 
 
@@ -34,9 +34,9 @@ def public_key(seed: bytes) -> Point:
 
 
 class _Dealing(NamedTuple):
-    one_time: Point
+    one_time: Point  # the dealer's one-time public key
     commitments: list[Point]
-    masked: list[Scalar]
+    masked: list[Scalar]  # the shares, each masked with the secret that its holder and the dealer have in common
 
 
 class Holders(NamedTuple):

@@ -62,7 +62,7 @@ DOWNLOADS: list[PageMaker] = [job.save_result, job.save_log, job.save_receipt, j
 """The routes that need the session's cookie and also its *form key*, a secret that the page's script sends."""
 OPENING: dict[PageMaker, str] = dict.fromkeys((job.show, team.show_copy), "Opening the job")
 """Pages with private results, and the placeholder shown until the browser's script resends with the form key."""
-JOBS_KEPT = 32
+JOBS_KEPT = 32  # the size of the cache of opened jobs
 # the headline for each kind of error
 TROUBLES: dict[type[QuorateError], str] = {
     NoNetwork: "Your node does not respond",

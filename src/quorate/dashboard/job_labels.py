@@ -39,6 +39,7 @@ KINDS = {
     "model": "model",
     "plan": "script on shares",
 }
+# the sentence for each outcome of a spot check
 SPOT_MARKS = {
     "": "One provider ran it, and nobody checked it",
     "right": "One provider ran it, and a second run has confirmed it",

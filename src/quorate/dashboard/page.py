@@ -47,7 +47,7 @@ class Page:
 
     template: str
     headline: Headline
-    facts: Mapping[str, Any] = field(default_factory=dict)
+    facts: Mapping[str, Any] = field(default_factory=dict)  # the template's variables
     care: Sequence[Care] = ()
     subject: str = ""
     again_s: int = 3
@@ -102,7 +102,7 @@ class Section(NamedTuple):
     buttons: Mapping[str, PageMaker] = {}
     downloads: Sequence[PageMaker] = ()
     opening: Mapping[PageMaker, str] = {}
-    troubles: Mapping[type[QuorateError], str] = {}
+    troubles: Mapping[type[QuorateError], str] = {}  # the headline for each kind of error
     before: str = "verify"
 
 

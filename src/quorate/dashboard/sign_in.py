@@ -13,7 +13,7 @@ from hmac import compare_digest
 
 from quorate.errors import NotSignedIn
 
-CODE_S = 60
+CODE_S = 60  # how long a sign-in code is valid
 
 
 class BrowserSession:

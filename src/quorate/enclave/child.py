@@ -17,7 +17,7 @@ from quorate.execute.frames import ANY_SIZE
 
 START = "import sys; sys.path.insert(0, sys.argv[1]); from quorate.enclave.process import main; main(int(sys.argv[2]))"
 """The child's startup code. It imports Quorate from the directory that was measured."""
-CLOSE_S = 5.0
+CLOSE_S = 5.0  # how long the child gets to exit by itself
 ENDED = "its enclave has ended"
 
 

@@ -47,8 +47,8 @@ class RunSealed(Frame, frozen=True):
     job: bytes
     agreement: Digest
     member: NodeId
-    wrap: bytes
-    sealed: bytes
+    wrap: bytes  # the wrapped key of `sealed`
+    sealed: bytes  # the encrypted input
     modules: tuple[bytes, ...]
     further: tuple[bytes, ...]
     bills_crashes_by_use: bool = False

@@ -22,7 +22,7 @@ REPORTS = Path("/sys/kernel/config/tsm/report")
 CERTIFICATES, COLLATERAL = "certificates.pem", "collateral"
 _FIELD = "hardware-enclave"
 _PROVIDERS: dict[str, HardwareFamily] = {"sev_guest": "amd-snp", "tdx_guest": "intel-tdx"}
-_ROW = struct.Struct("<16sII")
+_ROW = struct.Struct("<16sII")  # an entry of the host's certificate table: GUID, offset and size
 _CHAIN = (
     UUID("63da758d-e664-4564-adc5-f4b93be8accd"),  # VCEK
     UUID("a8074bc2-a25a-483e-aae6-39c045a0b8a1"),  # VLEK

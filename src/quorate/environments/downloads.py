@@ -33,7 +33,7 @@ from quorate.model.units import MIB
 if TYPE_CHECKING:
     from quorate.execute.packages.transfers import Opener
 
-SILENCE_S = 30
+SILENCE_S = 30  # the socket timeout
 IGNORE_VARIABLE = "QUORATE_IGNORE_403"
 PAGE_BYTES_MAX = 128 * MIB
 INDEX_FIX = "try again, or check the index that pip or uv is set up for"

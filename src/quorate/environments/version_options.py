@@ -13,13 +13,13 @@ from quorate.errors import InvalidField, MissingPackage, Options, UnreadableFile
 from quorate.files.file_formatting import some
 from quorate.files.user_notes import DateNote
 
-GIT_S = 10
-YEARS = (2000, 2999)
+GIT_S = 10  # the time limit for one git command
+YEARS = (2000, 2999)  # the first and the last year that --as-of accepts
 _CODE_FILES = tuple(f":(glob,icase)**/*.{suffix}" for suffix in ("py", "ipynb", "r", "rmd", "qmd"))
-_MUCH_EARLIER = timedelta(days=180)
-_LONG_PAUSE = timedelta(days=365)
+_MUCH_EARLIER = timedelta(days=180)  # another --as-of date is suggested only if it is earlier by more than this
+_LONG_PAUSE = timedelta(days=365)  # a longer gap between commits may mark the end of the work
 _COMMITS_MAX = 300
-_WHOLE_HISTORY = 1_000_000
+_WHOLE_HISTORY = 1_000_000  # a number of commits that is in effect no limit
 _GIVE_DATE = "pass year, month and day: --as-of 2019-03-01"
 
 NEAREST = Options(nearest_versions=True)

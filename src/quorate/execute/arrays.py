@@ -24,7 +24,7 @@ BATCH_ELEMENTS = 64
 BATCH_BYTES = MIB
 BATCHES_PER_SLOT = 2
 """One batch runs while the next one is being sent."""
-_NUMBER_BYTES = 4
+_NUMBER_BYTES = 4  # a batch's id is the array's id and a serial number of this size
 
 
 def array_id_of(batch: Batch) -> bytes:

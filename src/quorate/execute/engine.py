@@ -147,7 +147,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     given: tuple[str, ...] = ()
     dependencies: tuple[Module, ...] = ()
     workspace: Workspace = NO_WORKSPACE
-    started_ms: int = 0
+    started_ms: int = 0  # the time at which the guest's clock begins
     blocks: BlockSource | None = None
     saves: Saves | None = None
     requester: bytes = b""

@@ -37,8 +37,8 @@ class Setup(Frame, frozen=True):
     file descriptors that the worker has inherited, by program digest and name. `shared_buffer` is the descriptor of the
     shared memory that carries a run's progress to the pool, and stop notices to the worker."""
 
-    parent: int
-    data_bytes: int
+    parent: int  # the parent's process id
+    data_bytes: int  # RLIMIT_DATA
     niceness: int
     contract_engine: str
     prepared: dict[bytes, dict[str, int]]
@@ -48,10 +48,10 @@ class Setup(Frame, frozen=True):
 class CompileOrder(Frame, frozen=True):
     """A compiler's order: jail settings, the size of the module that follows, and the newest `engine` allowed."""
 
-    parent: int
-    data_bytes: int
+    parent: int  # the parent's process id
+    data_bytes: int  # RLIMIT_DATA
     niceness: int
-    minimum: tuple[str, ...]
+    minimum: tuple[str, ...]  # the jail layers that the compiler must have
     cpu_s: float
     module_bytes: int
     engine: int
@@ -79,12 +79,12 @@ class RunTask(Frame, frozen=True):
     entry: str
     args: tuple[str, ...]
     stdin: bytes
-    world: bytes
+    world: bytes  # for a contract call, an encoded `CallWorld`
     limits: Limits
     given: tuple[str, ...]
     dependencies: tuple[bytes, ...]
     workspace: Workspace
-    started_ms: int
+    started_ms: int  # the time at which the guest's clock begins
     is_stoppable: bool
 
 
@@ -138,7 +138,7 @@ class WorkerReady(Frame, frozen=True):
 
     layers: tuple[str, ...]
     engine_version: str
-    artefact_kind: str
+    artefact_kind: str  # a key for everything that the worker's machine code depends on
 
 
 class Unfit(Frame, frozen=True):

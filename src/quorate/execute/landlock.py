@@ -15,7 +15,7 @@ _VERSION_FLAG = 1
 _FS_RIGHTS_BY_ABI = {1: (1 << 13) - 1, 2: (1 << 14) - 1, 3: (1 << 15) - 1, 5: (1 << 16) - 1}
 _NET_RIGHTS_BY_ABI = {4: 0b11}
 _SCOPES_BY_ABI = {6: 0b11}
-_ABI_KNOWN = 6
+_ABI_KNOWN = 6  # a newer Landlock ABI is treated as this version
 _RULE_PATH, _ALL_THREADS = 1, 8
 _WRITE_READ_IOCTL = 1 << 1 | 1 << 2 | 1 << 15
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 ALLOW = 0x7FFF0000
 KILL_PROCESS = 0x80000000
-EPERM = 0x00050000 | 1
+EPERM = 0x00050000 | 1  # the filter's result that makes a call fail with EPERM
 
 MAP_SHARED = 0x01
 """This bit is set in MAP_SHARED and MAP_SHARED_VALIDATE. Shared pages would not count towards the data limit."""

@@ -13,7 +13,7 @@ from quorate.model.units import DAY_MS
 from quorate.model.users.grant import did_of
 
 LOG_LINES, LOG_SHOWN = 200, 12
-SOON_MS = 3 * DAY_MS
+SOON_MS = 3 * DAY_MS  # a token that expires within this time gets a warning
 
 
 async def show(request: PageRequest) -> Page:

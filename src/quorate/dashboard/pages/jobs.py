@@ -16,7 +16,7 @@ from quorate.model.responses.monitoring_views import Counts
 from quorate.model.units import DAY_MS, HOUR_MS
 
 ROWS = 25
-CARE_MAX = 3
+CARE_MAX = 3  # the most failed jobs that are listed for attention, and likewise the most partly failed ones
 EXAMINED_MAX = 200
 WENT_WRONG = ",".join(job_labels.WENT_WRONG)
 STATES = {"": "any", "open": "running", "completed": "completed", WENT_WRONG: "unsuccessful", "cancelled": "cancelled"}
@@ -25,9 +25,9 @@ AGES_MS = {"hour": HOUR_MS, "day": DAY_MS, "week": 7 * DAY_MS}
 
 class JobNeeds(NamedTuple):
     cares: list[Care]
-    without_key: int
-    overtaken: int
-    partly_failed: int
+    without_key: int  # jobs that wait for their key
+    overtaken: int  # contract calls that lost a race with another call
+    partly_failed: int  # completed jobs in which some runs failed
 
 
 async def show(request: PageRequest) -> Page:

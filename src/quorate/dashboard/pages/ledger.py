@@ -7,7 +7,7 @@ from quorate.dashboard import job_labels
 from quorate.dashboard.page import Care, Headline, Page, PageRequest, sentence
 from quorate.errors import WorldError
 
-PAYMENTS = 10
+PAYMENTS = 10  # how many jobs are fetched for the list of payments
 
 
 async def show(request: PageRequest) -> Page:

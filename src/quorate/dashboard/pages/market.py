@@ -11,7 +11,7 @@ from quorate.market.pricing import price
 from quorate.model.offer import prices_of
 from quorate.model.responses.monitoring_views import ProviderList, ProviderView
 
-CARE_MAX = 5
+CARE_MAX = 5  # the most providers that are listed as needing attention
 FUELS = {"Run of 1 billion": 10**9, "Run of 100 billion": 10**11}
 """The amounts of fuel for which prices are compared."""
 NOBODY = Headline("bad", "No provider is ready", "No job can run. Run quorate node status on a provider's machine.")

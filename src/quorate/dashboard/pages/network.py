@@ -13,7 +13,7 @@ from quorate.model.nodes.node_problems import NodeProblem, describe_problem_code
 from quorate.model.responses.monitoring_views import PeriodCount, ProviderList
 from quorate.model.responses.views import LedgerView, NetworkView, NodeView
 
-MINUTES = 60
+MINUTES = 60  # the period that the job counts cover
 RUNNING_MAX = 5
 
 

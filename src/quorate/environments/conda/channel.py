@@ -35,7 +35,7 @@ from quorate.files.user_notes import ProgressNote
 from quorate.model.locks.environment_lock import BIOCONDA, CONDA_FORGE, CondaChannel, CondaPackage
 from quorate.sockets.foreign_threads import wait_for_foreign_threads_at_exit
 
-SLOW_S = 1.5
+SLOW_S = 1.5  # after this time, a wait for the channel shows one progress note
 REQUEST_S = 120
 SOLVE_S = 60
 RETRIES = 3

@@ -48,7 +48,7 @@ class Question(msgspec.Struct, frozen=True):
     requirements: tuple[Requirement, ...]
     python_if_brought: Requirement | None = None
     times_s: dict[str, int] = {}
-    nearest: bool = False
+    nearest: bool = False  # `--nearest-versions`
     may_be_foreign: bool = False
     is_explicit: bool = False
     recorded_r: dict[str, str] = {}

@@ -41,7 +41,7 @@ from quorate.model.locks.source_lock import BUILDS_MAX, ORIGIN_TITLES, PackageBu
 
 DOWNLOADS_AT_ONCE = 6
 CAUSES_MAX = 2  # the most causes that one warning quotes
-_BH = "r-bh"
+_BH = "r-bh"  # R's package of the Boost C++ headers
 
 
 class WithSources(NamedTuple):

@@ -97,7 +97,7 @@ ONLY_FASTER = frozenset(_WITH_OPTIONAL_EXTENSIONS.split())
 """Packages that work without their compiled extension, although their import statements do not show that."""
 WELL_KNOWN = frozenset(PACKAGE_OF.values()).union(*EDITIONS.values())
 
-WITH_PANDAS = "pandas geopandas seaborn statsmodels xarray dask"
+WITH_PANDAS = "pandas geopandas seaborn statsmodels xarray dask"  # pandas, and libraries that use it
 _ON_DEMAND = (
     ("joblib", r"joblib\.load|import .*\bload\b", "sklearn pandas"),
     ("xgboost lightgbm", r"XGB|LGBM|\.cv\(", "sklearn"),

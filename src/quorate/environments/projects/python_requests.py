@@ -12,9 +12,10 @@ from quorate.environments.project_layout import BINDER_FOLDERS
 from quorate.environments.projects.local_pythons import text_of
 
 VERSION_FILES = (".python-version", "runtime.txt")
-PATCHES_MAX = 40
+PATCHES_MAX = 40  # how many patch numbers are tried to see whether a minor version fits a request
 _PLAIN = re.compile(r"(?:==?\s*)?(\d+(?:\.\d+){0,2})(\.?\*)?")
 _IN_FILE = re.compile(r"(?:c?python[-@]?)?(\d+(?:\.\d+){0,2})(?:$|[-/])|([<>=~].*)")
+# for each deployment file, the pattern of the line that names Python's version
 _HOST_LINES = {
     "Dockerfile": r"(?im)^[ \t]*FROM +(?:--\S+ +)?(?:\S+/)?python:(\d)(?:\.(\d\d?))?\b",
     "app.yaml": r"""(?m)^runtime: *["']?python(\d)(\d\d?)?\b""",

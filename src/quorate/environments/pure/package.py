@@ -48,7 +48,7 @@ class Package:
     name: str
     version: str = ""
     needs: tuple[Requirement, ...] = ()
-    pythons: SpecifierSet = field(default_factory=SpecifierSet)
+    pythons: SpecifierSet = field(default_factory=SpecifierSet)  # Requires-Python
     sizes: Mapping[str, int] = field(default_factory=dict)
     read: Callable[[], dict[str, bytes]] = dict
     extras: frozenset[str] = frozenset()

@@ -52,7 +52,7 @@ class NoWheel(msgspec.Struct):
 
     cause: Literal["compiled", "python", "absent", "unreachable"]
     said: str = ""
-    at_s: float = msgspec.field(default_factory=time.time)
+    at_s: float = msgspec.field(default_factory=time.time)  # the Unix time of the failure
     source: str = ""
 
 

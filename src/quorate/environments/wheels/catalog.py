@@ -53,7 +53,7 @@ class IndexFile(msgspec.Struct, frozen=True, array_like=True):
     sha256: str = ""
     size_bytes: int = 0
     uploaded: str = ""
-    pythons: str = ""
+    pythons: str = ""  # Requires-Python
     yanked: str = ""
     is_shared: bool = False
 

@@ -33,7 +33,7 @@ from quorate.model.units import MIB
 
 CARRIED_BYTES_MAX = 8 * MIB
 """The size limit for a carried package. Its files are sent with every job, but a wheel is fetched only once."""
-GUESSES_MAX = 8
+GUESSES_MAX = 8  # the most packages that are added for one module of unknown origin
 _OTHER_EXTRAS = re.compile(
     r"(.*-)?(all|full|complete|dev|docs?|test(s|ing)?|lint|typing|build|clipboard|gui|qt\w*|aws|s3|gcp|gcs|azure|jupyter)"
 )

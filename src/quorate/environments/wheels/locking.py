@@ -82,7 +82,7 @@ class PackageSources(NamedTuple):
     note: Callable[[str], None]
     in_charge: bool = False
     as_of: str = ""
-    nearest: bool = False
+    nearest: bool = False  # `--nearest-versions`
     pip_runs_last: bool = False
     compares_installed: bool = True
 

@@ -76,8 +76,8 @@ class UvQuestion(msgspec.Struct, frozen=True):
     preferred: dict[str, str]
     options: list[str]
     overrides: list[str] = []
-    own_indexes: dict[str, str] = {}
-    follows_needs: bool = True
+    own_indexes: dict[str, str] = {}  # by package, the one index that it must come from
+    follows_needs: bool = True  # false means --no-deps
     python: str = ""
     fixed: list[Described] = []
     offered: list[Described] = []

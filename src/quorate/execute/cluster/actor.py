@@ -27,7 +27,7 @@ class ActorFacts(msgspec.Struct, frozen=True):
 
     version: str = ""
     engine_version: str = ""
-    layers: tuple[str, ...] = ()
+    layers: tuple[str, ...] = ()  # the active jail layers
     runtimes: frozenset[str] = frozenset()
     unfit: str = ""
 

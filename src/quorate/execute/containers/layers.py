@@ -20,11 +20,11 @@ WORK = "work"
 MOUNTED = ("dev", "proc", "tmp", WORK)
 """The directories over which each run gets a fresh mount."""
 WHITEOUT, OPAQUE = ".wh.", ".wh..wh..opq"
-LINKS_MAX = 40
+LINKS_MAX = 40  # the most symbolic links that are followed in one path
 DEPTH_MAX = 64
 DEV_CHANGES_MAX = 1000
 """Limits the changes examined below /dev. Each whiteout (deletion) is compared with each file, which is quadratic."""
-BLOCK_BYTES = 4096
+BLOCK_BYTES = 4096  # the disk space counted for each entry, besides its content
 PRELOAD = "etc/ld.so.preload"
 
 

@@ -12,11 +12,11 @@ from quorate.execute.engine import Task
 from quorate.model.job_parts.dataset import DataBytes
 from quorate.model.units import MIB, Hash
 
-IN_WORKDIR = "workdir"
+IN_WORKDIR = "workdir"  # the flag for a run in the image's WORKDIR
 REVISED = "v2"
 START_VARIABLE = "PWD"
 """A revised run starts in the image's WORKDIR if this variable names it. One more flag would not fit in an offer."""
-PINNED_PROCESSOR = "amd64"
+PINNED_PROCESSOR = "amd64"  # the processor on which the determinism shim is offered
 INLINE_BYTES_MAX, INLINE_UNPACKED_BYTES_MAX, INLINE_ENTRIES_MAX = 128 * MIB, 1024 * MIB, 200_000
 """An image within these limits (from release 0.5.0) is sent as the job's program, and a larger one as a data set."""
 NEEDS_NEWER_PROVIDERS = (

@@ -59,7 +59,7 @@ class WasmContract(NamedTuple):
 
     interface: Interface
     module: wasmtime.Module
-    linked: wasmtime.InstancePre
+    linked: wasmtime.InstancePre  # the module with its imports resolved
     memory_bytes_min: int
     body_bytes_max: int
 

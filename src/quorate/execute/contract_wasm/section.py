@@ -13,7 +13,7 @@ from quorate.execute.wasm.compile_limits import inspect
 from quorate.execute.wasm.sections import MAGIC, Outline, Reader, is_component, sections_of
 from quorate.language.translate.writer import uleb
 
-_GLOBAL: Final = 6
+_GLOBAL: Final = 6  # the id of the section of globals
 _I32, _END = 0x7F, 0x0B
 _I32_CONST, _I64_CONST, _GLOBAL_GET, _REF_NULL, _REF_FUNC, _VECTOR = 0x41, 0x42, 0x23, 0xD0, 0xD2, 0xFD
 _FIXED: Final = {0x43: 4, 0x44: 8, 0x6A: 0, 0x6B: 0, 0x6C: 0, 0x7C: 0, 0x7D: 0, 0x7E: 0, _REF_NULL: 1}

@@ -22,7 +22,7 @@ from quorate.language.host import Call, CallEnd, Context, EngineFault
 from quorate.language.state import ContractState
 from quorate.model.units import MIB
 
-MODULE: Final = Path(__file__).with_name("mhr.wasm")
+MODULE: Final = Path(__file__).with_name("mhr.wasm")  # the C interpreter, compiled to WebAssembly
 AREA_BYTES_FIRST: Final = MIB
 AREA_BYTES_MAX: Final = 1024 * MIB
 KEPT_BYTES_MAX: Final = 64 * MIB

@@ -37,7 +37,7 @@ class CompiledTranslation(NamedTuple):
 
     translation: Translation
     module: wasmtime.Module
-    linked: wasmtime.InstancePre
+    linked: wasmtime.InstancePre  # the module with its imports resolved
 
 
 def _config() -> wasmtime.Config:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from quorate.errors import BrokenFunction, NoSuchFunction
 from quorate.execute.functions.task import NAME
 
-GROUP = "quorate.functions"
+GROUP = "quorate.functions"  # the entry point group
 
 
 class InstalledFunction(NamedTuple):

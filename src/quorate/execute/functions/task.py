@@ -77,9 +77,9 @@ class FunctionLoaded(Frame, frozen=True):
     build's files. With `is_shared`, workers are forked from one load; otherwise each worker loads it again."""
 
     build: bytes
-    exact: bool
+    exact: bool  # whether the function declares that the same call always gives the same bytes
     example: CallFunction | None = None
     answer: bytes | None = None
     stamps: dict[bytes, str] = msgspec.field(default_factory=dict)
     is_shared: bool = False
-    api: int = 1
+    api: int = 1  # the version of the function interface that it uses

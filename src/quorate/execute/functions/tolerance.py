@@ -11,7 +11,7 @@ TOLERANCE = 1e-3
 """The allowed difference, as a fraction of the largest absolute value in the known result."""
 _FLOAT = re.compile(rb"(?<![\d.])(-?\d{1,20}(?:\.\d{1,20}(?:e[-+]?\d{1,3})?|e[-+]?\d{1,3}))")
 _NPY_OF_FLOATS = re.compile(rb"\x93NUMPY\x01\x00..\{'descr': '<f([248])'[^\n]*\n", re.DOTALL)
-_FORMS = {b"2": "<e", b"4": "<f", b"8": "<d"}
+_FORMS = {b"2": "<e", b"4": "<f", b"8": "<d"}  # the `struct` format for each size of float
 
 
 def has_rule(output: bytes) -> bool:

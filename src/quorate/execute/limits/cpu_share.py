@@ -13,7 +13,7 @@ import time
 from quorate.execute import linux_calls
 from quorate.execute.limits.token_bucket import TokenBucket
 
-WHOLE_CORE = 1000
+WHOLE_CORE = 1000  # in thousandths of a core
 POLL_S = 0.02
 BURST_S = 0.2
 

@@ -20,7 +20,7 @@ class Order(NamedTuple):
 
     task: Task
     packages: tuple[PinnedPackage, ...]
-    now_s: float
+    now_s: float  # the Unix time to which the virtual machine sets its clock
     slowdown: int
 
 

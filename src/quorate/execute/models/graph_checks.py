@@ -22,7 +22,7 @@ VENDOR = ("com.microsoft", "com.ms.")
 EXPORT_AGAIN = "export the model again, with standard operators only"
 
 RANDOM = ("Bernoulli", "Multinomial", "RandomNormal", "RandomNormalLike", "RandomUniform", "RandomUniformLike")
-_KEEP_ZERO = ("Identity", "Cast", "CastLike")
+_KEEP_ZERO = ("Identity", "Cast", "CastLike")  # operators whose output is zero if their input is
 _UNKNOWN = ""
 """The name that represents an arbitrary value. ONNX also uses it for an omitted input."""
 

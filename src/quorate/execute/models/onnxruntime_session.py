@@ -19,7 +19,7 @@ os.environ["ORT_DISABLE_TELEMETRY"] = "1"
 import onnxruntime
 
 VERSION = f"onnxruntime {onnxruntime.__version__}"
-_SILENT = 4
+_SILENT = 4  # the log level for fatal errors only
 _NO_KERNEL = re.compile(r"Could not find an implementation for (\w+)|No Op registered for (\w+)")
 _NEW_OPSET = re.compile(r"Opset (\d+) is under development.* domain (\S+) is till opset (\d+)")
 _NEW_FORMAT = re.compile(r"IR version: (\d+), max supported IR version: (\d+)")

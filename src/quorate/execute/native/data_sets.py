@@ -35,7 +35,7 @@ from quorate.model.runs.large_files import LocalFile
 
 LINGER_S = 1.0
 """How long the files are kept after a run, so that the next element of an array can reuse them."""
-DATE_S = 1_000_000_000
+DATE_S = 1_000_000_000  # the fixed modification time of the decrypted files
 
 _Inputs: TypeAlias = tuple[tuple[DataSet, ...], tuple[LocalFile, ...]]
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 RELEASED = Path(__file__).with_name("released")
 TABLE = RELEASED / "editions.toml"
-MAKERS = ("amd", "intel")
+MAKERS = ("amd", "intel")  # processor vendors
 _ENVIRONMENT = "environment"
 
 

@@ -57,7 +57,7 @@ POLL_S = 0.5
 RETRY_S = 60.0
 WAITING_RESULTS = 8
 """The number of array element results per slot that may be held in memory before the job's limits are checked."""
-FRESH_S = 1.0
+FRESH_S = 1.0  # an environment that was prepared within this time is reused without a check
 BUILD_BYTES_USUAL = 2048 * MIB
 UNFIT_FILES = b"quorate: a step has replaced a file of a data set, or left files that the next step cannot be given\n"
 _Done = TypeVar("_Done")

@@ -22,7 +22,7 @@ _DISTRIBUTION = re.compile(r"([^-]+)-.*\.(?:dist|egg)-info")
 
 
 class SymbolicLink(NamedTuple):
-    goal: str
+    goal: str  # the link's target
 
 
 Folder: TypeAlias = "dict[str, Folder | str | SymbolicLink]"

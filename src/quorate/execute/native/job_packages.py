@@ -40,7 +40,7 @@ RECIPE = 1
 """The layout version in the entry names for /usr/local. Released editions depend on this layout, so a new layout needs
 an additional number. A test compares a tree with a fixed digest."""
 DOWNLOADS_AT_ONCE = 8
-OPEN_FILES = 16_384
+OPEN_FILES = 16_384  # the soft RLIMIT_NOFILE is raised to this, as far as the hard limit allows
 JAILS_AT_ONCE = min(8, 1 + (len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else 1))
 """The parallel jails per job. The limit is not shared, so a slow package delays only the jobs that need it."""
 CHARGED_JAILS_AT_ONCE = min(4, JAILS_AT_ONCE)

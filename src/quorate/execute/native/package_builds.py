@@ -39,7 +39,7 @@ LIMITS = Limits(memory_bytes=4096 * MIB, fuel=FUEL_MAX, run_ms=HOUR_MS, output_b
 PROGRESS_S = 30
 RESULT = "package.tar.bz2"
 _DESCRIPTION = "package.json"
-_CONFIRMED = "confirmed"
+_CONFIRMED = "confirmed"  # a marker file: a second build gave the same bytes
 _SOURCE = "source"
 _SCRIPT = RunFile("build.py", b'__import__("_starter").part("package_build").main()\n')
 _ERROR_LINE = re.compile(

@@ -14,7 +14,7 @@ PYTHON_VERSION = "3.13"
 RECIPE = 1
 """Increment this if the same packages yield a different tree or command, because providers whose roots differ must not
 vote on the same job."""
-PINS = Path(__file__).with_name("root.toml")
+PINS = Path(__file__).with_name("root.toml")  # the paths, hashes and sizes of the locked packages
 REWRITER = Path(__file__).parent.parent / "determinism" / "cpuid.py"  # lets the shim answer `cpuid` instructions
 
 

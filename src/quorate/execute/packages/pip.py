@@ -23,7 +23,7 @@ from quorate.model.units import KIB, MIB
 
 QUIET = ("--disable-pip-version-check", "--no-input")
 ONLY_FILES = ("--no-deps", "--only-binary=:all:", "--ignore-requires-python", "--no-cache-dir", "--progress-bar=off")
-SILENCE_S = 15
+SILENCE_S = 15  # pip's socket timeout
 START_S, BYTES_PER_S_MIN = 120, 50 * KIB
 MEMORY_BYTES = 1024 * MIB
 NO_ANSWER = "the index does not respond"

@@ -21,7 +21,7 @@ TRIES = 5
 INTERRUPTED_TRIES = 3
 UNREACHABLE_TRIES = 2
 """Few attempts, because a machine without a network should soon fall back to its other sources."""
-RESUMES_MAX = 50
+RESUMES_MAX = 50  # the most extra attempts after failures that still made progress
 _Result = TypeVar("_Result")
 
 

@@ -20,8 +20,8 @@ import msgspec
 from quorate.errors import WorldError
 from quorate.execute.packages.cache import DRAFT, RECORD, CacheRecord, FolderCache, in_thread, locked
 
-INVENTORY = "inventory"
-SENTINEL = "sentinel"
+INVENTORY = "inventory"  # the file that lists an entry's directories
+SENTINEL = "sentinel"  # a file with an old date in a draft, whose loss reveals that a cleaner has run
 HASHED_KINDS = ("file-", "model-")
 """Downloaded files and converted models have no inventory, because their hashes are checked at each use."""
 

@@ -19,7 +19,7 @@ class PartyTask(Task, frozen=True, kw_only=True):
     """A party's task. `module` is the *plan* (program), `stdin` its share, and `sent_bytes` what each party sends."""
 
     trio: Trio  # the three members, and this one's place among them
-    transfer_ms: int
+    transfer_ms: int  # the job's transfer timeout
     sent_bytes: int
     fuel: int
 
@@ -27,8 +27,8 @@ class PartyTask(Task, frozen=True, kw_only=True):
 class PartySetup(Frame, frozen=True):
     """The first message to a worker: how to jail itself, and whether to load the compiled kernels first."""
 
-    parent: int
-    data_bytes: int
+    parent: int  # the parent's process id
+    data_bytes: int  # RLIMIT_DATA
     niceness: int
     compiled: bool
 

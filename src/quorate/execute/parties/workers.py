@@ -22,10 +22,10 @@ ENVIRONMENT = {
     "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),  # fresh pages for each array would cost more than the arithmetic
     "MALLOC_TRIM_THRESHOLD_": str(128 * MIB),
 }
-LIBRARY_BYTES = 512 * MIB
+LIBRARY_BYTES = 512 * MIB  # added to a worker's memory limit
 COMPILED_FROM_BYTES = 4_000_000
 """A job whose parties each send this much uses compiled kernels. A smaller one would end before they have loaded."""
-WARM_S = 600.0
+WARM_S = 600.0  # how long an idle worker is kept
 
 
 class _Worker(ChildProcess):

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Self
 
 TOUCH_S = 1.0
-SILENCE_S = 10.0
+SILENCE_S = 10.0  # a holder that has not touched the directory for this long counts as frozen
 
 
 class FolderLock:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from quorate.execute.pool.child import Booking, Child
 
 WorkerAnswer: TypeAlias = frames.DoneTask | frames.DoneBatch | frames.RefusedTask
-ENDS = (frames.DoneTask, frames.DoneBatch, frames.RefusedTask)
+ENDS = (frames.DoneTask, frames.DoneBatch, frames.RefusedTask)  # the frames that end a run
 _REFUSALS = {kind.__name__: kind for kind in errors.UserError.__subclasses__()}
 
 

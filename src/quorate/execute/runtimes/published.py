@@ -67,7 +67,7 @@ class PublishedRuntime(NamedTuple):
     packages: Mapping[str, str]
     wheel: PinnedWheel
     compile_bytes: int  # the memory that compiling it needs
-    compile_time: str
+    compile_time: str  # in words, such as "2 to 3 minutes"
     earlier: tuple[PublishedRuntime, ...] = ()
     for_chunks: PublishedRuntime | None = None
     runs_chunks: bool = False

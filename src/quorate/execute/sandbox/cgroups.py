@@ -24,12 +24,12 @@ VARIABLE = "QUORATE_CGROUP"
 DELEGATED = "delegated"
 """The value by which the operator confirms that the node may manage the group in which it starts."""
 TREE = Path("/sys/fs/cgroup")
-LEAF = "quorate-node"
+LEAF = "quorate-node"  # the child cgroup into which the group's own processes are moved
 SUPERVISOR_BYTES = 128 * MIB
 SUPERVISOR_PROCESSES = 8
 COPIES = 4
 """How many copies of the input and the result a supervisor may hold."""
-MOVES_MAX = 10
+MOVES_MAX = 10  # the number of passes that move processes into LEAF
 
 
 def delegated_group() -> Path | None:

@@ -60,7 +60,7 @@ class JailCommand(msgspec.Struct, frozen=True, kw_only=True):
     stdin: bytes = b""
     files: RunFiles = ()
     folder: str = "/.job"
-    started_ms: int = 0
+    started_ms: int = 0  # the time at which the determinism shim's clock begins
     image: str = ""
     """The directory to mount as a read-only root. If this is "", the root is an empty directory in memory."""
     image_folder: str = ""

@@ -26,8 +26,8 @@ treat locks and deleted files differently."""
 LATEST_TIME_NS = (2**33 + 2**32) * 10**9 + 1
 """A timestamp that the disk must support. The determinism shim shifts the times that a job sets into the far future
 (SHIFT_S in `determinism/c/status.c`)."""
-_STATFS_WORDS = 15
-_TMPFS = 0x01021994
+_STATFS_WORDS = 15  # the size of `struct statfs`, in longs
+_TMPFS = 0x01021994  # TMPFS_MAGIC
 
 
 def detach_folder(path: str) -> int | None:

@@ -28,7 +28,7 @@ PROFILE = "/etc/apparmor.d/quorate"
 SWITCHES = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
 """The sysctl settings that forbid user namespaces when they are 0, each with a value that allows them."""
 LEVEL_3 = ("avx", "avx2", "bmi1", "bmi2", "f16c", "fma", "abm", "movbe", "xsave", "aes", "pclmulqdq")
-_MOUNT_FAILED = 32
+_MOUNT_FAILED = 32  # an exit code of mount(8)
 _PTRACE_CONT = 7
 # a command that tests for user namespaces
 TRIAL = ("unshare", "--map-root-user", "--pid", "--fork", "--mount-proc", "true")

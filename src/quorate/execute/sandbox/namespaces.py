@@ -16,9 +16,9 @@ from pathlib import Path
 from quorate.errors import UnsupportedMachine
 from quorate.execute import linux_calls, worker_jail
 
-_NEW_MOUNTS = 0x00020000
-_NEW_USERS = 0x10000000
-_NEW_PROCESSES = 0x20000000
+_NEW_MOUNTS = 0x00020000  # CLONE_NEWNS
+_NEW_USERS = 0x10000000  # CLONE_NEWUSER
+_NEW_PROCESSES = 0x20000000  # CLONE_NEWPID
 _NO_SETUID_OR_DEVICES = 0x6
 _NO_EXEC = 0x8
 _BIND_RECURSIVELY = 0x5000

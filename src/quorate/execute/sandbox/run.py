@@ -63,7 +63,7 @@ UNCHANGEABLE_IMAGE = (
 EVASION_MS = 1_000
 """A paused program can resume itself with a timer. It is killed once it has computed this long during one pause."""
 HELD_ONE_IN = 10  # a run counts as throttled if it was paused in more than one of this many polls
-PASSES = 4
+PASSES = 4  # how often `signal_all` lists the processes
 REPAIR = "quorate runtime add native, which repairs a damaged copy"
 
 

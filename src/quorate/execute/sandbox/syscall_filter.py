@@ -13,7 +13,7 @@ from functools import cache
 from quorate.execute import seccomp
 from quorate.execute.seccomp import ALLOW, EPERM, JUMP_ANY_BIT, JUMP_EQUAL, RETURN, BpfInstruction, low_word
 
-COLUMNS = ("x86_64", "aarch64")
+COLUMNS = ("x86_64", "aarch64")  # the order of the call numbers in ALLOWED
 ALLOWED: dict[str, tuple[int, int | None]] = {
     "accept": (43, 202), "accept4": (288, 242), "access": (21, None), "alarm": (37, None), "arch_prctl": (158, None),
     "bind": (49, 200), "capget": (125, 90), "capset": (126, 91), "chdir": (80, 49), "chmod": (90, None),
@@ -65,10 +65,10 @@ ALLOWED: dict[str, tuple[int, int | None]] = {
 }  # fmt: skip
 """`clone3` is left out, because a filter cannot read its flags."""
 
-_AND = 0x54
+_AND = 0x54  # the BPF opcode for a bitwise AND with a constant
 _DO_NOTHING, _ENOTTY, _ENOSYS = (0x00050000 | number for number in (0, 25, 38))
-_IOCTL_TYPE = 0xFF00
-_TERMINAL = 0x5400
+_IOCTL_TYPE = 0xFF00  # the mask for the type of an ioctl request
+_TERMINAL = 0x5400  # the type of terminal ioctls
 _NEW_NAMESPACES = 0x7E020000
 _SHARED_ANONYMOUS = seccomp.MAP_SHARED | 0x20
 _AF_UNIX = 1

@@ -20,7 +20,7 @@ from quorate.model.units import KIB
 
 PROC = "/proc"
 """Paths are strings here, because pathlib would take most of the time of a poll."""
-BLOCK_BYTES = 8 * KIB
+BLOCK_BYTES = 8 * KIB  # the size of one read
 TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 SOCKET_BYTES = 512 * KIB
 """The memory counted for each socket: the most that its buffer can hold."""

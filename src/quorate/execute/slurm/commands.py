@@ -28,7 +28,7 @@ ENDS = {
     "TIMEOUT": "pass a longer --time in --slurm",
 }
 """The final states of a job, each with advice for the user if there is any."""
-_RESERVED = ("chdir", "error", "job-name", "output", "test-only", "wait", "wrap")
+_RESERVED = ("chdir", "error", "job-name", "output", "test-only", "wait", "wrap")  # sbatch options that are refused
 _RESERVED_LETTERS = "-[HIkOQsv]*[DeJoW]|-[HIkOQsv]+[aM]"
 """Matches the reserved short options, also when they are bundled after flags in one argument."""
 _MEMORY_VARIABLES = ("SBATCH_MEM_PER_CPU", "SBATCH_MEM_PER_NODE")

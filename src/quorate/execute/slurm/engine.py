@@ -61,12 +61,12 @@ class _Job:
     """A task that a caller is waiting for. `place` is DIRECTORY/INDEX of its array element, once submitted."""
 
     task: Task
-    link: Path
+    link: Path  # a symbolic link to `place`, by which a later process finds the job
     end: asyncio.Future[Execution]
     place: Path | None = None
     is_adopted: bool = False  # submitted by an earlier process or a timed-out sbatch, and not yet seen queued
-    seen: JobState | None = None
-    ended_at: float = 0.0
+    seen: JobState | None = None  # the last state that Slurm listed
+    ended_at: float = 0.0  # the monotonic time at which its end was first seen, or 0
 
 
 class SlurmScripts(NativeScripts):

@@ -28,7 +28,7 @@ from quorate.files.replacement import open_replacement
 from quorate.model.runs.trap import RunStatus
 
 BATCH = "batch"
-GLIMPSE_S = 2
+GLIMPSE_S = 2  # the interval between progress updates, which only a batch of one task writes
 
 
 class Batch(NamedTuple):

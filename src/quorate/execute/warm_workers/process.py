@@ -23,7 +23,7 @@ WARM_S = 600
 class WarmWorkerSetup(frames.Frame, frozen=True):
     """The settings with which a worker jails itself. It may use `memory_bytes` in addition to its libraries."""
 
-    parent: int
+    parent: int  # the parent's process id
     memory_bytes: int
     niceness: int
     gpu_devices: tuple[str, ...] = ()

@@ -24,7 +24,7 @@ from quorate.model.units import MIB
 
 class GuardLimits(NamedTuple):
     module_bytes: int = 128 * MIB
-    body_bytes: int = MIB
+    body_bytes: int = MIB  # of one function
     functions: int = 150_000
     depth: int = 8_192
     """Go nests a block for each point at which a function can resume, so its standard library nests over 1,024."""
@@ -55,7 +55,8 @@ _COMMON = (
     rb"\x43.{4}",
     rb"\x44.{8}",
 )
-_FIRST_ONLY = (rb"[\x28-\x3e]" + _LEB + _LEB,)
+_FIRST_ONLY = (rb"[\x28-\x3e]" + _LEB + _LEB,)  # loads and stores in the first engine version
+# loads, stores and added instructions in the second engine version
 _SECOND_ONLY = (
     # If bit 6 of the alignment is set, a memory index follows.
     rb"[\x28-\x3e](?:(?=[\x40-\x7f\xc0-\xff])" + _LEB + rb")?+" + _LEB + _LEB,
@@ -68,7 +69,7 @@ _BLOCK = re.compile(rb"[\x02-\x04]" + _LEB)
 _BLOCK_EXTENDED = re.compile(rb"[\x02-\x04][\x63\x64]?+" + _LEB)
 _LEGACY_TRY = re.compile(rb"\x06[\x40\x63\x64\x6f\x70\x7b-\x7f]")
 _BULK_OPERANDS = {8: 2, 9: 1, 10: 2, 11: 1, 12: 2, 13: 1, 14: 2, 15: 1, 16: 1, 17: 1}
-_SIMD_LAST = 0x113
+_SIMD_LAST = 0x113  # the highest vector operation that is allowed
 _END, _BR_TABLE, _SELECT_TYPED, _TRY_TABLE, _BULK, _SIMD = 0x0B, 0x0E, 0x1C, 0x1F, 0xFC, 0xFD
 _GC, _ATOMIC, _ATOMIC_FENCE, _NAMES_MEMORY = 0xFB, 0xFE, 3, 0x40
 _TRY, _CATCH, _RETHROW, _DELEGATE, _CATCH_ALL = _LEGACY = (0x06, 0x07, 0x09, 0x18, 0x19)

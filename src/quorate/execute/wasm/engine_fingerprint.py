@@ -38,7 +38,7 @@ class EngineVector(msgspec.Struct, frozen=True, omit_defaults=True):
     entry: str = ""
     profile: str = PURE
     stdin: bytes = b""
-    world: bytes = b""
+    world: bytes = b""  # for a contract call, an encoded `CallWorld`
     fuel: int = 10**7
     given: tuple[str, ...] = GIVEN
     engine: int = FIRST_ENGINE

@@ -123,7 +123,7 @@ def _extend(bits: int, code: GrowingCode) -> None:
     code.stack[-1].signed(bits)
 
 
-ORDERS: Final = {"lt": "LT", "gt": "GT", "le": "LTE", "ge": "GTE"}
+ORDERS: Final = {"lt": "LT", "gt": "GT", "le": "LTE", "ge": "GTE"}  # the opcode for each comparison
 ARITHMETIC: Final[dict[str, Callable[[GrowingCode], None]]] = {
     "i32.add": partial(_wrapping, "ADD", operator.add),
     "i32.sub": partial(_wrapping, "SUB", operator.sub),

@@ -17,6 +17,7 @@ LOCAL_USES: Final = frozenset({"local.get", "local.set", "local.tee"})
 _ONE_INDEX: Final = """br br_if call return_call throw global.get global.set memory.size memory.grow memory.fill
     data.drop elem.drop ref.func table.get table.set table.grow table.size table.fill"""
 _TWO_INDICES: Final = "call_indirect return_call_indirect memory.copy memory.init table.init table.copy"
+# how many index operands each instruction has
 _INDICES: Final = {
     **dict.fromkeys((*_ONE_INDEX.split(), *LOCAL_USES), 1),
     **dict.fromkeys((*_TWO_INDICES.split(), *ACCESSES, "f32.load", "f64.load", "f32.store", "f64.store"), 2),
@@ -38,6 +39,7 @@ _TRUNCATIONS = "trunc_f32_s trunc_f32_u trunc_f64_s trunc_f64_u"
 _SATURATIONS = _TRUNCATIONS.replace("trunc", "trunc_sat")
 _CONVERSIONS = "convert_i32_s convert_i32_u convert_i64_s convert_i64_u"
 
+# rows of (first opcode, name prefix, names of consecutive opcodes)
 _RUNS: Final = (
     (0x00, "", "unreachable nop block loop if else try catch throw rethrow throw_ref end br br_if br_table return"),
     (0x10, "", "call call_indirect return_call return_call_indirect"),

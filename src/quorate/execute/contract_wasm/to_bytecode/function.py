@@ -42,9 +42,9 @@ class _Block:
     height: int
     parameters: tuple[str, ...]
     results: tuple[str, ...]
-    loops: bool = False
+    loops: bool = False  # whether it is a `loop`
     otherwise: str | None = None
-    targeted: bool = False
+    targeted: bool = False  # whether a branch to it has been seen
 
     @property
     def carried(self) -> tuple[str, ...]:

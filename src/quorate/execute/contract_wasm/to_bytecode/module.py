@@ -26,10 +26,10 @@ _END, _GLOBAL_GET, _REF_NULL, _REF_FUNC = 0x0B, 0x23, 0xD0, 0xD2
 _INTEGER_CONSTANTS: Final = (0x41, 0x42)
 NULL: Final = -1
 """Represents the null reference where a function index is expected."""
-_FIXED_OPERAND: Final = {0x43: 4, 0x44: 8}
-_VECTOR: Final = 0xFD
+_FIXED_OPERAND: Final = {0x43: 4, 0x44: 8}  # the operand sizes of f32.const and f64.const, in bytes
+_VECTOR: Final = 0xFD  # the opcode prefix of vector instructions
 _PASSIVE, _WITH_INDEX, _WITH_EXPRESSIONS = 1, 2, 4
-_FUNCTION_INDEXES: Final = 0
+_FUNCTION_INDEXES: Final = 0  # the kind of an element segment that lists function indexes
 
 
 class ModuleGlobal(NamedTuple):

@@ -16,7 +16,7 @@ from quorate.execute.functions.catalogue import ADDED_RANK, CatalogueModel, Publ
 
 HUB_PREFIX = "hf:"
 NAME_LENGTH = 40
-MILLIONS_MAX = 4000
+MILLIONS_MAX = 4000  # the size of the largest model, in millions of parameters
 _NAME = re.compile(r"([a-z][a-z0-9]{0,6})-([1-9][0-9]{0,3})m-(?:([a-z0-9]{1,7})-)?[a-z2-7]{18,}")
 
 

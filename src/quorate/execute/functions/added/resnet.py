@@ -24,6 +24,7 @@ TRUNKS = {
 INTERPOLATIONS = {"c": "bicubic", "l": "bilinear"}
 SIDE_MIN, SIDE_MAX, SCALED_MAX = 32, 512, 999
 IMAGENET_CLASSES = 1000
+# configuration keys that do not affect the result
 DESCRIPTIVE = (
     *("tag", "custom_load", "fixed_input_size", "num_classes", "pool_size", "first_conv", "classifier", "license"),
     *("test_input_size", "test_crop_pct", "min_input_size", "origin_url", "paper_ids", "paper_name", "description"),

@@ -46,7 +46,7 @@ class CatalogueModel(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """An additional licence that applies to the model."""
     lock: str
     """The name of the lock file in wheels/."""
-    converted_bytes: int
+    converted_bytes: int  # the disk space to reserve for the converted model, besides the download
     loaded_bytes: int
     call_memory_bytes: int
     cpu_ms_per_unit: float

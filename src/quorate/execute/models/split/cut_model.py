@@ -23,7 +23,7 @@ from quorate.model.job_parts.model_split import BOTTLENECK_VALUES_MAX, RECOVERED
 
 BUCKET = 32
 """Texts are padded to a multiple of this many tokens, which hides their length from the network but not a provider."""
-ANSWERS_COMPARED = 24
+ANSWERS_COMPARED = 24  # the most samples that are run both with and without noise
 
 
 class CutModel:

@@ -10,7 +10,7 @@ from typing import Any
 
 from quorate.errors import BadCut
 
-OF_SHAPE = ("Shape", "Size")
+OF_SHAPE = ("Shape", "Size")  # operators that read only the shape of their input
 PRODUCTS = ("MatMul", "Gemm", "Conv", "ConvTranspose", "Einsum", "MatMulInteger", "ConvInteger", "LSTM", "GRU", "RNN")
 
 

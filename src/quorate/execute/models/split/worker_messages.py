@@ -54,7 +54,7 @@ class TryInversion(Frame, frozen=True):
 class Recovery(Frame, frozen=True):
     """The inversion test's result. If `samples` is 0, the test was too weak, and the input counts as readable."""
 
-    percent: int
+    percent: int  # how much of the input the attack recovered
     samples: int
 
 
@@ -63,7 +63,7 @@ class TryNoise(Frame, frozen=True):
 
 
 class NoiseTried(Frame, frozen=True):
-    kept_percent: int
+    kept_percent: int  # how much of the first output's variance survives the noise
 
 
 class RunHead(Frame, frozen=True):
@@ -95,7 +95,7 @@ class LayerStep(msgspec.Struct, frozen=True):
     operator: str
     inputs: tuple[str, ...]
     output: str
-    numbers: dict[str, int | float]
+    numbers: dict[str, int | float]  # the node's scalar numeric attributes
 
 
 class FirstLayers(Frame, frozen=True):
