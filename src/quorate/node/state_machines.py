@@ -65,7 +65,7 @@ class MachineKind(NamedTuple, Generic[State, Event, Effect]):
     be the same for all its states, and expire with its archive record."""
 
     noun: str
-    form: type[State]
+    form: type[State]  # the type as which a stored state is decoded
     step: Callable[[State, Event, Millis], tuple[State, tuple[Effect, ...]]]
     deadline: Callable[[State], Millis | None]
     must_save: Callable[[State, State], bool]

@@ -41,7 +41,7 @@ has disconnected a stalled peer."""
 class Pending(NamedTuple):
     """A transaction without a response yet. A resend signs the same `body` again, so that its id stays the same."""
 
-    asker: Asker
+    asker: Asker  # the component that posted it, and receives the response
     key: bytes
     transaction: Value
     body: bytes

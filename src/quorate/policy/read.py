@@ -41,10 +41,10 @@ class _PolicyKeys(msgspec.Struct, forbid_unknown_fields=True):
     version: _Version
     rule: Annotated[list[_RuleKeys], msgspec.Meta(min_length=1, max_length=RULES_MAX)]
     authorities: list[str] | None = None
-    needed: int | None = None
+    needed: int | None = None  # how many of the authorities must sign
     shadow: bool = False
     issuers: Annotated[list[str], msgspec.Meta(max_length=16)] = []
-    names: dict[str, str] = {}
+    names: dict[str, str] = {}  # short names for DIDs
     quota: _Jobs = {}
     conditions: Edition = 1
 
@@ -111,7 +111,7 @@ class EmergencyOrder(NamedTuple):
     digest: str
     policy: str
     until_ms: int
-    raises: dict[str, int]
+    raises: dict[str, int]  # the new quota of concurrent jobs, by region
 
     @property
     def id(self) -> str:

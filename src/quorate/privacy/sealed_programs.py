@@ -19,7 +19,7 @@ from quorate.privacy.tier import Tier
 from quorate.privacy.tiers import tier_of
 
 _MODULE = b"module"
-_KEYS = "module keys"
+_KEYS = "module keys"  # the HKDF label for the key that encrypts the module keys
 
 
 def count_sealable(program: Program, output_media: str, tier: Tier) -> int:

@@ -53,8 +53,8 @@ class JobKeys(NamedTuple):
 
     body: bytes
     input_secret: bytes
-    result_seed: bytes
-    out_key: bytes
+    result_seed: bytes  # the seed of `seal_key`, which decrypts the result
+    out_key: bytes  # the key for the tags of result and log; it can check an output, but not decrypt it
 
     @classmethod
     def of_owner(cls, body: bytes, input_secret: bytes, result_seed: bytes) -> JobKeys:
@@ -248,8 +248,8 @@ class PublicSide(Protocol):
 class TierCells(NamedTuple):
     """A tier's row in the table that compares all tiers. Keep the texts short."""
 
-    sees: str
-    one_dishonest: str
+    sees: str  # who can read the data
+    one_dishonest: str  # what one dishonest operator can do
     two_dishonest: str
     hardware: str
     extra_work: str

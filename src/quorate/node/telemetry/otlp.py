@@ -15,7 +15,7 @@ from quorate.errors import InvalidField
 from quorate.node.loop.error_log import ErrorLog
 from quorate.node.telemetry.spans import Span, Telemetry, span_id, trace_id
 
-EVERY_S = 1.0
+EVERY_S = 1.0  # the pause between exports
 ANSWER_S = 3.0
 _ADDRESS = re.compile(r"(https?)://([\w.-]{1,253}|\[[0-9a-f:]+\])(:\d{1,5})?((?:/[\w.~-]+)*)/?", re.ASCII)
 _INTERNAL, _ERROR = 1, 2

@@ -8,8 +8,8 @@ from typing import NamedTuple
 from quorate.crypto.digests import digest
 from quorate.node.telemetry.meters import Meters, Reading
 
-WAITING_MAX = 8_192
-ROOT = b"job"
+WAITING_MAX = 8_192  # the most spans that await export; further ones are dropped
+ROOT = b"job"  # the key of a job's root span
 
 
 class Span(NamedTuple):

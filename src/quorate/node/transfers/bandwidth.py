@@ -10,7 +10,7 @@ from quorate.execute.limits.token_bucket import TokenBucket
 from quorate.jobs.requester.state import JobState
 from quorate.node.transfers.range_requests import PAUSE_S
 
-BURST_S = 1.0
+BURST_S = 1.0  # the token bucket's capacity, in seconds of traffic
 
 
 class Bandwidth:

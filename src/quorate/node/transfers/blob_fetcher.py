@@ -23,7 +23,7 @@ from quorate.ports import Blobs, Downloads, Transport
 RANGE_BYTES = 1 << 20
 RANGES_AHEAD = 16
 """The number of ranges that may be requested ahead of the disk. They use memory, so all downloads share this limit."""
-HOLDERS_ENOUGH = 4
+HOLDERS_ENOUGH = 4  # no further peers are probed while this many holders respond
 PROBES_AT_ONCE = 8
 LATE_S = 1.0
 """The time after which a range counts as late, while the speed of the other holders is unknown."""
@@ -43,7 +43,7 @@ class FetchLimits(NamedTuple):
     size_max: int | None = None
 
 
-_ALL = FetchLimits()
+_ALL = FetchLimits()  # no limits
 
 
 class BlobOwner(NamedTuple):
@@ -187,8 +187,8 @@ class _Holder:
     places: DownloadPlaces
     name: Digest
     """The name under which the blob is requested from this holder."""
-    absent_since: float | None = None
-    rests_until: float = 0.0
+    absent_since: float | None = None  # when its current run of failed requests began
+    rests_until: float = 0.0  # it gets no request before this time
 
 
 class _Waiter(NamedTuple):

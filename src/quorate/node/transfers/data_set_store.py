@@ -40,7 +40,7 @@ from quorate.ports import Chunks, Clock, Row, Store
 
 log = logging.getLogger("quorate.node")
 
-FETCHED_DAYS = 7
+FETCHED_DAYS = 7  # the minimum retention period of a set that is fetched for a job
 SETS_MAX = 1_024
 _SET, _DIGESTS, _HOLDER, _SENT = "data_set", "data_chunks", "data_holder", "data_sent"
 _KEPT, _KEPT_LIST = "data_kept", "data_kept_list"
@@ -68,7 +68,7 @@ class KeptSet(msgspec.Struct, frozen=True, omit_defaults=True):
     data: Digest
     until_ms: int
     reader: bytes
-    is_spare: bool = False
+    is_spare: bool = False  # the set may be removed early if its space is needed
 
 
 class DataStore:

@@ -16,7 +16,7 @@ PLACES = 8
 """The number of range requests that a node has in flight at once."""
 DEPTH = PLACES // 2
 """The number of concurrent requests to a fast peer for one download, so that its link is never idle."""
-FAST_S = 2.0
+FAST_S = 2.0  # a peer is fast if its last full range took less than this
 PATIENCE_S_MIN, PATIENCE_S_MAX = 10.0, 40.0
 """The bounds of a request's timeout. With 50 ms each way and 1 % loss, TCP may need 6 s for one range."""
 PAUSE_S = 0.25

@@ -25,7 +25,7 @@ from quorate.privacy.tiers.sealed import SEALED, SealedMember, SealedOwner, Seal
 INPUT_SIZES = (64 * KIB, MIB, 16 * MIB)
 FRAME_BYTES = 4 * KIB
 """The room for an output's encoding. A full output with hundreds of files needs more, and is then sent larger."""
-STEP_MS = 5_000
+STEP_MS = 5_000  # the granularity at which others can observe a run's duration
 _END = b"\x80"
 
 

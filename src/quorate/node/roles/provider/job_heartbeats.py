@@ -28,7 +28,7 @@ PULSES_MAX = 32
 UNPAID_MS_MAX = HOUR_MS
 RUN_MS_MAX = UNPAID_MS_MAX // 3
 """The most unpaid time that one run can add, so that a user who cancels one long run still sees the next run's log."""
-ACCOUNTS_MAX = 4_096
+ACCOUNTS_MAX = 4_096  # how many accounts, and how many ended leases, are tracked for unpaid work
 
 
 class UnpaidWork:

@@ -35,7 +35,7 @@ from quorate.node.transfers.range_requests import PAUSE_S
 log = logging.getLogger("quorate.node")
 
 PEERS_ASKED_MAX = 32
-ANSWER_MS = Millis(10_000)
+ANSWER_MS = Millis(10_000)  # the timeout when a peer is asked for the first byte of a wheel
 REFUSAL_CHARACTERS_MAX = 128
 UNPAID_MAX, UNPAID_S_MAX = 2, 600
 """Preparation continues after a job has ended for at most this many lock files at once, and for this long."""

@@ -18,8 +18,8 @@ from quorate.node.loop.loop_turn import Turn
 from quorate.ports import Blobs
 from quorate.privacy.tiers import tier_of
 
-SENT_MAX = 4096
-SCRIPTS_MAX = 16
+SENT_MAX = 4096  # how many (provider, program) pairs are remembered as sent
+SCRIPTS_MAX = 16  # how many encrypted script inputs are cached in memory
 
 
 class InlineBlobs:

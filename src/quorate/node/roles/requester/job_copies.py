@@ -69,9 +69,9 @@ RECENT_MS = 60_000
 """A copy may refer to earlier ones only this long after the provider's reveal, which proved that its store is
 intact."""
 FIRST_COPIES_MAX = 2_000
-_WANTED = ("service", b"job copies wanted until")
-_UNCOPIED = "job_uncopied"
-_PURPOSE = b"jobs"
+_WANTED = ("service", b"job copies wanted until")  # the row with the time until which a restored node asks for copies
+_UNCOPIED = "job_uncopied"  # the table of ended jobs whose final copy is still due
+_PURPOSE = b"jobs"  # the label with which batches are encrypted
 
 _STAGES = ("delivering", "settling", "done")
 
@@ -441,9 +441,9 @@ class Batch(msgspec.Struct, omit_defaults=True):
     states: list[bytes] = []
     rows: dict[Thing, bytes] = {}
     blobs: list[bytes] = []
-    tenants: dict[NodeId, str] = {}
+    tenants: dict[NodeId, str] = {}  # the tenant of each job's signer
     updates: list[Update] = []
-    names: dict[str, bytes] = {}
+    names: dict[str, bytes] = {}  # the names that the user gave the jobs, by job id in hex
 
     @property
     def size_bytes(self) -> int:
@@ -456,7 +456,7 @@ class FoundJobs:
     """Collects the `latest` state of each job from one provider's copies, which arrive in any order."""
 
     latest: dict[bytes, JobState] = field(default_factory=dict)
-    _bases: dict[bytes, bytes] = field(default_factory=dict)
+    _bases: dict[bytes, bytes] = field(default_factory=dict)  # packed states of unfinished jobs, by digest
     _updates: dict[bytes, Update] = field(default_factory=dict)
 
     def add(self, batch: Batch) -> list[JobState]:

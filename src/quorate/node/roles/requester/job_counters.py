@@ -19,7 +19,7 @@ from quorate.node.roles.requester.job_history import Accounts
 from quorate.node.roles.requester.lost_jobs import LostJob
 
 PERIOD_MS: dict[Period, int] = {"minute": 60_000, "hour": HOUR_MS}
-_ALL = bytes(32)
+_ALL = bytes(32)  # the account key under which the totals of all accounts are stored
 _ROWS_PER_PAUSE = 64
 
 

@@ -23,10 +23,10 @@ from quorate.ports import Clock
 
 FEED_DAYS = 7
 MARKS_PER_MS = 1_000
-PORTION = 256
-EVERY_JOB = b""
-_SETTLED = "settled_job"
-_HIGHEST = ("feed", b"mark")
+PORTION = 256  # the most changes in one batch
+EVERY_JOB = b""  # the topic of readers that follow all jobs
+_SETTLED = "settled_job"  # the table of settled jobs, by mark
+_HIGHEST = ("feed", b"mark")  # the row with the highest saved mark
 
 
 class Feed:

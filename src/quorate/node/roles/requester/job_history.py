@@ -19,7 +19,7 @@ from quorate.node.roles.requester.lost_jobs import LostJobs
 from quorate.node.state_machines import Machines
 from quorate.ports import Row, Store
 
-_LISTED = "listed_job"
+_LISTED = "listed_job"  # the table that indexes jobs by requester and submission time
 _SHORT_BYTES = 8
 """The length to which requester ids and job ids are cut in the index. Each job's index row is kept for a year."""
 _BACKWARDS = bytes(reversed(range(256)))

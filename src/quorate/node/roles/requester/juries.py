@@ -43,8 +43,8 @@ ANSWER_S = 10.0
 HOLDER_ABSENCE_S = 3.0
 EXHIBIT_PAUSES_S = (0.2, 2.0)
 """The wait between announcing a download to the job's node and starting it. The retry is for a slow or lost message."""
-REMEMBERED_MAX = 256
-REFUTATION = "refutation"
+REMEMBERED_MAX = 256  # the number of jobs whose responses and blob digests are cached
+REFUTATION = "refutation"  # the table of the ledger's `Refuted` events, by job
 JURY_OBSTACLES = {
     PRIVATE: (
         "the job is private, and a jury would have to read its input",

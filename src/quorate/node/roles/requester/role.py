@@ -89,7 +89,7 @@ from quorate.node.transfers.bandwidth import cap_of_results
 from quorate.node.transfers.blob_fetcher import FetchLimits
 
 FORWARD_PAUSE_MS = 1_000
-FORWARDED_MAX = 10_000
+FORWARDED_MAX = 10_000  # how many forwarded openings are remembered, to limit repeats
 FROM_MEMBERS: tuple[type[Value], ...] = (Ack, Started, Stopping, Commit, Opening, Delivery, CancelAck)
 
 HALTED_AFTER_MS = 40_000

@@ -10,7 +10,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Row, Store
 
-_ROW = ("standpoint", b"newest")
+_ROW = ("standpoint", b"newest")  # the table and key of the saved `CommittedState`
 
 
 class Offered(msgspec.Struct, frozen=True):

@@ -35,6 +35,7 @@ class EngineLink:
         return frozenset((*members, *node.validator_history.newest.accounts)) - {node.node_id}
 
     def vouch(self, who: frozenset[NodeId]) -> bool:
+        """Return whether `who` has over a third of the voting power, so that at least one is honest."""
         return self._node.validator_history.newest.vouched_by(who)
 
     async def ask(self, colleague: NodeId, question: bytes) -> bytes:

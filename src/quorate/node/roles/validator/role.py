@@ -44,7 +44,7 @@ from quorate.ports import Consensus, KernelTime
 
 log = logging.getLogger("quorate.node")
 
-PULSE_MS = 2_000
+PULSE_MS = 2_000  # the interval between heartbeats (`ValidatorPulse`)
 ALONE_MS = 5_000
 """A validator reports a stall after this long with neither a block nor a connected quorum of validators."""
 NO_BLOCK_MS = 45_000
@@ -58,7 +58,7 @@ WASTE_BYTES_MAX = 128 * MIB
 FORGIVEN_BYTES_PER_S = 4_096
 COPIES_FORGIVEN = 4
 """An accepted transaction is refunded this many times, which covers its retries and rewards valid work."""
-CHARGES_MAX = 65_536
+CHARGES_MAX = 65_536  # how many transactions' charges `WasteBudget` remembers for a refund
 BLOCK_LAG_MS = 15_000
 
 

@@ -20,7 +20,7 @@ from quorate.model.units import Digest
 from quorate.privacy.tier import OpenedInput, Place
 from quorate.privacy.tiers.sealed import input_info
 
-SECRET_BYTES = 5 * KEY_BYTES
+SECRET_BYTES = 5 * KEY_BYTES  # a content key, a salt, a tag key and two seeds
 
 
 def deal_seed(content_key: bytes) -> bytes:

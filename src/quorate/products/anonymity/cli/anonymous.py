@@ -15,7 +15,7 @@ from quorate.products.anonymity.client.anonymous import (
     require_nameless,
 )
 
-RECENT_MS = 600_000
+RECENT_MS = 600_000  # a younger ticket or note causes a warning that its timing points to the buyer
 STILL_SEEN = "your node sees your network address and the time; the ledger shows node, program, limits and sizes"
 
 

@@ -52,7 +52,7 @@ class Holder(NamedTuple):
 
 
 class HolderFolder(ABC):
-    paper: Literal["ticket", "note"]
+    paper: Literal["ticket", "note"]  # the means of payment that the directory holds
 
     def __init__(self, path: Path) -> None:
         self.name = path.name

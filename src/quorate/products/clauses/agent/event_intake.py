@@ -34,7 +34,7 @@ CONFLICTS_KEPT = 8
 class SeenEvent(msgspec.Struct, frozen=True):
     """A received event. `case` is "" if the condition was not met; `conflicts` are other contents with its id."""
 
-    content: FileName
+    content: FileName  # the event's digest, which tells a repeat from a conflict
     clause: str
     case: str
     conflicts: tuple[FileName, ...] = ()

@@ -35,7 +35,7 @@ BATCH_ENTRIES = 4_096
 GATHER_S = 1.0
 """Entries are collected for this long, so that one disk sync covers them. They are already durable in the journal."""
 ANCHOR_EVERY_S = 60.0
-AGAIN_S = 2.0
+AGAIN_S = 2.0  # the pause before a retry
 _RESTORE = "restore the newest backup of the agent's directory, or start an agent with another name"
 T = TypeVar("T")
 

@@ -40,7 +40,7 @@ from quorate.products.clauses.rules.log_entries import (
 from quorate.products.clauses.rules.payment_keys import payment_key
 from quorate.texts.cel import Fault
 
-TRANSFERS = "transfer"
+TRANSFERS = "transfer"  # the table of payments that were made, by attempt
 OTHER_RECEIPTS_MS, PAYING_RECEIPT_MS = 600_000, DAY_MS
 """How long a paid case waits for the receipts of the earlier approvals, and of the approval that paid."""
 

@@ -45,7 +45,7 @@ class KeptText(msgspec.Struct, frozen=True):
 
     facts: TextFacts
     digest: FileName
-    envelope: FileName
+    envelope: FileName  # the digest of the file that has the text with its signatures
     payload: bytes
     published_ms: int
     is_withdrawn: bool = False

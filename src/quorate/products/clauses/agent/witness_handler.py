@@ -26,7 +26,7 @@ from quorate.products.clauses.rules.clause import Clause
 from quorate.products.clauses.rules.cover import CoverTerms, steps_behind, steps_deciding
 from quorate.products.clauses.rules.log_entries import StepObjected, StepSubmitted
 
-COSIGNED = "cosigned"
+COSIGNED = "cosigned"  # the table with one cosigned checkpoint for each witness
 _Said = TypeVar("_Said", bound=witness_statements.AboutStep)
 
 

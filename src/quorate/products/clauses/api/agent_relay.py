@@ -32,7 +32,7 @@ class _Relayed(msgspec.Struct, frozen=True):
 
 
 class _Returned(msgspec.Struct, frozen=True):
-    problem: bytes
+    problem: bytes  # an encoded error, or empty on success
     answer: msgspec.Raw
 
 

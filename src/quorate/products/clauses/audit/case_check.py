@@ -73,7 +73,7 @@ class CaseCheck(msgspec.Struct, frozen=True, kw_only=True):
     links: tuple[CaseLink, ...] = ()
     trust: tuple[str, ...] = ()
     files: dict[str, str] = {}
-    dids: tuple[str, ...] = ()
+    dids: tuple[str, ...] = ()  # the DIDs that were looked up during the check
 
     def to_dict(self) -> dict[str, Any]:
         plain: dict[str, Any] = msgspec.to_builtins(self)

@@ -109,7 +109,7 @@ class DataUsed(msgspec.Struct, frozen=True):
 class AccessExport(msgspec.Struct, frozen=True):
     """The log's records about a person's files. `deleted` maps each deleted copy to the index of its entry."""
 
-    copies: tuple[FileName, ...]
+    copies: tuple[FileName, ...]  # the stored copies of the person's files
     uses: tuple[DataUsed, ...]
     deleted: dict[FileName, int]
 

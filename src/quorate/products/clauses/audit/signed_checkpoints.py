@@ -142,8 +142,8 @@ def check_growth(old: TreeHead, new: TreeHead, proof: Sequence[bytes]) -> None:
 
 class _PublicKey(NamedTuple):
     name: str
-    kind: bytes
-    point: bytes
+    kind: bytes  # the signature type: `_LOG` or `_WITNESS`
+    point: bytes  # the raw Ed25519 public key
 
     def key_id(self) -> bytes:
         return hashlib.sha256(self.name.encode() + b"\n" + self.kind + self.point).digest()[:4]

@@ -15,8 +15,8 @@ from quorate.errors import BrokenLog, InvalidField
 from quorate.ledger.storage.event_log import Journal
 
 CHECKPOINT = "checkpoint"
-WIDTH = 256
-HEIGHT = 8
+WIDTH = 256  # the entries or nodes in a full tile
+HEIGHT = 8  # the tree levels from one tile level to the next
 ENTRIES = -1
 """The pseudo-level of the bundles of entries."""
 _PATH = re.compile(r"tile/(entries|[0-7])/((?:x[0-9]{3}/){0,5}[0-9]{3})(?:\.p/([0-9]{1,3}))?")

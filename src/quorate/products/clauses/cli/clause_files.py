@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 ClauseFile = Annotated[Path, Parameter(help="The file of the clause.")]
 EVENTS_BYTES_MAX = 64 << 20
 SHOWN_MAX = 3
-RUNS = 10
+RUNS = 10  # for how many events the steps are tried, unless --runs is given
 
 
 def add_commands(app: App) -> None:

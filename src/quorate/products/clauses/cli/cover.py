@@ -32,7 +32,7 @@ NEW = (
     "quorate cover new rent --needed 1 --most 500000 --witness auditor \\\n"
     "    --period 30d --period-most 800000 --until +1y"
 )
-KNOWN = (errors.InvalidField, errors.UnknownContract, errors.BadContract)
+KNOWN = (errors.InvalidField, errors.UnknownContract, errors.BadContract)  # errors that the help pages list
 CoverName = Annotated[str, Parameter(help="The name that a clause gives as `pay`, or the cover's id.")]
 
 app = App(

@@ -38,7 +38,7 @@ from quorate.products.clauses.cli.templates import TEMPLATES
 REGIONS = ("TG", "TG", "TG", "TG", "GH", "")
 """The regions that the ministry certifies for provider-1 to provider-6. The last provider gets no credential."""
 WITNESSES = TEMPLATES["flood"].witnesses
-LOSS_MICRO = 412_000
+LOSS_MICRO = 412_000  # the payout that the demo expects the farmers to receive
 WITNESS_POLICY = """\
 policy = "witness"
 version = 1

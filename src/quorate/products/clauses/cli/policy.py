@@ -43,8 +43,8 @@ from quorate.texts.strict_parsers import time_text
 File = Annotated[Path, Parameter(help="The file of the policy.")]
 TextFile = Annotated[Path, Parameter(help="The file of the policy, or of an emergency order that raises its quotas.")]
 Of = Annotated[str, Parameter(help="Act only on this process of a local network, such as provider-1.")]
-UNREAD = (errors.UnreadableFile, errors.BadText)
-UNFIT = (errors.TooFewSignatures, errors.StaleText, errors.PolicyRefused)
+UNREAD = (errors.UnreadableFile, errors.BadText)  # for help pages: errors in reading a policy
+UNFIT = (errors.TooFewSignatures, errors.StaleText, errors.PolicyRefused)  # and errors in publishing one
 SHOWN_MAX = 8
 
 app = App(name="policy", help_epilogue=epilogue("quorate policy publish policy.toml", *UNREAD, *UNFIT, *SYSTEM_ERRORS))

@@ -35,7 +35,7 @@ from quorate.products.clauses.api.agent_relay import AgentRelay
 Q = TypeVar("Q")
 A = TypeVar("A")
 
-WAIT_MS = 10_000
+WAIT_MS = 10_000  # how long one request waits for a change of a case
 
 
 class Clauses:

@@ -40,13 +40,13 @@ class StepRun(_Frozen, frozen=True):
     step: PlannedStep
     stage: StepStage
     began_ms: int
-    is_late: bool = False
+    is_late: bool = False  # it has missed its deadline
     tries: int = 0
     waits_for: str = ""
     decision: log_entries.StepJudged | None = None
     permit: StepPermit = StepPermit()
     job: str = ""
-    asked: log_entries.PaymentAsked | None = None
+    asked: log_entries.PaymentAsked | None = None  # the payment request, once it is logged
     approvers: tuple[str, ...] = ()
 
 
@@ -76,7 +76,7 @@ class CaseState(_Frozen, frozen=True):
     is_waiting: bool = True  # still in the queue
     runs: tuple[StepRun, ...] = ()
     outputs: dict[str, StepOutput] = {}
-    objectors: tuple[str, ...] = ()
+    objectors: tuple[str, ...] = ()  # the witnesses that have objected
     has_breach: bool = False  # a deadline was missed in this attempt
     last_step: str = ""
     paid_micro: int = 0

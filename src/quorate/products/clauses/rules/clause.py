@@ -31,7 +31,7 @@ class Trigger(msgspec.Struct, frozen=True, kw_only=True):
 
     kind: Literal["event", "schedule", "after", "forecast"]
     source: str
-    senders: tuple[str, ...] = ()
+    senders: tuple[str, ...] = ()  # who may sign the events
     when: Condition | None = None
     late_ms: int  # the greatest age at which an event is still accepted
     missed: Literal["last", "none"] = "last"  # whether the last missed run of a schedule is made up
@@ -126,9 +126,9 @@ class Clause(msgspec.Struct, frozen=True, kw_only=True):
     on: Trigger
     keep_ms: int  # how long the files of an ended case are kept
     steps: tuple[Step, ...]
-    late: Step | None
+    late: Step | None  # the step that runs when a deadline is missed
     show: str  # a template that formats the event for people
-    names: Mapping[str, str]
+    names: Mapping[str, str]  # short names for DIDs
     files: Mapping[str, FileName]
     fork_of: str
 

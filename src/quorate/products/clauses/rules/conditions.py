@@ -33,7 +33,7 @@ Outputs = Mapping[str, Any]
 
 class _Comparison(NamedTuple):
     path: str
-    sign: str
+    sign: str  # the comparison operator
     number: str
 
 

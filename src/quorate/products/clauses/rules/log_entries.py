@@ -69,7 +69,7 @@ class _OfStep(_OfCase, frozen=True, kw_only=True):
 class LogOpened(_Entry, frozen=True, kw_only=True, tag="log"):
     """Entry 0. `key` verifies the log's checkpoints. `binding` is the owner's signature of origin, key and network."""
 
-    origin: str
+    origin: str  # the log's name in its checkpoints
     key: str
     network: str
     owner: str
@@ -155,7 +155,7 @@ class StepVoted(_OfStep, frozen=True, kw_only=True, tag="vote"):
     job: str
     verified: bool
     agreed: int
-    asked: int
+    asked: int  # the members of the last round: those that agreed, dissented, failed or were silent
     receipt: FileName | None
     output: FileName | None
     reason: str

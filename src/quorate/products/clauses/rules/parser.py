@@ -66,15 +66,15 @@ class _Table(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class _OnTable(_Table, frozen=True, kw_only=True, rename={"senders": "from"}):
     event: _Line | None = None
     forecast: _Line | None = None
-    every: _Line | None = None
-    after: _Name | None = None
+    every: _Line | None = None  # a schedule, as a cron line
+    after: _Name | None = None  # the clause whose ended cases start this one
     senders: Annotated[tuple[str, ...], Meta(min_length=1, max_length=64)] | None = None
     when: str | None = None
-    late: str | None = None
+    late: str | None = None  # the greatest age at which an event is still accepted
     missed: Literal["last", "none"] | None = None
     ends: Annotated[tuple[_End, ...], Meta(min_length=1)] | None = None
     at: _StepName | None = None
-    lead: str | None = None
+    lead: str | None = None  # how long before a forecast's time its case starts
     keep: str = "10y"
     show: _Line | None = None
 
@@ -88,7 +88,7 @@ class _StepTable(_Table, frozen=True, kw_only=True):
     name: _StepName = LATE
     run: _Line | None = None
     call: _Line | None = None
-    pay: _Line | None = None
+    pay: _Line | None = None  # the cover that pays
     runtime: _Label | None = None
     arguments: Annotated[tuple[str, ...], Meta(max_length=16)] | None = None
     input: Annotated[dict[str, str], Meta(max_length=32)] | None = None
@@ -98,19 +98,20 @@ class _StepTable(_Table, frozen=True, kw_only=True):
     budget: _Count | None = None
     fuel: _Count | None = None
     memory_mib: Annotated[int, Meta(ge=1, le=1 << 20)] | None = None
-    go_on: str | None = None
+    go_on: str | None = None  # the case continues only if this condition is true
     show: _Line | None = None
-    within: str | None = None
+    within: str | None = None  # the step's deadline, as a duration
     data_class: _Label | None = None
     purpose: _Label | None = None
     credentials: Annotated[tuple[_DemandTable, ...], Meta(max_length=4)] | None = None
+    # sealed inputs that the signatures bind
     pin: Annotated[tuple[str, ...], Meta(min_length=1, max_length=32)] | None = None
     operators: Annotated[tuple[str, ...], Meta(min_length=3)] | None = None
     disclose: Literal["inputs", "outputs"] | None = None
     to: _Line | None = None
     amount: str | None = None
-    at_most: _Count | None = None
-    once_for: tuple[str, ...] | None = None
+    at_most: _Count | None = None  # the cap on the payment, in micro-credits
+    once_for: tuple[str, ...] | None = None  # event fields; the step pays once for each of their values
 
 
 class _ClauseTable(_Table, frozen=True, kw_only=True):
@@ -120,14 +121,14 @@ class _ClauseTable(_Table, frozen=True, kw_only=True):
     domain: _Label
     risk: _Label
     authorities: tuple[str, ...]
-    needed: int
+    needed: int  # how many of the authorities must sign
     on: _OnTable
     step: Annotated[tuple[_StepTable, ...], Meta(min_length=1, max_length=STEPS_MAX)]
-    late: _StepTable | None = None
+    late: _StepTable | None = None  # the step that runs when a deadline is missed
     priority: Annotated[int, Meta(ge=0, le=9)] = 5
     purpose: _Label | None = None
     fork_of: FileName | None = None
-    conditions: Edition | None = None
+    conditions: Edition | None = None  # the edition of the expression language
     names: dict[_Name, str] = {}
     files: dict[str, FileName] = {}
 

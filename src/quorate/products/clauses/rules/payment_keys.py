@@ -23,7 +23,7 @@ from quorate.products.clauses.rules.events import Event
 
 RULE_BYTES, KEY_BYTES = 8, 24
 FIELDS_MAX = 8
-DAY = "day"
+DAY = "day"  # the key field that stands for the event's day in UTC
 ID_FIELDS = ("event.id", "event.source")
 """The default key fields of a keyed cover. Every event has both."""
 _FIELD = re.compile(r"day|event\.(?:source|id|type|region|subject|data(?:\.[\w-]{1,40}){1,4})", re.ASCII)

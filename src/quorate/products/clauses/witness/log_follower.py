@@ -71,8 +71,8 @@ INHERITED_FILE = "inherited"
 
 DeedKind = Literal["follows", "cosigned", "objected", "approved", "paid", "refused", "waits", "warning"]
 
-CALLS = "call"
-WAIT_S = 120.0
+CALLS = "call"  # the table of saved approval calls
+WAIT_S = 120.0  # how long to wait for the job of an approval call
 
 
 class Deed(msgspec.Struct, frozen=True):
@@ -101,7 +101,7 @@ class WitnessContext:
 class _ExternalHead(NamedTuple):
     head: TreeHead
     shown: str  # the checkpoint or proof as text, for evidence of a fork
-    found_in: str
+    found_in: str  # its source, as messages name it
     is_before_rule: bool = False
 
 

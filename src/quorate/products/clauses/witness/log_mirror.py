@@ -24,7 +24,7 @@ class Fork(msgspec.Struct, frozen=True):
     anchor. `proof` (RFC 6962) shows that the longer history had the root `prefix_root` at the size of the shorter one,
     whose root is different."""
 
-    found_in: str
+    found_in: str  # the source of `theirs`, as messages name it
     ours: str
     theirs: str
     size: int

@@ -23,7 +23,7 @@ from quorate.language.compiler.program import CompiledContract, compile_contract
 from quorate.products.contracts.cli.inputs import read_text
 
 ContractTest = Callable[[Replica], object]
-PARAMETER = "replica"
+PARAMETER = "replica"  # the name of a test function's only parameter
 
 
 class TestResult(NamedTuple):
@@ -43,7 +43,7 @@ class Cycles(NamedTuple):
 
     function: str
     returned: int
-    refused: int
+    refused: int  # the number of calls that ended in a trap
     least: int | None
     most: int | None
 

@@ -20,7 +20,7 @@ from quorate.language.host import EngineFault
 from quorate.products.contracts.cli.inputs import read_text
 
 FOLDER = Path("tests") / "vectors" / "bytecode"
-SHOWN_MAX = 300
+SHOWN_MAX = 300  # the most characters that are shown of a result or an error
 
 app = App(
     name="verify-vectors",
@@ -40,7 +40,7 @@ class EngineScore(NamedTuple):
 
     engine: str
     vectors: int
-    differ: int
+    differ: int  # the number of vectors with an unexpected result
     first: dict[str, Any] | None
 
 

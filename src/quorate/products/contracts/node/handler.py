@@ -47,8 +47,8 @@ log = logging.getLogger("quorate.node")
 ANSWER_S = 10.0
 PANELS_MAX = 1_000
 """The maximum number of contracts whose panel prices are cached. A panel is the providers that run a contract."""
-DEPLOYING = b"deploying "
-DEPLOYED = ("ok", "already_deployed")
+DEPLOYING = b"deploying "  # the key prefix of the temporary hold on a deployment's blobs
+DEPLOYED = ("ok", "already_deployed")  # the ledger's statuses which mean that the contract exists
 HOLDER_ABSENCE_S = 5.0
 """How long to wait for an absent node that has the state. It is short: a user waits, and the node may never return."""
 

@@ -41,7 +41,7 @@ from quorate.products.requests.rules.documents import LOG_NAME, STDOUT_NAME, are
 from quorate.texts.signed import SignedText
 
 DECISION_FILE = "decision.json"
-SEAL_FILE = "answer.json"
+SEAL_FILE = "answer.json"  # the owner's signed statement that the decision is in the record
 CONFIRMATIONS_FILE = "reruns.json"
 OBJECTION_FILE = "objection.json"
 SUM_SALT_FILE = "sum-salt"

@@ -20,7 +20,7 @@ from quorate.products.requests.rules.description import Column, DraftTable, Layo
 _ARROW_TYPES = {"integer": "int64", "number": "double", "text": "string", "boolean": "bool", "date": "date32"}
 
 _TEXTS = 5  # how many different values a text column gets by default
-_ATTEMPTS = 200
+_ATTEMPTS = 200  # the random tries to replace a row's duplicate key
 
 
 def write_mock(table: DraftTable, tables: Sequence[DraftTable]) -> bytes:

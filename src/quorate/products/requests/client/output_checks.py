@@ -57,7 +57,7 @@ FLAGS_MAX = 1000
 _TOO_LARGE = "small groups, masked counts and extremes, because there is too much to compare"
 _PATH_CHARS_MAX = 300
 _VALUE_WORDS_MAX = 6  # only the first words of an identifying value are searched for
-_SAME_TYPES = {"": "txt", "log": "txt", "tsv": "csv", "jpg": "jpeg"}
+_SAME_TYPES = {"": "txt", "log": "txt", "tsv": "csv", "jpg": "jpeg"}  # file suffixes that count as another
 _NOUNS = {
     "small-count": "small count",
     "small-group": "small-group statistic",

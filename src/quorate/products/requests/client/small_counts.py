@@ -18,15 +18,17 @@ _MEASURE_WORDS = re.compile(
     r"|[pq]\d+|hr|ci|[lu]ci|(?<!population )estimate|coef\w*|p ?val\w*|df|degrees|parameter"
     r"|iterations?|columns|signif|tibble)\b"
 )
+# endings of the name of a grouping variable
 _KEY_WORDS = re.compile(
     r"(\b(id|index|age|sex|year|month|week|day|time|period|rank|step|model|fold|table|figure|version|seed|imd|wave|sort)"
     r"|group|levels?|category|\bcat|band|\bcode|[nr]tile|decile)$"
 )
 _PEOPLE = r"patients?|persons?|people|cases?|deaths?|events?|observations?|records?|participants?"
 _INTEGER = r"(\d{1,3}(?:,\d{3}){1,5}|\d{1,18}+)"
-_BARE = re.compile(rf"{_INTEGER}(?:\.0++)?\*?")
-_ESTIMATE = re.compile(r"-?\d*+\.\d++ *+[(\[]")
+_BARE = re.compile(rf"{_INTEGER}(?:\.0++)?\*?")  # a cell with only an integer, such as 7, 7.0 or 7*
+_ESTIMATE = re.compile(r"-?\d*+\.\d++ *+[(\[]")  # a decimal before a bracket, such as 0.8 (0.5-1.2)
 _BESIDE_SHARE = re.compile(rf"^{_INTEGER}(?:\.0)? *+(?=(?:\[.*?\] *+)?{SHARE})|% *+\({_INTEGER}\)|\[{_INTEGER}\]")
+# a count that its wording identifies, such as 3/40, n = 3 or 3 patients
 STATED = re.compile(
     rf"^{_INTEGER} ?/ ?\d[\d.,]*+(?![/\w-])|(?<![\w.,/-]){_INTEGER}(?:/\d\d++(?![/\w-])| (?:out )?of \d)"
     rf"|\b(?:n|count) ?[=:] ?{_INTEGER}(?!\.\d)"

@@ -31,7 +31,7 @@ SEAL_TYPE = "application/vnd.quorate.answer+json"
 CONFIRMATION_TYPE = "application/vnd.quorate.answer-rerun+json"
 ENTRY_TYPE = "application/vnd.quorate.record-entry+json"
 HEAD_TYPE = "application/vnd.quorate.record+json"
-NO_ENTRY = "0" * 64
+NO_ENTRY = "0" * 64  # stands for the last entry's digest while the record is empty
 
 Time: TypeAlias = Annotated[str, msgspec.Meta(max_length=32)]
 
@@ -81,7 +81,7 @@ class Seal(Document, frozen=True):
 
     format: Literal["quorate answer 1"]
     decision: Sha256
-    entry: Sha256
+    entry: Sha256  # the digest of the `RecordEntry`
 
 
 class Confirmation(Document, frozen=True):
@@ -106,7 +106,7 @@ class RecordHead(Document, frozen=True):
 
     format: Literal["quorate release record 1"]
     entries: Amount
-    last: Sha256
+    last: Sha256  # the digest of the last entry
     time: Time
 
 

@@ -66,7 +66,7 @@ class Layout(Document, frozen=True, omit_defaults=True):
     encoding: str = "utf-8"
     decimal: Literal[".", ","] = "."
     line_end: Literal["\n", "\r\n", "\r"] = "\n"
-    quotes: Literal["enclose", "text"] = "enclose"
+    quotes: Literal["enclose", "text"] = "enclose"  # whether quotation marks enclose cells, or are ordinary text
     header: bool = True
     row_names: bool = False
     """Whether the header has no cell for the first column, as R writes it."""

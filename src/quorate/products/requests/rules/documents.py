@@ -22,7 +22,7 @@ LOG_NAME = "log"
 SIGNED_BYTES_MAX = 3 * MIB
 """This limit keeps an entry of the owner's record, which embeds three documents in base64, small enough to read."""
 OWNERS_MAX = 32
-ASKED_MAX = 200
+ASKED_MAX = 200  # the most outputs that a request can ask for
 PURPOSE_CHARACTERS_MAX = 2000
 NOTE_CHARACTERS_MAX = 2000
 

@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 OfService = Annotated[str, Parameter(help="The name of the service, as shown by `quorate service list`.")]
-FOUND = (errors.UnknownContract, errors.NotAllowed, *SYSTEM_ERRORS)
-CALLED = (*FOUND, errors.MissingKey, errors.NotServing)
+FOUND = (errors.UnknownContract, errors.NotAllowed, *SYSTEM_ERRORS)  # for help pages: errors in looking up a service
+CALLED = (*FOUND, errors.MissingKey, errors.NotServing)  # the same, plus errors in calling it
 RECEIPT = Path("receipt.json")
 PROGRESS_S = 2.0
 

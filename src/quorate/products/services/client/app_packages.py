@@ -75,6 +75,7 @@ _ON_DEMAND_NATIVELY = (
 )
 """More rules for the native runtime. Edition 2 includes some of these modules, and cannot run the current FastAPI."""
 _PLUGINS = re.compile(r"(django|flask|quart).*|email-validator|python-(dotenv|multipart)|itsdangerous|pygments|pytz")
+# servers, drivers and development tools, which being listed does not suffice to upload
 _TOOLS = re.compile(
     r"(gunicorn|uvicorn|uwsgi|waitress|gevent|eventlet|greenlet|uvloop|httptools|psycopg2?|mysqlclient|pip|pipenv|wheel"
     r"|setuptools|virtualenv|pkg-resources|pytest|coverage|tox|black|ruff|flake8|pylint|astroid|isort|mypy|autopep8"
@@ -110,7 +111,7 @@ OLDEST = {
 because the newest releases would lack names that an old app imports."""
 _COMPANIONS = {"werkzeug": ("flask", "2.3"), "asgiref": ("django", "4.2")}
 """Each of these packages gets its `OLDEST` version if the project's framework is older than the version given here."""
-_OLD_FLASK = ("flask", "werkzeug", "flask-sqlalchemy")
+_OLD_FLASK = ("flask", "werkzeug", "flask-sqlalchemy")  # they get their `OLDEST` versions if `_assumes_old_flask`
 _OLD_FLASK_CALLS = re.compile(r"""create_all\(app=|generate_password_hash\([^\n]*["']sha\d+["']""")
 LAST_PURE = {"jsonschema": "4.17.3"}
 """The last versions that need no compiled code. Many API libraries import jsonschema."""

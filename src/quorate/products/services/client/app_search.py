@@ -21,10 +21,10 @@ from quorate.scripts.languages.python.import_paths import package_root
 USUAL_FILES = ("wsgi.py", "asgi.py", "application.py", "main.py", "run.py", "server.py")
 DEPTH_MAX = 2
 """How many levels below the user's directory the search for an app goes."""
-CHOICES_MAX = 12
+CHOICES_MAX = 12  # the most commands that are suggested if several apps are found
 _NO_APP_INSIDE = ("tests", "test", "docs", "examples", "migrations", "static", "templates", "build", "__pycache__")
 _FACTORIES = ("create_app", "make_app")
-_MAKERS = ("Flask", "Bottle", "Quart", "Starlette", "FastAPI", "falcon.App", *_FACTORIES)
+_MAKERS = ("Flask", "Bottle", "Quart", "Starlette", "FastAPI", "falcon.App", *_FACTORIES)  # calls that create an app
 _WEB_WORDS = re.compile(r"(?i)flask|bottle|quart|starlette|fastapi|falcon|[wa]sgi|start_response|_app\b|import.* app")
 _DOTTED = re.compile(r"[\w-]+(\.\w+)*")
 _SETTINGS = re.compile(r"""(?m)^[^#\n]*DJANGO_SETTINGS_MODULE["'][\s,\]=]*(?:["']([\w.]+)["'])?""")

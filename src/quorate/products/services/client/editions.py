@@ -15,7 +15,7 @@ from quorate.model.units import Digest
 
 HOW_TO_MOVE = "pass --edition 2; if the network's protocol is older than 10, first run quorate network upgrade"
 HOW_TO_GO_NATIVE = f"pass --edition {NATIVE_EDITION}, which runs the app on the native runtime"
-_FIRST_PROTOCOLS = {EDITION: 10, NATIVE_EDITION: 11}
+_FIRST_PROTOCOLS = {EDITION: 10, NATIVE_EDITION: 11}  # the protocol version that each edition needs
 
 
 class NeedsNative(Exception):
@@ -78,6 +78,7 @@ class ServicePast(NamedTuple):
         return replace(release, inherits_state=self.inherits_state)
 
     def tell(self, requested: int | None, note: Callable[[str], None], newest: int = EDITION) -> None:
+        """Mention an available upgrade, unless the user has requested an edition."""
         newest = min(newest, EDITION)  # the native edition is no upgrade for an app that does not need it
         if requested is None and self.edition and self.edition < newest:
             note(

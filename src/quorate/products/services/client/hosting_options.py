@@ -180,7 +180,7 @@ class HostingWish:
         return terms, lacking and checked_amount(lacking)
 
 
-USUAL = HostingWish()
+USUAL = HostingWish()  # no option is set
 
 
 class Serving(NamedTuple):

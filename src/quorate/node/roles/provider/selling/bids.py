@@ -31,7 +31,7 @@ OPEN_OF_FEW = 4
 """A node with fewer open bids than this may exceed the total limit, so that a few nodes cannot shut out all others."""
 ANSWER_DAYS = 2
 """For this many days after a bid expires, the provider still accepts an assignment under it."""
-ROWS = "own_answer"
+ROWS = "own_answer"  # the table of this provider's bids, by digest
 
 AnswerRule: TypeAlias = Callable[[Ask, Seller, Turn], Offer | str]
 """Prices an ask. It returns the standing offer with the prices for this ask, or the text of a refusal."""

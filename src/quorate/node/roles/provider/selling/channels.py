@@ -34,7 +34,7 @@ class EndedDebt(msgspec.Struct, frozen=True):
 
     payer: NodeId
     owed_micro: int
-    slice_micro: int
+    slice_micro: int  # the amount of unpaid work at which the provider stops delivering results
     until_ms: int
 
 

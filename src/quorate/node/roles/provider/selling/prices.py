@@ -20,8 +20,8 @@ from quorate.node.loop.loop_turn import Turn, in_turn
 from quorate.node.loop.rows import pack, unpack
 from quorate.node.node import Node
 
-ROW = ("own_offer", b"tariff")
-SAMPLE_MS = 10_000
+ROW = ("own_offer", b"tariff")  # the table and key of the saved price settings
+SAMPLE_MS = 10_000  # the interval at which the load is sampled for automatic pricing
 CHANGES_MAX, CHANGES_MS = 8, 2 * HOUR_MS
 """The rate limit of price changes. Each change is a new offer, and the ledger accepts only 16 at a time."""
 
@@ -30,9 +30,9 @@ class _Saved(msgspec.Struct, frozen=True):
     """The saved price settings. If the operator has set `proof_micro`, it does not scale with the price rule."""
 
     tariff: PriceRule
-    changed_ms: tuple[int, ...] = ()
+    changed_ms: tuple[int, ...] = ()  # the times of recent price changes, for the rate limit
     proof_micro: int | None = None
-    proves: bool = True
+    proves: bool = True  # false if the operator has stopped selling proofs
 
 
 class OwnPrices:

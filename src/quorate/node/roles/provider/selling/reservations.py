@@ -36,10 +36,10 @@ class Booked(msgspec.Struct, frozen=True):
     node: NodeId
     requester: NodeId
     hold: Hold  # the number of machines, and their time
-    minute_micro: int
+    minute_micro: int  # the price of one machine for one minute
     channel: Digest
     booked_ms: int
-    has_lapsed: bool = False
+    has_lapsed: bool = False  # it ended without its first payment, and counts towards `LAPSES_MAX`
 
 
 class Bookings:

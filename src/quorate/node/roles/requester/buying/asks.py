@@ -50,7 +50,7 @@ HOLDS_MS, BATCH_HOLDS_MS = 120_000, 600_000
 """How long offers stay valid after an ask closes. A batch gets longer, since its last jobs may be submitted late."""
 ANSWER_ROWS = "answer"
 """The table of offers that answer an ask. It is separate from the standing offers, which are loaded at each start."""
-KEPT_DAYS = 30
+KEPT_DAYS = 30  # how long the rows of `ANSWER_ROWS` are stored
 
 ASKING: MachineKind[AskState, AskEvent, Send] = MachineKind(
     noun="asking",

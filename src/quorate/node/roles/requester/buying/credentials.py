@@ -22,7 +22,7 @@ from quorate.model.units import Digest, NodeId
 from quorate.model.users.grant import did_of
 from quorate.node.node import Node
 
-AT_ONCE = 16
+AT_ONCE = 16  # the maximum number of concurrent downloads
 PAUSES_S = (0.2, 1.0, 5.0)
 """The pauses after incomplete download attempts. After the last, the next job that needs the claims retries."""
 KEPT_MAX = 2 * CREDENTIALS_MAX

@@ -18,7 +18,7 @@ from quorate.node.node import Node
 from quorate.node.retention.expiry_index import YEAR_DAYS
 from quorate.verify.verdicts import count, vote_of
 
-ROWS = "experience"
+ROWS = "experience"  # the table of scores
 HISTORIES = "vote_histories"
 
 

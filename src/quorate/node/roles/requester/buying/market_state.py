@@ -126,6 +126,7 @@ class MarketState:
         return self._book.named(offer) is not None
 
     def stands(self, offer: Digest) -> bool:
+        """Return whether the ledger has confirmed this offer."""
         return offer in self._standing
 
     def is_usable(self, offer: Digest) -> bool:

@@ -39,17 +39,17 @@ OFFER_DAYS = 2
 """How long an offer is stored if no job refers to it. Providers make a new offer each hour."""
 NAMED_DAYS = 32
 """How long the offers that a running job names are stored: longer than any agreement. Ended jobs have another rule."""
-WAITING_MAX = 1_024
+WAITING_MAX = 1_024  # the most offers that are held until the ledger lists them
 VALID_WITHIN_MS = 60_000
 ASK_SOON_MS = 100
 """How soon to ask the ledger again after an offer has arrived."""
-RECENT_MS = 5_000
+RECENT_MS = 5_000  # how long after such an offer's arrival `ASK_SOON_MS` applies
 ASK_PROVIDER_MS = 1_000
 """The delay before requesting the same offer from a provider again. It doubles with each attempt."""
 ASK_PROVIDER_MS_MAX = 600_000
 IDLE_MS = 30_000
 """In a large network, a node without jobs for this long polls the ledger only at this interval."""
-SILENT_MS = 3_000
+SILENT_MS = 3_000  # after this long without a response from the ledger, offers are presumed valid
 PRESUMED_LASTS_MS = 600_000
 """The minimum remaining lifetime of an offer that is saved without the ledger's confirmation, and the minimum interval
 between two such offers of one member, which could otherwise fill the disk."""

@@ -53,9 +53,9 @@ SPARES_MAX = TAKEN_MAX // 2
 class _Search:
     """The state of a search. `is_rare` means that few nodes replied last time, so one broad query is enough."""
 
-    again_ms: int = 0
-    renew_ms: int = 0
-    pause_ms: int = AGAIN_MS_MIN
+    again_ms: int = 0  # the earliest time of the next search
+    renew_ms: int = 0  # from this time on, it searches even if enough offers are known
+    pause_ms: int = AGAIN_MS_MIN  # the backoff, which doubles while offers are lacking
     is_rare: bool = False
     has_ended: bool = False
     ended: asyncio.Event = field(default_factory=asyncio.Event)

@@ -48,7 +48,7 @@ from quorate.node.roles.requester.buying.offers import Offers
 from quorate.node.roles.requester.buying.provider_search import Finder
 
 ROWS = "reservation"
-ENDED_DAYS = 30
+ENDED_DAYS = 30  # how long an ended reservation is stored
 ANSWER_MS, OFFER_HOLDS_MS = 3_000, 60_000
 BOOKING_MS, BOOK_AGAIN_MS, KEEP_AGAIN_MS = 20_000, 500, 20_000
 OFFERED_MAX = 64

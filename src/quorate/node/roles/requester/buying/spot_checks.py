@@ -17,7 +17,7 @@ from quorate.node.roles.requester.buying.local_reputation import LocalReputation
 from quorate.verify.methods import method_of
 
 FINDINGS, RECORDS = "spot_finding", "spot_record"
-SPANS_MAX = 16
+SPANS_MAX = 16  # the most `doubted` time spans of one operator; beyond that, the first two are merged
 
 
 class _Record(msgspec.Struct, frozen=True):

@@ -67,7 +67,7 @@ from quorate.products.anonymity.client.tickets.wallet import Wallet
 from quorate.receipt.events import verify_recorded_event
 from quorate.verify.stark import notes
 
-ADDED_MAX = 100
+ADDED_MAX = 100  # the most notes that one call adds
 
 
 class Notes:

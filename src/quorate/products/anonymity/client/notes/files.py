@@ -27,7 +27,7 @@ from quorate.model.units import NodeId
 from quorate.products.anonymity.client.one_time_identities import Holder, HolderFolder
 
 FOLDER = "notes"
-PAYOUTS_MARK = f"{FOLDER}/payouts"
+PAYOUTS_MARK = f"{FOLDER}/payouts"  # a marker file: the keyring may own notes that have no directory
 
 
 class OwnNote(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -29,6 +29,7 @@ class LoadedTree(NamedTuple):
 
     @property
     def hides(self) -> bool:
+        """Whether the tree has enough notes and accounts to keep a spender anonymous."""
         return self.newest.size >= CROWD_NOTES_MIN and self.newest.accounts >= CROWD_ACCOUNTS_MIN
 
 

@@ -40,8 +40,8 @@ from quorate.products.anonymity.api import tickets as endpoints
 from quorate.products.anonymity.client.one_time_identities import Holding, TakenHolder
 from quorate.products.anonymity.client.tickets.wallet import Ticket, TicketFolder, TicketOrder, TicketState, Wallet
 
-BUYERS_MIN = 2
-BOUGHT_MAX = 100
+BUYERS_MIN = 2  # the smallest anonymity set, including you, with which a ticket is used
+BOUGHT_MAX = 100  # the most tickets that one call buys
 _NOT_PAID = (errors.TooFewCredits, errors.ClockSkew, errors.TicketExpired)
 _OF_ANOTHER_NODE = (errors.UnknownTicketKey, errors.WrongNetwork)
 

@@ -31,7 +31,7 @@ class Ticket(msgspec.Struct, frozen=True):
     key: TicketKey
     suite: Suite
     seed: bytes
-    prefix: bytes
+    prefix: bytes  # random bytes that are part of the blindly signed message
     bought_ms: int
     signature: bytes = b""
 
@@ -52,7 +52,7 @@ class TicketOrder(msgspec.Struct, frozen=True):
 
     ticket: Ticket
     purchase: BuyTicket
-    inverse: bytes
+    inverse: bytes  # the inverse of the blinding factor, which unblinds the issuer's signature
     payer: str
 
 

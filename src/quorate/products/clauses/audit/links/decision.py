@@ -34,7 +34,7 @@ class Permit(NamedTuple):
     open: int  # how many other jobs of the region were running
     at_ms: int
     start: Decision  # the decision on whether the job may start
-    vouched: HeldCredentials
+    vouched: HeldCredentials  # the credentials that were presented for the decision
 
 
 class Rulebooks:

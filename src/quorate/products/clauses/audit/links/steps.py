@@ -32,11 +32,11 @@ class Attempt:
     unasked: frozenset[str] = frozenset()
     halt: str = ""
     end: str = ""
-    is_late: bool = False
+    is_late: bool = False  # a step has missed its deadline
     objectors: set[str] = field(default_factory=set)
-    permits: dict[str, Permit | None] = field(default_factory=dict)
+    permits: dict[str, Permit | None] = field(default_factory=dict)  # by step name; None if it was denied
     running: dict[str, tuple[log.StepSubmitted, Permit]] = field(default_factory=dict)
-    asked: log.PaymentAsked | None = None
+    asked: log.PaymentAsked | None = None  # the payment request, once it is logged
     is_amount_shown: bool = False
     approvals: dict[str, Approval] = field(default_factory=dict)
 

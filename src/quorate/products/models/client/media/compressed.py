@@ -33,7 +33,7 @@ PACKETS_KEPT = 50  # how many final packets are compared to detect a cut
 BLOCK_OVERHEAD_BYTES = 24  # of a Matroska block, at most
 
 HEADER_BYTES = 27  # of an Ogg page
-CHECKSUM = slice(22, 26)
+CHECKSUM = slice(22, 26)  # its position in an Ogg page
 REVERSED_BITS = bytes(int(f"{byte:08b}"[::-1], 2) for byte in range(256))
 
 

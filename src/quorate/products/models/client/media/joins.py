@@ -18,7 +18,7 @@ SIGNATURES = (
     b"\x30\x26\xb2\x75\x8e\x66\xcf\x11",  # WMA
 )
 """Byte strings that mark the start of a file. Each has at least 6 bytes, so that samples rarely match by chance."""
-OVERLAP_BYTES = max(map(len, SIGNATURES))
+OVERLAP_BYTES = max(map(len, SIGNATURES))  # reads overlap, so that no signature is split between two
 
 
 def require_none_after(file: IO[bytes], name: str, place: int) -> None:

@@ -18,12 +18,12 @@ from quorate.files.saved_text import Saved, name_of
 from quorate.products.models.client.media import samples, wav
 from quorate.products.models.client.media.sources import seekable
 
-RATE = 16_000
+RATE = 16_000  # samples per second after resampling
 SAMPLE_BYTES = 2
 STEP, PAUSE_STEPS = RATE // 50, 20
 """Loudness is measured every 20 ms, and a pause is the quietest 0.4 s."""
 SEARCHED = 20 * RATE  # the most samples that are searched for a pause at a piece's end
-OPPOSED_CORRELATION = -0.5
+OPPOSED_CORRELATION = -0.5  # below this correlation with the loudest channel, a channel is in opposite phase
 PEAK_MAX = 16  # a larger sample means that the file is damaged
 
 

@@ -17,16 +17,16 @@ from quorate.products.models.client.media import joins, samples, tags
 PCM, FLOAT, EXTENSIBLE = 1, 3, 0xFFFE
 WIDTHS = {PCM: (1, 2, 3, 4), FLOAT: (4, 8)}  # the supported bytes per sample
 CHUNKS_MAX = 1000
-PLACEHOLDER_MARGIN = 1 << 17
+PLACEHOLDER_MARGIN = 1 << 17  # a declared size this close to 2 or 4 GiB counts as a placeholder
 _CHUNK = struct.Struct("<4sI")
 _FORMAT = struct.Struct("<HHIIH10xH")
 
 
 class Header(NamedTuple):
-    encoding: int
+    encoding: int  # the WAV format tag, such as `FLOAT`
     channels: int
     rate: int
-    width: int
+    width: int  # bytes per sample
     size_bytes: int
 
 

@@ -34,7 +34,7 @@ class Order:
     model: str = ""
     """The model that the first try chose. By the time of a retry, a different model may be the best on sale."""
     retry_count: int = 0
-    open_tries: int = 0
+    open_tries: int = 0  # the tries that are in progress
     is_answered: bool = False
 
     @property

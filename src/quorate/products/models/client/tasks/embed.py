@@ -15,8 +15,8 @@ from quorate.model.units import KIB
 from quorate.products.models.client.tasks.plan import Piece, Plan, require_characters
 from quorate_models.arguments import Arguments
 
-PIECE_TEXTS = 2048
-PIECE_CHARACTERS = 200_000
+PIECE_TEXTS = 2048  # the most texts in one job
+PIECE_CHARACTERS = 200_000  # the most characters in one job
 TEXTS_MAX = 500_000
 OVERHEAD_CHARACTERS = 40
 """The fixed work for each text, expressed in characters, from which a job's run time is estimated."""

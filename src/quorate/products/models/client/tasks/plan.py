@@ -22,7 +22,7 @@ class Piece(NamedTuple):
     read: Callable[[], bytes]
     units: float
     """The amount of work, in the unit of the model's `cpu_ms_per_unit`."""
-    output_bytes: int = MIB
+    output_bytes: int = MIB  # the job's default output limit
     sound_ms: int = 0
     """The billed length of audio: exact for a recording, and an upper bound for speech that is yet to be generated."""
     texts_before: int = 0  # how many texts the earlier pieces hold

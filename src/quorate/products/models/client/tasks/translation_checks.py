@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from quorate_models.sentences import sentences
 
-PLACES_SHOWN = 20
+PLACES_SHOWN = 20  # the most line numbers or ranges that one warning lists
 LENGTH_RATIO_MIN = 0.9
 """German, French and Romanian are usually longer than English."""
 MEASURED_CHARACTERS_MIN = 40  # the lengths of shorter sentences are not compared
@@ -29,7 +29,7 @@ _FOREIGN = re.compile(
     "|het|een|van|niet|zijn|ik|och|og|att|er|ikke|inte|jag|jeg|nie|jest|ja|ei|az|egy|bir|ve|bu|yang|dan|ini|itu"
 )
 _COPIED = re.compile(r"`[^`]+`|<[^<>]*>|\]\([^()]*\)|(?<!\S)\S*(?:://|\w[@/_]\w|[a-z]\.[a-z]{2})\S*")
-_CLOCK = re.compile(r"\b[\d:.]{1,5} ?(?:[ap]\.?m\b|o.clock)", re.IGNORECASE)
+_CLOCK = re.compile(r"\b[\d:.]{1,5} ?(?:[ap]\.?m\b|o.clock)", re.IGNORECASE)  # a time of day, such as 3 pm
 
 
 def is_foreign(text: str) -> bool:

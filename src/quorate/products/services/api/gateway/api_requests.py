@@ -11,7 +11,7 @@ from quorate.products.services.api.gateway.http_filter import message_of, refusa
 from quorate.products.services.rules.backend import Backend
 from quorate.products.services.rules.slot_execution import UNDONE_HEADER
 
-NUMBER_HEADER = "quorate-message"
+NUMBER_HEADER = "quorate-message"  # the reply header with the sequence number of the service's message
 
 
 async def reply_to(backend: Backend, visit: ServiceVisit) -> web.WebReply:

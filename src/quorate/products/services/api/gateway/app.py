@@ -44,7 +44,7 @@ LOCAL_DOMAIN = "localhost"
 CONNECTIONS = 16_384
 ADDRESSES_MIN = 8
 """The minimum number of addresses that it takes to use up all connections."""
-BODIES_BYTES = 256 * MIB
+BODIES_BYTES = 256 * MIB  # the memory that all ordinary request bodies share
 LARGE_BODIES_BYTES = 512 * MIB
 """A separate memory pool for uploads and large downloads, which are slow and must not starve other requests."""
 BODY_S = 900

@@ -27,7 +27,7 @@ from quorate.products.services.rules.slot_execution import UNDONE_HEADER
 
 RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
 
-MARK_COOKIE = "quorate-seen"
+MARK_COOKIE = "quorate-seen"  # holds the service's id and the number of the visitor's last message
 MARK_KEPT_S = 3_600
 ADDED_HEADERS = 2
 """The number of headers that the gateway adds to a request."""
@@ -42,7 +42,7 @@ _NOT_FOR_APPS = re.compile(
 _NOT_OF_ONE_APP = ("alt-svc", "clear-site-data", "origin-agent-cluster", "x-accel-(?!buffering).*", "x-sendfile")
 _NOT_FOR_VISITORS = re.compile("|".join((*_HOP, "proxy-.*", "quorate-.*", "date", *_NOT_OF_ONE_APP)))
 _LOCAL_PAGE = re.compile(rb"https?://(127\.0\.0\.1|\[::1\]|([a-z0-9-]+\.)?localhost)(:[0-9]+)?/")
-_PAGES = (b"document", b"iframe", b"frame", b"embed", b"object", b"fencedframe")
+_PAGES = (b"document", b"iframe", b"frame", b"embed", b"object", b"fencedframe")  # Sec-Fetch-Dest of a page load
 _DIGITS = re.compile(r"[0-9]{1,18}")
 
 

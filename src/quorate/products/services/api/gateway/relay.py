@@ -52,7 +52,7 @@ class _FrontUpload(msgspec.Struct, frozen=True, tag=True):
 class _FrontListen(msgspec.Struct, frozen=True, tag=True):
     name: str
     stream: str
-    after: int | None
+    after: int | None  # stream the events of the messages after this number; None means from now on
 
 
 class _FrontClaim(msgspec.Struct, frozen=True, tag=True):
@@ -66,9 +66,9 @@ class _ServedHead(msgspec.Struct, frozen=True):
     reply: WebReply
     service: bytes
     number: int | None
-    has_rest: bool
+    has_rest: bool  # further parts of the body follow
     body: bytes
-    limit_bytes: int
+    limit_bytes: int  # set only in the response to `_FrontLimit`
 
 
 class _ServedPart(msgspec.Struct, frozen=True):
