@@ -108,7 +108,7 @@ class Windows(Part, frozen=True):
 
     commit_ms: Ms
     reveal_ms: Ms
-    cancel_ms: Ms
+    cancel_ms: Ms  # how long the ledger waits before it ends a job at the requester's request
 
 
 class Genesis(Value, frozen=True, tag="genesis"):

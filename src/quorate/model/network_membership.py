@@ -18,7 +18,7 @@ DIRECT_MEMBERS_MAX = 256
 """The member limit of a network without *hubs*, the public nodes that relay for the others. Each node then connects to
 every other, and renews all access rules when one joins."""
 MEMBERS_MAX = 4096
-NEWS_MAX = 32
+NEWS_MAX = 32  # changes in one `MemberNews`
 ID_DIGITS_MIN = 8
 """The number of leading digits of an id that are displayed, and that are accepted in place of the full id."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -49,7 +49,7 @@ class Joined(Value, frozen=True, tag="joined"):
     role: Word
     name: Word
     operator: Word
-    neighbourhood: Word
+    neighbourhood: Word  # a named group of related operators
     user: KeyBundle | None
     stake_micro: Micro
     credits_micro: Micro

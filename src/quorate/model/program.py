@@ -14,17 +14,17 @@ TIER_LIMITS = {"light": (16 * MIB, 10**8, 5_000), "full": (256 * MIB, 10**10, 30
 """The limits of each tier of WebAssembly: memory in bytes, fuel, and run time in milliseconds."""
 DEPENDENCIES_MAX = 16
 GivenWord = Literal["clock", "environment", "files", "random"]
-GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)
+GIVEN: tuple[GivenWord, ...] = get_args(GivenWord)  # what a program can be allowed to use
 ShownProgram = Annotated[bytes, msgspec.Meta(max_length=PLAN_BYTES_MAX)]
 """The bytes of a program, where parties other than the job's members have to check it."""
-BYTECODE = "bytecode"
+BYTECODE = "bytecode"  # this and the next five are kinds of program
 RUNTIME = "runtime"
 """The kind of program that providers install in advance. An offer names each runtime by a prefix of its digest."""
 CONTAINER = "container"
 PINNED_CONTAINER = "pinned_container"
 NATIVE = "native"
 FUNCTION = "function"
-REPEATABLE: Final = "repeatable"
+REPEATABLE: Final = "repeatable"  # a value of `Program.profile`
 LINKED = "wasm:linked"
 """An offer has this capability if its machine has run a program of several modules in the self-test."""
 FIRST_ENGINE, SECOND_ENGINE = 1, 2

@@ -49,11 +49,11 @@ class Rules(NamedTuple):
     takes_large_results: bool = False  # a large result can be posted to the ledger in parts
     judges_sealed_jobs: bool = False  # the owner of a sealed job may dispute it
     spreads_replicas: bool = False  # a service's read replicas go first to regions that it lacks
-    service_edition: int = 1
+    service_edition: int = 1  # the newest edition that a service's app may have
     shows_deposits: bool = False  # a contract can read the deposit of its call
     clears_honest_votes: bool = False  # an early round's vote for the accepted result is no dissent
     copies_ledger: bool = False  # a sequencer sends encrypted backups to other nodes
-    seals_programs: bool = False
+    seals_programs: bool = False  # a job's compiled program or model can be encrypted
     relays_reveals: bool = False  # the requester's node forwards openings between members
     trims_copies: bool = False  # the backup copies of jobs omit redundant data
     bills_crashes_by_use: bool = False

@@ -31,7 +31,7 @@ HOUR_MS = 3_600_000
 DAY_MS = 24 * HOUR_MS
 LOG_BYTES_MAX = 65_536
 """How many bytes of the error output of one run are kept."""
-ROSTER_MAX = 4096
+ROSTER_MAX = 4096  # providers in a roster, the list of a job's candidates
 COHORT_MAX = 64
 """The maximum number of members in one round."""
 LEDGER_KEYS_MAX = 64
@@ -42,7 +42,7 @@ CLOCK_SKEW_MS_MAX = 300_000
 """How far the clocks of two machines may be apart."""
 
 _32 = msgspec.Meta(min_length=32, max_length=32)
-_UP = msgspec.Meta(ge=0, le=AMOUNT_MAX)
+_UP = msgspec.Meta(ge=0, le=AMOUNT_MAX)  # the range of an unsigned amount
 _SHORT = msgspec.Meta(max_length=128)
 
 Hash: TypeAlias = Annotated[Digest, _32]

@@ -16,7 +16,7 @@ from quorate.model.units import KIB, LEDGER_KEYS_MAX, MIB, Bytes32, Count, Hash,
 ERAS_MAX = 4096
 ENTRY_TRANSACTIONS_MAX = 4096
 DRAW_SHARE_BYTES_MAX = 32 * KIB
-_EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)
+_EACH = msgspec.Meta(max_length=LEDGER_KEYS_MAX)  # at most one entry for each validator
 HANDED_OVER_VOTE_KEY_BYTES = 32
 """The validators that replace a sequencer vote with Ed25519 keys, which have this size."""
 EVM_KEY_BYTES = 64

@@ -29,5 +29,5 @@ class Verdict(Value, frozen=True, tag="verdict"):
     vote: Vote | None
     rule: Word
     reason: Word
-    reexecuted: bool
+    reexecuted: bool  # whether a further provider ran the job as a check
     rounds: Annotated[tuple[Tally, ...], msgspec.Meta(max_length=ROUNDS_MAX)]

@@ -20,8 +20,8 @@ from quorate.model.serialization.codec import decode
 from quorate.model.shares.mpc_session import FAULTS, MARK_BYTES, MARKED_ROUNDS_MAX, PLACES, SessionRecord
 
 NEVER = MARKED_ROUNDS_MAX + 1  # the round of a false message if there is none
-_ACCUSING = ("garbled", "other_plan")
-_MISSING = ("silent", "absent", "stalled")
+_ACCUSING = ("garbled", "other_plan")  # faults that blame a peer for what it sent
+_MISSING = ("silent", "absent", "stalled")  # faults in which the party waited for a peer in vain
 
 
 class HonestRun(NamedTuple):
@@ -58,7 +58,7 @@ class _Witness(NamedTuple):
     """
 
     record: SessionRecord
-    sent: dict[int, bytes]
+    sent: dict[int, bytes]  # the message digests, by peer
     received: dict[int, bytes]
     misled: dict[int, int]
     is_sound: bool

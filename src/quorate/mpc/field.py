@@ -18,7 +18,7 @@ from quorate.mpc.plans.circuit import PRIMES
 
 Residues: TypeAlias = np.ndarray
 MODULUS = prod(PRIMES)
-WORD = np.dtype("<u8")
+WORD = np.dtype("<u8")  # one residue as it is encoded
 
 _kernels: ModuleType = numpy_kernels
 

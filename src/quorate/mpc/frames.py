@@ -25,7 +25,7 @@ from quorate.model.units import MIB, Digest, NodeId
 PIECE_BYTES = MIB
 """Larger messages are split into pieces. Two pieces of each session must fit into the transport's buffer for a peer."""
 GREETING, PIECE, LAST_PIECE = range(3)
-HEAD = struct.Struct(">32sBBQ")
+HEAD = struct.Struct(">32sBBQ")  # the fields of `FrameHead`
 TAG_BYTES = 16
 OVERHEAD_BYTES = HEAD.size + TAG_BYTES
 

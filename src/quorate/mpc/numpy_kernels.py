@@ -17,7 +17,7 @@ SHORT = 64
 """Up to this length, Python's integers are faster than numpy, which needs about twenty calls for a product."""
 PRODUCTS_FEW = 1024
 """A matrix product with at most this many multiplications is likewise faster with Python's integers."""
-LIMB_BITS = 21
+LIMB_BITS = 21  # a number is split into three limbs for matrix products
 TERMS_EXACT = 2048
 """This many products of 21-bit limbs sum to less than 2^53, which floats hold exactly, so every BLAS agrees."""
 _LOW_30, _LOW_31, _LOW_61 = (1 << 30) - 1, (1 << 31) - 1, (1 << 61) - 1

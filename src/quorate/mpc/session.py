@@ -31,7 +31,7 @@ class PartyPeer(msgspec.Struct, frozen=True):
     """A peer's state. `said` is its latest greeting."""
 
     said: Greeting | None = None
-    quiet_ticks: int = 0
+    quiet_ticks: int = 0  # consecutive ticks in which it was expected but not heard
 
     @property
     def has_ended(self) -> bool:

@@ -39,7 +39,7 @@ _REQUESTED_ROW = ("service", b"wish")
 _REQUESTED_STATES: dict[bytes | None, RequestedState] = {b"drained": "drained", b"left": "left"}
 
 ASK_AGAIN_S = 1.0
-ANSWER_S = 15.0
+ANSWER_S = 15.0  # the timeout for the ledger's response
 _REFUSALS = {
     "drained": ("this node is drained and accepts no new jobs", "run quorate node resume"),
     "left": ("this node has left the network", "run quorate node resume"),

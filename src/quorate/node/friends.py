@@ -25,7 +25,7 @@ from quorate.node.peers.rate_limits import RateLimits
 ROW = ("friends", b"circle")
 TABS_EVERY_MS = 60_000
 FIRST_TABS_MS = 2_000
-CREDITORS_MAX = 256
+CREDITORS_MAX = 256  # nodes whose debt notices are kept
 
 
 class Friends:

@@ -28,13 +28,14 @@ ORIGIN_TITLES = {
     "address": "another repository",
 }
 _PATH = r"\w[\w.-]*(/\w[\w.-]*)*"
+# the pattern of `reference` for each origin that is not a git host
 _REFERENCES = {
     "cran": "",
     "address": "",
     "bioconductor": r"\d+\.\d+",
     "pypi": r"\w[\w.+!-]*\.(tar\.gz|tar\.bz2|tgz|zip)",
 }
-_BUILT = "-source_0.tar.bz2"
+_BUILT = "-source_0.tar.bz2"  # the end of the file name of a package that was built from source
 
 
 class SourceArchive(Part, frozen=True):

@@ -16,7 +16,7 @@ KNOWN_MAX = 1_024
 """The maximum number of providers whose offers one node tracks."""
 TOPICS_MAX = 256
 REPLY_BYTES_MAX = 16 << 10
-EVERY = "*"
+EVERY = "*"  # the wildcard in a pattern
 _TOPIC = re.compile(r"[0-9a-f]{1,16}(/[0-9a-f]{1,16}){3}")
 
 

@@ -51,7 +51,7 @@ class FriendView(msgspec.Struct, frozen=True):
     vouched_by: str
     owes_micro: int
     left_micro: int
-    defaulted: bool
+    defaulted: bool  # whether an overdue debt of it has passed to the friend that vouched for it
     you_owe_micro: int
 
 

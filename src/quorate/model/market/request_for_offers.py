@@ -60,7 +60,7 @@ class Bid(Value, frozen=True, tag="bid"):
     """A provider's sealed bid: `commitment` is the salted digest of its offer."""
 
     network: Hash
-    ask: Hash
+    ask: Hash  # the digest of the request for offers
     provider: Node
     commitment: Hash
 

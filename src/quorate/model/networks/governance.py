@@ -54,6 +54,7 @@ class Governors(Part, frozen=True):
         return tuple(account for account in self.accounts if account in proposal.approvers)
 
     def carry(self, proposal: Proposal) -> bool:
+        """Return whether enough current governors approve `proposal`."""
         return len(self.approving(proposal)) >= self.threshold
 
 

@@ -8,7 +8,7 @@ from quorate.model.serialization.codec import Value
 from quorate.model.units import KIB, MIB, Bytes32
 
 COPY_BYTES_MAX = 3 * MIB
-COPY_DAYS = 2
+COPY_DAYS = 2  # how long a provider keeps a copy
 
 _Sealed = Annotated[bytes, msgspec.Meta(max_length=COPY_BYTES_MAX)]
 

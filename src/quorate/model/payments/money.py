@@ -27,8 +27,8 @@ from quorate.model.units import (
 )
 
 Move: TypeAlias = TransferCredits | DepositStake | TakeStake
-MOVEMENTS_MAX = 10
-MACHINES_MAX = 64
+MOVEMENTS_MAX = 10  # entries in `Holdings.movements`
+MACHINES_MAX = 64  # entries in `Holdings.machines`
 LEAVING_MAX = 1_024
 """Withdrawals due in the same hour share one entry, and the longest delay has fewer hours than this."""
 

@@ -121,7 +121,7 @@ class Redemption(Value, frozen=True, tag="redemption"):
     ticket: Signed
     stamp: Stamp
     bundle: KeyBundle
-    solution: Count
+    solution: Count  # of the proof of work
 
 
 class TicketAmount(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -8,11 +8,11 @@ from quorate.model.units import MIB, Count, Small, Word
 
 RoleName: TypeAlias = Literal["viewer", "submitter", "manager", "operator"]
 Via: TypeAlias = Literal["socket", "session", "token", "stranger"]
-DAYS_MAX = 90
+DAYS_MAX = 90  # the longest lifetime of a token or an invitation
 Days: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=DAYS_MAX)]
 TOKEN_DAYS = 30
 INVITATION_DAYS = 7
-NEWCOMER_MICRO = 500_000_000
+NEWCOMER_MICRO = 500_000_000  # the default credits for a tenant's new user
 
 
 class Quotas(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -22,7 +22,7 @@ class Quotas(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     jobs_open: Small = 1_000
     spend_day_micro: Count | None = None
     upload_day_bytes: Count = 4_096 * MIB
-    streams: Small = 100
+    streams: Small = 100  # streaming responses that are open at once
     rate: Annotated[int, msgspec.Meta(ge=1, le=1_000_000)] = 1_000
 
 
@@ -98,7 +98,7 @@ class CallerView(msgspec.Struct, frozen=True):
 
     tenant: str
     name: str
-    via: Via
+    via: Via  # how it was authenticated; a `stranger` was not
     role: RoleName | None
     scopes: tuple[str, ...]
     quotas: Quotas | None

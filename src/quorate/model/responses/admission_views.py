@@ -6,7 +6,7 @@ import msgspec
 
 from quorate.model.units import Small
 
-USUAL_MINUTES = 15
+USUAL_MINUTES = 15  # the default lifetime of an invitation
 MINUTES_MAX = 366 * 24 * 60
 MACHINES_MAX = 4096
 EACH_MACHINE = "*"

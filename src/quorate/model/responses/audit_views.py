@@ -29,7 +29,7 @@ class LogView(msgspec.Struct, frozen=True):
     """The state of an audit log. `key` verifies its checkpoints. The ledger has timestamped the first `anchored`
     entries, most recently at `anchored_ms`."""
 
-    origin: str
+    origin: str  # the log's name in its checkpoints
     key: str
     owner: str
     network: str
@@ -139,7 +139,7 @@ class RerunView(msgspec.Struct, frozen=True):
     case: str
     attempt: int
     step: str
-    first_job: str
+    first_job: str  # the job of the original run
     first_ms: int
     job: str
     digest: str

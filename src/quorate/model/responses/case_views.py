@@ -19,10 +19,10 @@ class AgentView(msgspec.Struct, frozen=True):
 
     name: str
     owner: str
-    texts: Small
+    texts: Small  # the signed texts in force, such as clauses and policies
     cases_waiting: Small
     cases_open: Small
-    cases_owed: Small
+    cases_owed: Small  # cases with a payment that is requested but not made yet
     entries: int
 
 

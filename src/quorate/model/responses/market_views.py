@@ -36,7 +36,7 @@ class MarketOffer(msgspec.Struct, frozen=True, kw_only=True):
     per_mega_fuel_micro: int
     per_minute_micro: int
     per_mebibyte_micro: int
-    sells: tuple[str, ...]
+    sells: tuple[str, ...]  # its kinds of program, functions and privacy tiers
 
 
 class MedianPrice(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,7 +56,7 @@ class OpenAuction(msgspec.Struct, frozen=True, kw_only=True):
 
     ask: str  # the id of the request for offers
     node: str
-    needs: tuple[str, ...]
+    needs: tuple[str, ...]  # the required capabilities and privacy tiers
     jobs: Small
     places: Small  # the operators that each job needs
     price_micro: int

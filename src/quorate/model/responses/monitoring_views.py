@@ -13,6 +13,7 @@ StepName = Literal["submit", "match", "distribute", "execute", "verify", "settle
 StepState = Literal["done", "under_way", "to_come", "failed", "skipped"]
 VoteState = Literal["due", "sealed", "shown", "agreed", "dissented", "failed", "none"]
 Period = Literal["minute", "hour"]
+# how many periods of each length keep their counts
 PERIODS_KEPT: dict[Period, int] = {"minute": 24 * 60, "hour": 90 * 24}
 
 
@@ -44,10 +45,10 @@ class PlaceView(msgspec.Struct, frozen=True, kw_only=True):
     region: str
     simulated: tuple[str, ...]
     round: Small = 0
-    asked_ms: int = 0
+    asked_ms: int = 0  # when it was assigned the job
     started_ms: int = 0
     committed_ms: int = 0
-    opened_ms: int = 0
+    opened_ms: int = 0  # when it revealed its claim
     vote: VoteState = "none"
     vote_digest: str = ""
     gone: str = ""

@@ -22,7 +22,7 @@ class PolicyView(msgspec.Struct, frozen=True):
     until_ms: int
     signers: tuple[str, ...]
     authorities: tuple[str, ...]
-    needed: Small
+    needed: Small  # how many of the authorities must sign
     text: str
     warnings: tuple[str, ...] = ()
 

@@ -12,7 +12,7 @@ class PriceOrder(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     standing_micro: int | None = None
     auto: bool | None = None
     proof_micro: int | None = None
-    proves: bool | None = None
+    proves: bool | None = None  # whether the provider sells proofs
 
 
 class PriceView(msgspec.Struct, frozen=True):

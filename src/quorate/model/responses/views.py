@@ -16,8 +16,8 @@ from quorate.model.units import Count, Small
 
 SpotMark = Literal["", "right", "wrong", "doubted"]
 """The result of a spot check. `doubted` means unchecked, from an operator whose latest checked result was wrong."""
-VERIFYING = "verifying"
-LOST = "lost"
+VERIFYING = "verifying"  # a value of `JobView.doing`
+LOST = "lost"  # the `doing` of a job that was lost when its node was restored
 NO_STAKE = "a stake: have credits sent to the id that quorate account shows, then quorate stake add AMOUNT"
 """The `waits_for` text of a provider that has joined without an invitation, or has lost its stake."""
 DISAGREE = "the providers disagree"
@@ -407,9 +407,9 @@ class TierLine(msgspec.Struct, frozen=True):
     why_not: str
     least_micro: int
     most_micro: int
-    sees: str
-    one_dishonest: str
-    two_dishonest: str
+    sees: str  # who can read the data
+    one_dishonest: str  # what one dishonest operator can do with the data
+    two_dishonest: str  # the same for two
     hardware: str
     extra_work: str
 
@@ -561,7 +561,7 @@ class LedgerView(msgspec.Struct, frozen=True):
     era: int  # rises with each handover to another set of validators
     validators: tuple[ValidatorView, ...]
     faults_tolerated: Small
-    tolerance: str
+    tolerance: str  # `faults_tolerated` as a sentence
     halted: str
     height: int
 
@@ -575,7 +575,7 @@ class NetworkView(msgspec.Struct, frozen=True):
     node: str
     sequencer: str
     peers: Small
-    standing_offers: Small
+    standing_offers: Small  # the offers that are known here and valid on the ledger
     jobs_open: Small
     ledger_height: int
     lacks: str

@@ -21,7 +21,7 @@ TAIL_BYTES = 128 * KIB
 """A member keeps this many of the newest bytes of each stream."""
 SEALING_BYTES = 2 * KIB
 """An upper bound on the bytes that sealing adds to a part."""
-PROGRESS_MAX = 1_000
+PROGRESS_MAX = 1_000  # progress is in thousandths
 
 
 class Pulse(Value, frozen=True, tag="pulse"):

@@ -24,8 +24,8 @@ PACKAGES = ".packages/"
 """The directory of the packages that are sent with a script. Runtimes look for imports there."""
 RESUME_FILE = ".resume"
 """The name of `/resume`, where a guest saves its progress, in a stopped run's result and in the next run's input."""
-TEXTS_MAX = 1024
-TEXT_MAX = 32_768
+TEXTS_MAX = 1024  # strings in one list, such as the arguments
+TEXT_MAX = 32_768  # characters in one such string
 
 FilePath: TypeAlias = Annotated[str, msgspec.Meta(max_length=PATH_BYTES_MAX)]
 Texts: TypeAlias = Annotated[

@@ -86,7 +86,7 @@ class MapEntry(NamedTuple):
         return self.field is not None and not self.field.required
 
 
-_DEFERRED: list[Callable[[], object]] = []
+_DEFERRED: list[Callable[[], object]] = []  # the builders behind the stubs of `defer`
 
 
 def defer(scope: dict[str, Any], name: str, make: Callable[[], Callable[..., Any]]) -> str:

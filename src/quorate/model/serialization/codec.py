@@ -39,7 +39,7 @@ ITEMS_MAX = 1 << 20
 """The maximum number of CBOR items in one value. Without it, 16 MB of empty lists would take over 1 GB of memory."""
 
 
-_READ_AS = ContextVar("protocol", default=NEWEST)
+_READ_AS = ContextVar("protocol", default=NEWEST)  # the newest protocol whose values `decode` accepts
 
 
 class Value(

@@ -81,7 +81,7 @@ _SHORT = 24
 _ANY = 1 << 64
 """The length limit of a list that declares none."""
 _EMPTY = head(ARRAY, 0)
-_WIDER = ((24, ">B", 24), (25, ">H", 1 << 8), (26, ">I", 1 << 16), (27, ">Q", 1 << 32))
+_WIDER = ((24, ">B", 24), (25, ">H", 1 << 8), (26, ">I", 1 << 16), (27, ">Q", 1 << 32))  # marker, format, least value
 _LONG = {marker: (struct.Struct(form).unpack_from, struct.calcsize(form), least) for marker, form, least in _WIDER}
 """For each marker of a multi-byte head: the function that unpacks its number, its width, and its canonical minimum."""
 

@@ -55,7 +55,7 @@ from quorate.model.serialization.cbor_layout import (
 
 Write: TypeAlias = Callable[[Any], bytes]
 
-_EMPTY = b"\x80"
+_EMPTY = b"\x80"  # an empty CBOR array
 _SHORT = 64
 """Lists with fewer digests than this are written with a single `join`."""
 WORD_CHARS_MAX = 128

@@ -29,7 +29,7 @@ from quorate.model.units import (
     Word,
 )
 
-COPIES_MAX = 8
+COPIES_MAX = 8  # read-only replicas of one service
 GATEWAYS_MAX = 16
 SERVICES_MAX = 64
 """The maximum number of services that one account owns, and that one provider hosts."""
@@ -71,7 +71,7 @@ class ServiceMeter(Part, frozen=True):
     back `owed_micro` for lack of money or because of the daily limit. `idle_ms` is the time since which the service has
     been stopped, out of money or behind with its rent, or 0."""
 
-    bills: Count
+    bills: Count  # the number of the last bill
     until_ms: Ms
     count: Count
     fuel: FuelAmount

@@ -17,7 +17,7 @@ from quorate.model.units import Bytes32, Count, Hash, Ms, Word
 SITE_PIECES_MAX = 8
 SHOWN_EVENTS_MAX = 8_192
 READ_NOTES_MAX = 64
-FULL_LOAD = 1000
+FULL_LOAD = 1000  # a load is the share of recent time in which a read was running, in thousandths
 LEASE_MS = 10_000
 """How long after a gateway's request a member keeps sending it updates."""
 

@@ -36,7 +36,7 @@ class FolderItem(Part, frozen=True):
     name: Annotated[str, msgspec.Meta(min_length=1, max_length=NAME_BYTES_MAX)]
     is_folder: bool
     size_bytes: Count
-    piece: Hash
+    piece: Hash  # the digest of the root piece of its content
 
 
 class FolderListing(Value, frozen=True, tag="folder_listing"):
@@ -70,7 +70,7 @@ class Release(Value, frozen=True, tag="release"):
     environment: Annotated[tuple[Annotated[str, msgspec.Meta(max_length=4 * KIB)], ...], msgspec.Meta(max_length=64)]
     memory_bytes: Count
     fuel: FuelAmount
-    state_bytes: Count
+    state_bytes: Count  # the size limit of the app's state
     every_ms: Ms
     label: Word
     edition: Annotated[int, msgspec.Meta(ge=1, le=EDITION), Since(10)] = 1

@@ -18,7 +18,7 @@ from quorate.model.services.web import WebReply, WebRequest
 from quorate.model.signing.signed_statements import Path
 from quorate.model.units import KIB, MIB, Bytes32, Count, FuelAmount, Hash, Ms, Node, Word
 
-SEATS_MAX = 4
+SEATS_MAX = 4  # voting replicas of one service
 SLOT_MESSAGES_MAX = 64
 SLOT_BYTES_MAX = 3 * MIB
 MESSAGE_LOG_BYTES_MAX = 8 * KIB

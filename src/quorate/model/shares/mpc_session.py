@@ -9,7 +9,7 @@ from quorate.model.units import KIB, Bytes32, Count, Hash
 
 PLACES = (1, 2, 3)  # the numbers of the three parties
 TWO_CAN_READ = "Any two of them together could read your data."
-MARK_BYTES = 16
+MARK_BYTES = 16  # a mark is the start of a message's digest
 MARKED_ROUNDS_MAX = 900
 """A record has message digests (marks) for at most this many rounds, so that it fits into a log."""
 _Marks = Annotated[bytes, msgspec.Meta(max_length=MARK_BYTES * MARKED_ROUNDS_MAX)]

@@ -97,7 +97,7 @@ class KeyRecord(Part, frozen=True):
     """The recovery data that the ledger stores for an account. `replaced` counts its key replacements."""
 
     plan: RecoveryPlan | None
-    holding: HoldShares | None
+    holding: HoldShares | None  # the account's own offer to hold shares
     replaced: Count
 
 

@@ -19,7 +19,7 @@ SHIFT_ERROR_MAX = 3
 
 MOVES = frozenset({"reshape", "transpose", "broadcast", "slice", "take", "concatenate", "windows"})
 PRODUCTS = frozenset({"multiply", "matmul", "dot"})
-MASKED = frozenset({"shift", "negative"})
+MASKED = frozenset({"shift", "negative"})  # gates that hide their operand with a mask, and then open it
 
 
 def signed_bits(low: int, high: int) -> int:
@@ -42,7 +42,7 @@ class Gate(NamedTuple):
     attributes: tuple[int, ...]
     shape: tuple[int, ...]
     low: int
-    high: int
+    high: int  # `low` and `high` bound its values
     secret: bool
 
     @property

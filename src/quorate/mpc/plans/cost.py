@@ -19,7 +19,7 @@ COPIES = 8
 """The maximum number of same-sized arrays that a party holds while it works on one array."""
 MASKED_BYTES = 512
 """The memory for one masked element, whose opened value and mask parts are Python integers."""
-SCRATCH_BYTES = 24 * MIB
+SCRATCH_BYTES = 24 * MIB  # the fixed part of a party's memory
 
 
 class PlanCost(NamedTuple):

@@ -25,7 +25,7 @@ TERMS_READ_MAX = 1 << 20
 """The limit on terms over all steps. Each step creates a set of them, so a small plan could fill an owner's memory."""
 Term = tuple[int, ...]
 """A product of columns in one row, given as the input numbers of the columns."""
-_NO_COLUMN = frozenset[Term]({()})
+_NO_COLUMN = frozenset[Term]({()})  # only the empty product
 
 
 def owned_plan(plan: Plan, inputs_of: Sequence[Sequence[int]]) -> Plan:

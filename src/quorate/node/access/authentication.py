@@ -39,7 +39,7 @@ class Pass(NamedTuple):
     """A session or token that the node accepts."""
 
     caller: Caller
-    check: bytes
+    check: bytes  # the hash of the token's text
     expires_ms: int
 
 

@@ -65,6 +65,7 @@ class GrantBook:
     # Access checks
 
     def lets(self, caller: Caller, scope: Scope, kind: str, thing: bytes, function: str = "") -> bool:
+        """Return whether a valid grant gives `caller` this `scope` on `thing`, an object of this `kind`."""
         for one in self._received(caller):
             grant = one.grant
             if grant.object == thing and opens(grant.kind, kind, scope) and function in ("", grant.function):

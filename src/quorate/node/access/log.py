@@ -24,7 +24,7 @@ STRANGERS_LINES_MAX = 200
 """The limit per minute for all anonymous callers together, so that they cannot push other lines out of the log."""
 READ_PAGES_MAX = 16
 _KIND = "access_log"
-_COUNT = ("access_pages", b"count")
+_COUNT = ("access_pages", b"count")  # the row with the number of the next page
 _Line: TypeAlias = tuple[bytes, int, str, str, Via, str, str, str]
 """The id of the tenant (`Caller.space`), then the fields of an `AccessLine`."""
 

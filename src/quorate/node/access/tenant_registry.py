@@ -26,7 +26,7 @@ TOKENS_MAX = 256
 """The limit for each tenant."""
 SESSIONS_MAX = 64
 """The limit for each key. A further session ends the oldest."""
-_HOLDER = "ticket_holder"
+_HOLDER = "ticket_holder"  # the kind of row that marks an account as a ticket holder
 
 
 class Registry:

@@ -30,7 +30,7 @@ _BLOB, _CONTRACT, _JOB, _DAY = "tenant_blob", "tenant_contract", "tenant_job", "
 class _Day(msgspec.Struct, frozen=True):
     number: int
     paid_micro: int = 0
-    sent_bytes: int = 0
+    sent_bytes: int = 0  # uploaded to the node
 
 
 class TenantUsage:

@@ -34,11 +34,11 @@ AskAuthority: TypeAlias = Callable[[bytes], Awaitable[bytes]]
 CallEndpoint: TypeAlias = Callable[[str, bytes | None, bytes], Awaitable[bytes]]
 """A function with the signature of `call_authority`."""
 
-HYBRID_ALPN = "quorate-admission-xwing"
-QUESTION_INFO = b"quorate admission question"
+HYBRID_ALPN = "quorate-admission-xwing"  # if negotiated, request and response are also encrypted inside TLS
+QUESTION_INFO = b"quorate admission question"  # the context label of that encryption, for the request
 ANSWER_INFO = b"quorate admission answer"
 CONNECT_S = 15
-ANSWER_S = 60
+ANSWER_S = 60  # the timeout for the request and its response
 PAUSES_S = (0.2, 1, 3)
 """The pauses between retries after the endpoint has closed the connection, which it does when it is overloaded."""
 _LENGTH_BYTES = 4

@@ -13,7 +13,7 @@ from quorate.model.networks.admission import SECRET_BYTES
 from quorate.model.nodes.addresses import parse_endpoint
 
 _HOST_CHARACTERS_MAX = 400
-_LINES_MAX = 32
+_LINES_MAX = 32  # the most invitations that are read from one pasted text
 _DIGIT = r"(?:\s?[0-9a-fA-F])"
 _FROM_PORT = re.compile(
     rf":((?:\s?[0-9]){{1,5}})\s?/({_DIGIT}{{64}})(?:\s?/({_DIGIT}{{{2 * SECRET_BYTES}}})|(?!\s?/))(?![0-9A-Za-z])"

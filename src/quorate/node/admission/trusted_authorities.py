@@ -28,13 +28,13 @@ from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")
 
-FOLLOW_S = 1
+FOLLOW_S = 1  # the polling interval
 GRACE_MS = 60_000
 """How long a former authority stays trusted, so that all running nodes have time to renew their certificates."""
 ASK_S_MIN, ASK_S_MAX = 4, 60
 CAUGHT_UP_S = 30
 """If the ledger responds and reports no membership change for this long, the node assumes that it has caught up."""
-_FORMER_MAX = 2 * GOVERNORS_MAX
+_FORMER_MAX = 2 * GOVERNORS_MAX  # former authorities that stay trusted for `GRACE_MS`
 
 
 class TrustFiles(NamedTuple):

@@ -11,7 +11,7 @@ from pathlib import Path
 from quorate.errors import InvalidField
 from quorate.node.deployment.migration import COPY
 
-_PROCESS = r"(node|validator|agents/[^/]+)"
+_PROCESS = r"(node|validator|agents/[^/]+)"  # the directory of a process
 DISPOSABLE = (
     # the state of running processes
     r"localnet\.json|supervisor\.json|warm|node/(door\.url|gateway\.port|containers|results)",

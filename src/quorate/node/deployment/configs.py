@@ -48,7 +48,7 @@ class Switches(NamedTuple):
     device_class: DeviceClass | None = None
 
 
-AS_BEFORE = Switches()
+AS_BEFORE = Switches()  # the default, for a start without options
 NODE_ONLY_SWITCHES = ("door", "runs_jobs", "device_class")
 """These switches apply only to the `node` process."""
 

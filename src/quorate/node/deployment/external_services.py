@@ -27,8 +27,8 @@ class Extras:
 
     ray: str = ""
     bucket: str = ""
-    region: str = BUCKET_REGION
-    credentials: bytes = field(default=b"", repr=False)
+    region: str = BUCKET_REGION  # of the bucket
+    credentials: bytes = field(default=b"", repr=False)  # of the bucket
     door: TcpListener | None = None
     sim_enclave: bool = False
     caps: NodeCaps = NO_CAPS

@@ -25,7 +25,7 @@ GO_PACKAGE = CondaPackage(
     size_bytes=55_702_505,
 )
 """The variant without cgo, which needs no other package."""
-BUILD_BYTES = 2048 * MIB
+BUILD_BYTES = 2048 * MIB  # the free disk space that a build needs
 BUILD_TIMEOUT_S = 3600
 
 

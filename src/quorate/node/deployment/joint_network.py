@@ -41,7 +41,7 @@ from quorate.node.listen_addresses import consecutive_addresses
 CARD = "node/founding.card"
 AGAIN = "to start over with a new card, run quorate node stop --purge"
 PROCESSES = ["validator", "node"]
-RULES = new_network.Founding(validators=True, draw_blocks=1)
+RULES = new_network.Founding(validators=True, draw_blocks=1)  # the fixed settings of such a network
 PROVIDER_MARK = b"quorate card of a provider\n"
 """The prefix of the card file of a founder that is also a provider. Unmarked files have the format of release 0.3.0.
 That release rejects a marked file, so it cannot found the network without the provider by mistake."""

@@ -29,10 +29,10 @@ STEPS: dict[int, Callable[[Path], None]] = {
 """The step that converts each format into the next. A step must be safe to repeat after the process was killed."""
 COPY = "copy-of-"
 """The prefix of the copy's directory name, which ends with the release."""
-SPARE_BYTES = 64 * MIB
+SPARE_BYTES = 64 * MIB  # free disk space that is required on top of the copy
 CarryOver = Callable[[Path, Path], None]
 
-_UNFINISHED = ".migrating"
+_UNFINISHED = ".migrating"  # a directory under construction, or about to be deleted
 _NOT_COPIED = re.compile(rf"{_UNFINISHED}|{COPY}.*|backups|artefacts|warm|.*/store\.db\.lock")
 _NEVER_CHANGED = re.compile(r"[^/]+/(blobs/[0-9a-f]{2}|data/[0-9a-f]{64})/[0-9a-f]+")
 """Blobs and chunks of data sets. They are immutable, so the copy uses hard links, which need no disk space."""

@@ -61,7 +61,7 @@ VOTING_STAKE_MICRO, VOTING_CREDITS_MICRO = 10**12, 10**9
 PROVIDER_CREDITS_MICRO = 200_000
 """Enough to try `account send` and `stake add`. This and the other gifts cost at most a millionth of the treasury."""
 BOND_MICRO = 1_000
-KIBIBYTE_MICRO = 1_000
+KIBIBYTE_MICRO = 1_000  # the price of deploying a contract, per KiB
 WINDOWS = Windows(commit_ms=Millis(10_000), reveal_ms=Millis(60_000), cancel_ms=Millis(10_000))
 """`reveal_ms` outlasts a network restart, because a committed member that is offline for all of it loses its bond.
 After a cancellation, the requester waits for `cancel_ms`. The other windows matter only if its node is down."""
@@ -74,7 +74,7 @@ class Founding(NamedTuple):
     epoch_ms: int = EPOCH_MS
     users: int = 1
     threshold: tuple[int, int] = (7, 10)
-    reputation_gate: int = 200
+    reputation_gate: int = 200  # the lowest reputation, out of 10,000, with which a provider may be drawn
     fee_per_mille: int = 0
     draw_blocks: int = 0  # 1 takes an escrow's beacon from the next block, and 0 from its own
     hubs: bool = False  # whether nodes communicate through a few public nodes

@@ -13,7 +13,7 @@ from quorate.files.private import create_private_file, replace_file, sync_folder
 from quorate.model.attestation import UNTESTED
 
 NODE_KEY = "node/identity.key"
-UNTESTED_TPM = "untested-tpm"
+UNTESTED_TPM = "untested-tpm"  # the value of `--allow` that sealing requires
 
 
 def seal_node_key(home: Path, copy: Path, tcti: str) -> None:

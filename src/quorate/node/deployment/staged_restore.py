@@ -7,7 +7,7 @@ from pathlib import Path
 
 from quorate.files.private import sync_folder, world_error
 
-STAGED = "restored"
+STAGED = "restored"  # the directory in which a backup waits to replace the stores
 _FOLDERS, _STORE = ("blobs", "data"), "store.db"
 
 

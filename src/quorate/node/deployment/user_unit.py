@@ -27,7 +27,7 @@ from quorate.node.deployment.systemd_unit import (
     user_unit_folder,
 )
 
-COMMAND_S = 30.0
+COMMAND_S = 30.0  # the timeout of one external command
 START_S = 60.0
 POLL_S = 0.2
 

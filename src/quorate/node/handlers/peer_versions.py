@@ -27,7 +27,7 @@ from quorate.node.node import Node
 from quorate.node.peers.membership import KnownMember
 from quorate.node.peers.peer_requests import PeerRequests
 
-REPORT_S = 4.0
+REPORT_S = 4.0  # the timeout for a member's release report
 NAMES_SHOWN = 8
 
 

@@ -17,7 +17,7 @@ from quorate.node.node import Node
 
 log = logging.getLogger("quorate.node")
 
-SUBJECT = "problems"
+SUBJECT = "problems"  # the word under which discovery advertises the codes
 CHECK_EVERY_S = 5.0
 
 

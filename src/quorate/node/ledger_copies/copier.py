@@ -55,7 +55,7 @@ REST_MS_MAX = 600_000
 SURVEY_MS = 5_000
 """How long a recovered sequencer waits for members to connect and report a newer copy."""
 POLL_MS = 200
-REQUEST_S = 10
+REQUEST_S = 10  # the timeout for a member's response
 KEEPER_POLL_MS = 10_000
 MEMBER_POLL_MS = 60_000
 SLACK_BYTES = 256 * MIB
@@ -77,12 +77,12 @@ class _Link:
     wake: asyncio.Event = field(default_factory=asyncio.Event)
     kept: CopyKept | None = None
     mark: Mark | None = None
-    noticed: tuple[int, tuple[NodeId, ...]] | None = None
-    is_chosen: bool = False
+    noticed: tuple[int, tuple[NodeId, ...]] | None = None  # the generation and keepers in its last notice
+    is_chosen: bool = False  # whether it is selected to be a keeper
     has_responded: bool = False
     position: int = 0
-    polled_position: int = 0
-    lag_ms: int = 0
+    polled_position: int = 0  # the store's position when a poll last renewed its notice
+    lag_ms: int = 0  # a running sum of its response times minus `SLOW_MS`, at least 0
 
 
 class Copier:

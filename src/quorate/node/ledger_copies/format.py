@@ -19,13 +19,13 @@ from quorate.node.ledger_copies.journal import number_key
 from quorate.node.loop.rows import pack, unpack
 from quorate.ports import Row, Store
 
-PIECE = "copy_piece"
+PIECE = "copy_piece"  # the kind of row in which a member stores a piece
 HEAD = ("copy_head", b"head")
 SETTINGS = ("copy_settings", b"settings")
 GENERATIONS_OF_SERVER = 1000
 """A recovery's generation is a multiple of this. A sequencer that overrides a newer copy uses those in between."""
 _LENGTH_BYTES = 8
-_SAVE_BYTES = 16 * PIECE_BYTES_MAX
+_SAVE_BYTES = 16 * PIECE_BYTES_MAX  # a recovery saves its rows in batches of about this size
 
 
 class Stream(msgspec.Struct, frozen=True):
@@ -49,7 +49,7 @@ class Mark(msgspec.Struct, frozen=True):
 
     generation: int
     position: int
-    save: bytes | None
+    save: bytes | None  # the digest of that save's journal entry
     time_ms: int
     keepers: dict[NodeId, int]
     height: int
@@ -66,7 +66,7 @@ class Head(msgspec.Struct, frozen=True):
 
     latest: bytes = NO_ID  # the nonce of the sequencer's last request that was saved
     notice: bytes = b""
-    mark: bytes = b""
+    mark: bytes = b""  # the encrypted `Mark` of the complete stream
     complete: bytes = NO_ID
     growing: bytes = NO_ID
 

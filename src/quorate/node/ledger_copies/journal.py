@@ -21,7 +21,7 @@ class _Entry(msgspec.Struct, frozen=True, array_like=True):
     """The rows that one save changed. `salt` distinguishes two histories that changed the same rows."""
 
     salt: bytes
-    names: list[tuple[str, bytes]]
+    names: list[tuple[str, bytes]]  # the kind and key of each row
 
 
 def number_key(number: int) -> bytes:

@@ -26,7 +26,7 @@ from quorate.node.node import Node
 from quorate.node.peers.membership import KnownMember
 from quorate.node.peers.peer_requests import PeerRequests
 
-ANSWER_S = 25.0
+ANSWER_S = 25.0  # the timeout for the ledger's response
 _ID = re.compile(r"[0-9a-fA-F]{64}")
 
 

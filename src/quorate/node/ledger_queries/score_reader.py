@@ -20,7 +20,7 @@ from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 
 TRIES = 3
-HELD_MAX = 16 * PAGE_EVENTS
+HELD_MAX = 16 * PAGE_EVENTS  # events that are buffered for one pending request
 
 
 class ScoreReader:

@@ -23,7 +23,7 @@ BATCH_MACHINES_MIN = 12
 BATCH_MS = 200
 LINGER_MS = 20
 """After a turn that changed `BATCH_MACHINES_MIN` state machines, the node pauses between turns for `BATCH_MS`."""
-WATCHED_MS = 60_000
+WATCHED_MS = 60_000  # how long the node keeps yielding after a call of `Pacing.watched`
 LOOPS_PER_REQUEST = 3
 """The iterations of the event loop that are needed to receive a request, handle it, and send the response."""
 

@@ -21,7 +21,7 @@ ANSWER_WAIT_MS = Millis(1_000)
 class DiscoveryReply(NamedTuple):
     node: NodeId
     data: bytes
-    answer_ms: int
+    answer_ms: int  # the response time
 
 
 class Discovery:

@@ -33,7 +33,7 @@ from quorate.ports import Store
 
 log = logging.getLogger("quorate.node")
 
-CHANGE = "member_change"
+CHANGE = "member_change"  # the kind of row that stores a change
 _KINDS: dict[str, type[MemberChange]] = {type_tag(kind): kind for kind in get_args(MemberChange)}
 
 LOADED_MAX = 2_048

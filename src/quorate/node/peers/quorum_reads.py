@@ -32,11 +32,11 @@ from quorate.node.peers.membership import Membership
 from quorate.node.role import MessageHandler, Role
 from quorate.ports import Chain, Store
 
-HANDOVER = "handover"
+HANDOVER = "handover"  # the kind of row that stores a change of validators
 HANDOVERS_AT_ONCE = 32
-POLLS_MAX = 8_192
-POLL_MS = 2_000
-ABSENT_MS = 10_000
+POLLS_MAX = 8_192  # messages whose senders are being counted (`_Poll`)
+POLL_MS = 2_000  # the interval between checks for a new set of validators
+ABSENT_MS = 10_000  # a disconnected validator counts as present for this long after it was last heard
 
 
 class HearingNode(Protocol):

@@ -19,6 +19,7 @@ class RateLimits:
         self._buckets = defaultdict[NodeId, RateBucket](RateBucket)
 
     def takes(self, sender: NodeId) -> bool:
+        """Count one response to `sender`, or return False if it is over its limit."""
         try:
             self._buckets[sender].take(1, self._per_s, self._now())
         except TooFast:

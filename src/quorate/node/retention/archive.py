@@ -32,7 +32,7 @@ class ArchivedRecord(NamedTuple):
 
 class Volume(msgspec.Struct, array_like=True):
     since_ms: int
-    machines: dict[bytes, bytes]
+    machines: dict[bytes, bytes]  # the record of each state machine, by its key
 
 
 class Volumes:

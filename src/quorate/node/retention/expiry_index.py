@@ -29,7 +29,7 @@ Thing: TypeAlias = tuple[str, bytes]
 BLOB = "blob"
 YEAR_DAYS = 365
 PAGE_THINGS_MAX = 128
-REMEMBERED_MAX = 4_096
+REMEMBERED_MAX = 4_096  # the size of the cache of things that were already recorded this hour
 CATCH_UP = 12
 """The index's time advances at most this many times faster than the monotonic clock. A wall clock that is wrongly set
 years ahead thus deletes only half a day of old results per hour. And a year of index time always lasts longer than the

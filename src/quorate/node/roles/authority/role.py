@@ -58,7 +58,7 @@ class AuthoritySettings(NamedTuple):
     """The authority's local settings. `address` is its admission endpoint, and `connect` lists the mesh addresses of
     its processes. `check_room` raises PolicyRefused if a network of the given size cannot accept another member."""
 
-    certifier: Authority
+    certifier: Authority  # the certificate authority
     address: str
     connect: tuple[str, ...]
     check_room: Callable[[int], None]
@@ -196,6 +196,7 @@ class AuthorityRole(Role):
         return account in self._joining.rows or self.node.members.get(account) is not None
 
     def entitlement(self, request: JoinRequest) -> Grant | None:
+        """Return the invitation that admits `request`, or None for a proof of work. Raise if it is refused."""
         grant = rules.entitlement(request, self._grants.rows, self.node.genesis.joining.puzzle_bits, self._now())
         if self.node.node_id not in self.node.members.governors.accounts:
             raise InvitationRefused(

@@ -44,9 +44,9 @@ if TYPE_CHECKING:  # `localnet up` imports these rules, and must not load the le
 
 LEDGER_ROLES = {"provider": "provider", "requester": "node", "validator": "validator"}
 """Maps a join's role to the ledger's. There, `requester` means the user, and the user's machine is a `node`."""
-USUAL_ROLES = ("provider", "requester")
+USUAL_ROLES = ("provider", "requester")  # allowed by an invitation that names no role
 NEW_KEYS = "join under another QUORATE_HOME, with a new invitation"
-_KEY_BYTES = 6
+_KEY_BYTES = 6  # an invitation's id is this prefix of its secret's digest
 
 
 class Grant(msgspec.Struct, frozen=True):

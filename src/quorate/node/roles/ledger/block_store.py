@@ -28,7 +28,7 @@ log = logging.getLogger("quorate.node")
 BLOCK, HEAD, PART = "block", "snapshot", "snapshot_part"
 SCORE_EVENT = "score_event"
 MARKS = ("ledger_marks", b"marks")
-PART_BYTES = MIB
+PART_BYTES = MIB  # a snapshot is stored in rows of this size
 
 
 class Marks(msgspec.Struct, frozen=True):

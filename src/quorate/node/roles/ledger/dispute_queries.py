@@ -22,7 +22,7 @@ from quorate.node.node import Node
 from quorate.node.peers.rate_limits import RateLimits
 from quorate.node.roles.ledger.block_store import SCORE_EVENT, LedgerRecords, height_key
 
-KEY_BYTES = 8
+KEY_BYTES = 8  # the block height at the start of a stored event's row
 CASES_PER_S = 2
 """The rate limit per member, because a query about a dispute reads all offers. A throttled node retries."""
 

@@ -23,11 +23,11 @@ from quorate.home.config import NodeConfig
 from quorate.model.nodes.device_profiles import profile_named
 from quorate.model.units import KIB, MIB
 
-CARDS = Path("/sys/class/net")
+CARDS = Path("/sys/class/net")  # the network interfaces
 PIECE_BYTES, PIECES, TRIES = 32 * KIB, 8, 4
 NOISE = 3
 """Two measurements of one machine may differ by this factor, if it is busy during one of them."""
-REMEMBERED = "measured.json"
+REMEMBERED = "measured.json"  # the file with the figures of earlier starts
 
 
 class MachineFigures(NamedTuple):

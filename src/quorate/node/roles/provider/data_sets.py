@@ -55,7 +55,7 @@ class WantedSet(NamedTuple):
     source: NodeId
     is_wanted: Callable[[], bool]
     cap: Bandwidth | None = None
-    absence_s: float = ABSENCE_S_MAX
+    absence_s: float = ABSENCE_S_MAX  # how long the download of one range is retried
     is_new: bool = False
 
 

@@ -11,8 +11,8 @@ from quorate.model.units import KIB, MIB
 from quorate.node.loop.loop_turn import Turn
 from quorate.node.node import Node
 
-COPY = "job_copy"
-USED = "job_copy_bytes"
+COPY = "job_copy"  # the kind of row that stores a backup
+USED = "job_copy_bytes"  # the kind of row that counts a day's bytes, per sender and in total
 NODE_BYTES_A_DAY = 128 * MIB
 ALL_BYTES_A_DAY = 512 * MIB
 ROW_BYTES = 4 * KIB
