@@ -46,7 +46,7 @@ from quorate.model.units import Digest
 if TYPE_CHECKING:
     from quorate.execute.runtimes.mapped import MappedRuntime
 
-CHANNEL = 0
+CHANNEL = 0  # the descriptor of the socket to the pool
 ALARM_GRACE_S = 2.0
 EXIT_HOST_ERROR = 70
 

@@ -14,7 +14,7 @@ from typing import NamedTuple
 from quorate.model.runs.workspace import PATH_BYTES_MAX, RESERVED_NAMES
 
 OUTSIDE = ".outside/"
-NAMELESS_HOME = "/_home"
+NAMELESS_HOME = "/_home"  # the job's home directory when the user's own path is not used
 _OUTSIDE_PATH = re.compile(rf"(?s){re.escape(OUTSIDE)}(\d\d?)(?:/(.*))?")
 
 

@@ -18,7 +18,7 @@ from quorate.files.private import create_private_file, make_private_folder, sync
 SECRET_BYTES_MAX = 64 * 1024
 TPM_HEADER = b"quorate key, sealed to a TPM, 1\n"
 _OPEN_AT_ONCE = 64
-_OTHERS = stat.S_IRWXG | stat.S_IRWXO
+_OTHERS = stat.S_IRWXG | stat.S_IRWXO  # the permission bits of everyone but the owner
 # O_NONBLOCK keeps the open call from blocking forever if somebody has replaced a key file with a FIFO.
 _READ = os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
 

@@ -15,7 +15,7 @@ _STATEMENT = re.compile(
 )
 _EXPRESSION = re.compile(rf"#.*|{_STRING_START}|!=|[][(){{}}:!]")
 _FIELD = "_field_of_text_"  # a placeholder name for an expression of an f-string; `fill` puts the expression back
-OLDEST = (3, 12)
+OLDEST = (3, 12)  # the lowest Python version that `needs` reports
 
 
 class OlderText:

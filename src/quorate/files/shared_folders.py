@@ -15,7 +15,7 @@ import time
 from functools import cache
 from pathlib import Path
 
-ABANDONED_S = 60 * 24 * 3600
+ABANDONED_S = 60 * 24 * 3600  # another machine's directory counts as unused after this long without a change
 _SHARED_TYPES = re.compile(r"nfs\d?|lustre|gpfs|beegfs|ceph|cifs|smb3|afs|9p|virtiofs|panfs|wekafs|fuse\.(?!fuse-).*")
 _MARK = re.compile(r"@[0-9a-f]{8}")
 

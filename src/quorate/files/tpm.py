@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from quorate.errors import InvalidField, MissingKey, WorldError
 
-ANSWER_S = 30
+ANSWER_S = 30  # the timeout of one TPM command
 # A TCTI is a TPM's address. Other kinds run a command or load a library, which a key file must not be able to trigger.
 _TCTI = re.compile(r"device:/dev/tpmrm[0-9]+|swtpm:path=/[^,\0]+")
 # The objects have no password, so `noda` (no dictionary attack lockout) is safe, and power cuts cannot lock them.

@@ -25,7 +25,7 @@ _LOCAL_HEADER = struct.Struct("<4s2xHH4xIIIHH")
 _ENCRYPTED, _HAS_DESCRIPTOR, _IS_UTF8 = 0x1, 0x8, 0x800
 _DESCRIPTOR_MAGIC = b"PK\x07\x08"
 _ZIP64_FIELD, _UNICODE_PATH_FIELD = 0x0001, 0x7075
-_IN_ZIP64 = 0xFFFFFFFF
+_IN_ZIP64 = 0xFFFFFFFF  # a size field with this value means that the real size is in the Zip64 extra field
 _PACKED_BLOCK_BYTES = 256 * KIB
 _DAMAGED = (zipfile.BadZipFile, zlib.error, struct.error, EOFError, ValueError, OverflowError, RuntimeError, OSError)
 

@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-PIECE_BYTES = 16_384
+PIECE_BYTES = 16_384  # the size of the first read from standard input
 SEED_BYTES = 32
 
 

@@ -79,7 +79,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     home: str
     listen: str
     """Empty for a node that only dials out, as behind NAT."""
-    connect: tuple[str, ...]
+    connect: tuple[str, ...]  # the addresses that the node dials
     links: tuple[LinkKind, ...] = ("tls",)
     """The kinds of link on which the node listens. It dials out with the first."""
     hub: bool = False
@@ -107,7 +107,7 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     stated_cpu_cores: Count = 0
     stated_storage_bytes: Count = 0
     stated_bandwidth_bytes_per_s: Count = 0
-    base_micro: int = BASE_MICRO
+    base_micro: int = BASE_MICRO  # the fixed part of a run's price
     per_mega_fuel_micro: int = MEGA_FUEL_MICRO
     attempt_micro: int = 20  # the minimum pay for a started run, as in a round without a quorum
     prove_micro: tuple[Count, ...] = (1_000, 2_000, 6_000, 20_000, 80_000)

@@ -38,7 +38,7 @@ from quorate.credentials.verify import (
 from quorate.errors import BadCredential, InvalidField
 from quorate.files.private import make_private_folder, replace_file, world_error
 
-SHOWN_MAX = 4
+SHOWN_MAX = 4  # presentations in one node's offer
 _T = TypeVar("_T")
 
 

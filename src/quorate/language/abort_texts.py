@@ -11,7 +11,7 @@ import zlib
 from typing import Final
 
 TEXT_BYTES_MAX: Final = 200
-_FIRST_CODE: Final = -(1 << 32)
+_FIRST_CODE: Final = -(1 << 32)  # a message's abort code is this minus its CRC-32
 # A stored message is delimited by the bytes 0xFE and 0xFF, which never occur in UTF-8.
 _RECORD: Final = re.compile(rb"\xfe([^\xfe\xff]{1,%d})\xff" % TEXT_BYTES_MAX)
 

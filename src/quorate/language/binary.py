@@ -29,14 +29,14 @@ VERSION: Final = 1
 SCHEDULE: Final = 1  # the version of the table of instruction costs, which are counted in cycles
 BINARY_BYTES_MAX: Final = 1 << 18
 CELLS_MAX: Final = 1024  # 64-bit integers in the stack and the locals
-MEMORY_MAX: Final = 1 << 24
-STATE_MAX: Final = 1 << 24
+MEMORY_MAX: Final = 1 << 24  # bytes
+STATE_MAX: Final = 1 << 24  # bytes
 FUNCTIONS_MAX: Final = 256
 EXPORTS_MAX: Final = 64
 PARAMETERS_MAX: Final = 16
 RESULTS_MAX: Final = 16
 NAME = re.compile(rb"[A-Za-z_][A-Za-z0-9_]{0,31}")
-CHECK_BYTES: Final = 4
+CHECK_BYTES: Final = 4  # the size of the checksum
 ALIGNMENT: Final = 8
 EMPTY_STATE_KEY: Final = blake3(b"\xa0").digest()
 """The digest that identifies the empty state, which is an empty CBOR map."""
@@ -96,7 +96,7 @@ class Binary(msgspec.Struct, frozen=True):
     code: bytes
     data: bytes = b""
     reserved: int = 0
-    max_cells: int = CELLS_MAX
+    max_cells: int = CELLS_MAX  # the limit on the 64-bit locals and operands of all active calls together
     state_key: bytes = EMPTY_STATE_KEY
 
     def end_of(self, index: int) -> int:

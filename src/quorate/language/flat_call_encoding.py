@@ -36,8 +36,8 @@ _BALANCE = struct.Struct("<16sQ")
 _RECORD = struct.Struct("<IIBB")
 ANSWER_BYTES: Final = _ANSWER.size + RESULTS_MAX * _CELL.size
 _RECORDS_SIZE_AT: Final = 32
-_NO_STATE: Final = 0xFFFF_FFFF
-_REMOVED: Final = 0xFFFF_FFFF
+_NO_STATE: Final = 0xFFFF_FFFF  # in place of the state's size, when no state is passed
+_REMOVED: Final = 0xFFFF_FFFF  # in place of a value's size, when its key was removed
 _NOT_A_CELL: Final = b"\x00"
 """An invalid argument, which no function accepts."""
 

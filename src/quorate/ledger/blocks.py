@@ -62,7 +62,7 @@ class Block(Value, frozen=True, tag="block"):
     height: Count
     time_ms: Ms
     entropy: Bytes32
-    offenders: Members
+    offenders: Members  # validators against which there is new evidence
     transactions: Annotated[tuple[Posted, ...], msgspec.Meta(max_length=TRANSACTIONS_MAX)]
     stamps: Annotated[tuple[Stamp, ...], msgspec.Meta(max_length=TRANSACTIONS_MAX)]
     state: Hash
@@ -99,7 +99,7 @@ class Produced(NamedTuple):
     block: Block | None
     checkpoint: Checkpoint | None
     replies: tuple[Reply, ...]
-    size_before: int
+    size_before: int  # the length of the event log before this block
     drawn: tuple[Reply, ...] = ()
     final: tuple[Final, ...] = ()
 

@@ -28,7 +28,7 @@ from quorate.model.settlement import ReputationEvent, Settlement
 from quorate.model.units import JobId, NodeId
 
 SCORE_MAX = 10_000
-AGREED_SHARE = 64
+AGREED_SHARE = 64  # this and the next are divisors, as in 1/64 and 1/16 above
 ABSENT_SHARE = 16
 SCORING: Mapping[str, type[Settlement | Slashed | Absent | Refuted]] = {
     type_tag(kind): kind for kind in (Settlement, Slashed, Absent, Refuted)

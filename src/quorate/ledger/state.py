@@ -57,12 +57,12 @@ class UptimeRecord(msgspec.Struct, frozen=True):
     Those before `counted` are already accounted for, and the last offer shows presence for those before `covered`.
     `allowance` is the downtime that is still free of penalty, in thousandths of an hour."""
 
-    per_mille: int = 0
+    per_mille: int = 0  # the promised uptime
     counted: int = 0
     covered: int = 0
     allowance: int = 0
-    hours: int = 0
-    missed: int = 0
+    hours: int = 0  # the total of accounted hours
+    missed: int = 0  # how many of those it was absent
 
 
 NO_UPTIME = UptimeRecord()
@@ -119,13 +119,13 @@ class Account(msgspec.Struct, frozen=True):
     answer_by_ms: int = 0
     name: str = ""
     neighbourhood: str = ""  # its group of related operators
-    removed: bool = False
+    removed: bool = False  # its membership has ended
     lent_micro: int = 0
     leaving: tuple[LeavingStake, ...] = ()
     earned_micro: int = 0
     movements: tuple[Movement, ...] = ()
     uptime: UptimeRecord = NO_UPTIME
-    channels: tuple[Digest, ...] = ()
+    channels: tuple[Digest, ...] = ()  # the payment channels in which it is the payer
     anchors: tuple[AnchorRecord, ...] = ()
     key_record: KeyRecord = NO_KEY_RECORD
     upload: Upload | msgspec.UnsetType = msgspec.UNSET
@@ -190,7 +190,7 @@ class OpenWindows(msgspec.Struct, frozen=True):
     are the posted outputs of a contract call. `unstaked` has the signer of each ForceCommit that staked no bond."""
 
     cause: Literal["force", "cancel", "settle"]
-    forced: bool
+    forced: bool  # a forced round, in which the ledger holds the vote itself
     commit_by_ms: int
     reveal_by_ms: int
     ballots: Ballots
@@ -378,7 +378,7 @@ class TicketFund(msgspec.Struct, frozen=True):
 
     sales: TicketsSold
     place: int
-    redeemed: int = 0
+    redeemed: int = 0  # a number of tickets
 
     @property
     def key(self) -> TicketKey:
@@ -426,7 +426,7 @@ class ChannelRecord(msgspec.Struct, frozen=True):
 
     opened: ChannelOpened
     place: int
-    drawn_micro: int = 0
+    drawn_micro: int = 0  # the total that the payee has redeemed
     ends_ms: int = 0
 
     @property
@@ -511,11 +511,11 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     services: Table[Digest, ServiceRow]
     service_names: Table[str, Digest]
     undrawn_services: Table[bytes, OpenService]
-    answered: Table[bytes, Answered]
+    answered: Table[bytes, Answered]  # the first response to each recent transaction
     used: Table[tuple[bytes, str], int]
     ticket_funds: Table[Digest, TicketFund]
     purchases: Table[bytes, Purchase]
-    ticket_buyers: Table[tuple[Digest, NodeId], bool]
+    ticket_buyers: Table[tuple[Digest, NodeId], bool]  # a set of (issuing key, buyer)
     spent_tickets: Table[tuple[Digest, bytes], bool]
     note_trees: Table[Digest, NoteTree]
     notes: Table[tuple[Digest, int], NoteRow]
@@ -535,7 +535,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     swept_hour: int  # the hour (since 1970) of the last removal of expired rows
     past: Past | None
     upgraded_to: int = 0
-    named_governors: Governors | None = None
+    named_governors: Governors | None = None  # None while those of the genesis apply
     proposals: tuple[Proposal, ...] = ()
     treasury_micro: int | None = None
     """None while the treasury is an account (`ledger.treasury`)."""

@@ -19,7 +19,7 @@ class _SecretKeys(Value, frozen=True, tag="secret_keys"):
     suite: Suite
     ed25519: KeyBytes
     ml_dsa: KeyBytes
-    check: Hash
+    check: Hash  # a checksum of the suite and both keys
 
     def __repr__(self) -> str:
         return "_SecretKeys()"

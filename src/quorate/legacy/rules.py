@@ -125,7 +125,7 @@ def verdict_of(
 
 
 MEGA_FUEL = 10**6
-RERUN_PLACES = 2
+RERUN_PLACES = 2  # the members of one round that can be paid under "rerun"
 
 
 def price(prices: Prices, fuel_bucket: int) -> MicroCredits:

@@ -454,14 +454,14 @@ class Agreement(Value, frozen=True, tag="agreement"):
     roster: Hash
     proof: Proof
     rounds: Annotated[int, msgspec.Meta(ge=1, le=ROUNDS_MAX)]
-    reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]
+    reserves: Annotated[int, msgspec.Meta(ge=0, le=ROSTER_MAX)]  # spare members in the draw, beyond those of all rounds
     timeouts: Timeouts
     price_max_micro: Micro
     attempt_max_micro: Micro
     bond_micro: Micro
     engine: Word
     ledger_trust: LedgerTrust
-    audit_commitment: Hash
+    audit_commitment: Hash  # the digest of `RoundClose.audit_seed`
     settle_by_ms: Ms
 
 
@@ -497,7 +497,7 @@ class Vote(Part, frozen=True):
     status: Word
     tag: Bytes32
     log_tag: Bytes32
-    fuel_bucket: FuelAmount
+    fuel_bucket: FuelAmount  # the fuel used, rounded up
 
 
 class ClaimBody(Value, frozen=True, tag="claim_body"):
@@ -529,7 +529,7 @@ class RoundClose(Value, frozen=True, tag="round_close"):
     members: Members
     commits: Annotated[tuple[Hash, ...], msgspec.Meta(max_length=COHORT_MAX)]
     salt: Bytes32
-    audit_seed: Bytes32
+    audit_seed: Bytes32  # decides with the first commitment whether a result is rerun
 
 
 class RoundAbort(Value, frozen=True, tag="round_abort"):
@@ -562,7 +562,7 @@ class Tally(Part, frozen=True):
     agreed: Members
     dissented: Members
     failed: Members
-    silent: Members
+    silent: Members  # the members that did not open their commitments
 
 
 class Verdict(Value, frozen=True, tag="verdict"):
@@ -645,4 +645,4 @@ class Receipt(Value, frozen=True, tag="receipt"):
     outcome: Annotated[bytes, msgspec.Meta(max_length=POSTED_RESULT_BYTES_MAX)]
     settlement: Proven | None
     bundles: Annotated[tuple[KeyBundle, ...], Many]
-    stamps: Annotated[tuple[Stamp, ...], Many]
+    stamps: Annotated[tuple[Stamp, ...], Many]  # batch signatures

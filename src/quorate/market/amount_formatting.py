@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 MICRO = 10**6
-ROUGH_MICRO = 1_000
+ROUGH_MICRO = 1_000  # the step to which `rough` amounts are rounded
 
 
 def in_credits(micro: int, *, unit: bool = True, rough: bool = False) -> str:

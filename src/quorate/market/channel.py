@@ -41,8 +41,8 @@ cause a transaction every few jobs. A disk failure loses at most that amount plu
 POLLS_PER_WINDOW = 8
 RETRY_MS = 5_000
 """The retry interval for requests to the ledger. A payer also waits this long for the payee to end the channel."""
-SOON_MS = 500
-REMIND_MS = 2_000
+SOON_MS = 500  # the short delay before the next poll or attempt to close
+REMIND_MS = 2_000  # the shortest wait before the payee asks for a voucher that it is owed
 OWING_MS = 10_000
 """A payee accepts no new work from a payer that has owed it a slice for this long."""
 
@@ -65,7 +65,7 @@ class ChannelState(msgspec.Struct, frozen=True, kw_only=True):
     proof: Proven | None = None
     paid_micro: int = 0
     drawn_micro: int = 0
-    ends_ms: int = 0
+    ends_ms: int = 0  # the end of the window that the payer's closing started, or 0
     closer: Side | None = None
     confirmed_ms: int = 0
     look_ms: int = 0

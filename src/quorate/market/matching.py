@@ -93,7 +93,7 @@ class Scores(NamedTuple):
     answer_ms: Mapping[NodeId, int] = MappingProxyType({})
     experience: Callable[[JobCore], Callable[[str], int]] = lambda core: lambda operator: STRANGER
     refused: Callable[[JobCore, Sequence[Listing]], Mapping[NodeId, Removal]] = lambda core, listings: {}
-    free_stakes: Mapping[NodeId, int] = MappingProxyType({})
+    free_stakes: Mapping[NodeId, int] = MappingProxyType({})  # in micro-credits
 
 
 class Removal(NamedTuple):

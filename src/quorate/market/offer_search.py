@@ -28,14 +28,14 @@ ANY = "any"
 """The subject to which every provider responds."""
 NO_KINDS = ("tier", "runs-on")
 """Prefixes of capabilities that do not name a kind of program."""
-SLICES = 16
+SLICES = 16  # a ring is queried in parts, by the first hex digit of the node id
 MACHINES_MAX = 4
 """The maximum number of one operator's machines in a roster."""
 NEIGHBOURS_MAX = 16
 """The maximum number of machines from one neighbourhood, for a job whose members must be in different ones."""
 NEAR_MS = 16
 """Response times below this count as equally near. Above it, each doubling adds one step of distance."""
-_UNMEASURED = 64
+_UNMEASURED = 64  # the distance of a provider that has never responded
 
 
 def tier_subject(name: str) -> str:

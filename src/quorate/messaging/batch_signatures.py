@@ -20,7 +20,7 @@ from quorate.model.signing.signature import Stamp
 from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import Digest, NodeId
 
-OWN_MAX = 512
+OWN_MAX = 512  # cached stamps of this node
 VERIFIED_MAX = 2_048
 """The maximum number of cached stamps from other signers. Each takes about 4 KB."""
 

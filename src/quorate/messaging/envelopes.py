@@ -37,7 +37,7 @@ ENVELOPE_BYTES_AIM = 512 << 10
 the connection."""
 LEAF_OVERHEAD_BYTES = 700
 PLAIN_OVERHEAD_BYTES = 64
-_KEYS = type_tag(KeyBundle)
+_KEYS = type_tag(KeyBundle)  # the tag of a message with a signer's public keys
 EncodedValue: TypeAlias = tuple[str, Digest, bytes]
 
 

@@ -35,7 +35,7 @@ class Vote(Part, frozen=True):
 
     status: Word
     tag: Bytes32
-    log_tag: Bytes32
+    log_tag: Bytes32  # like `tag`, for the log
     fuel_bucket: FuelAmount
 
 

@@ -144,8 +144,8 @@ class JobCore(Value, frozen=True, tag="job_core"):
     limits: JobLimits
     resources: Resources
     elements: Annotated[int, msgspec.Meta(ge=1, le=ELEMENTS_MAX)]
-    result_key: KeyBytes
-    ownership_key: KeyBytes
+    result_key: KeyBytes  # the public key to which members encrypt the result and the log
+    ownership_key: KeyBytes  # the public key for `Job.ownership_proof`
     privacy: Annotated[tuple[PrivacyWord, ...], msgspec.Meta(max_length=3)]
     privacy_level: Level
     split: SplitTerms | None
@@ -296,7 +296,7 @@ class Job(Value, frozen=True, tag="job"):
     parts: Annotated[tuple[InputPart, ...], msgspec.Meta(max_length=PARTS)]
     pedersen: KeyBytes  # the Pedersen commitment to the input
     salted: KeyBytes  # the other commitment to the input, a salted digest
-    key_commitment: KeyBytes
+    key_commitment: KeyBytes  # the commitment to the input's key
     out_key_commitment: KeyBytes
     ownership_proof: KeyBytes  # proves knowledge of the commitment's opening and of the ownership key
     module_keys: Annotated[bytes, msgspec.Meta(max_length=1024), Since(12)] = b""

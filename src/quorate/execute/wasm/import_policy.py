@@ -26,8 +26,8 @@ from quorate.model.program import GIVEN, GivenWord
 ENTRY_DEFAULT = {PURE: "run", COMMAND: "_start"}
 BUFFER_ENTRY = FunctionType(("i32", "i32"), ("i64",))
 ALLOC = FunctionType(("i32",), ("i32",))
-NOTHING = FunctionType((), ())
-NUMBERS = frozenset(NUMBERS_FORMAT)
+NOTHING = FunctionType((), ())  # the type of a function without parameters or results
+NUMBERS = frozenset(NUMBERS_FORMAT)  # the names of the numeric value types
 ARGUMENTS_MAX = 1_024
 ARGUMENT_BYTES_MAX = 65_536
 

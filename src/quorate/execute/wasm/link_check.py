@@ -17,7 +17,7 @@ from quorate.execute.wasm.sections import Import, Outline
 from quorate.model.units import DIGEST_BYTES, Digest
 
 PREFIX = "blake3:"
-LIBRARY_FUEL = 20_000
+LIBRARY_FUEL = 20_000  # the cost of linking each dependency
 IMPORT_FUEL = 5_000
 """The fuel for linking a dependency (20 microseconds) and one import from it (4). A microsecond is about 1,000 fuel."""
 _DIGITS = frozenset("0123456789abcdef")

@@ -27,11 +27,11 @@ SNAPSHOT_BYTES_MAX = 256 * MIB
 SNAPSHOT_FILES_BYTES_MAX = 32 * MIB
 """The limit on the files that the guest has written, because a snapshot copies them into the worker's own memory."""
 COPIED_PAGES_MAX = 2_048
-_ENTRY_BYTES = 8
+_ENTRY_BYTES = 8  # the size of a pagemap entry
 _PRESENT, _SWAPPED, _OF_A_FILE = 0x80, 0x40, 0x20
 _IS_WRITTEN = bytes(bool(top & _SWAPPED or top & (_PRESENT | _OF_A_FILE) == _PRESENT) for top in range(256))
 """Maps the highest byte of a pagemap entry to 1 if the page was written, and to 0 otherwise."""
-_RUN = re.compile(b"\x01+")
+_RUN = re.compile(b"\x01+")  # consecutive marked pages, at one byte per page
 _NEAR_RUNS = re.compile(b"\x01+(?:\x00{1,3}\x01+)*")
 """Joins nearby pages. Copying a short gap is no slower than another mapping, and a process has at most 65,530
 mappings."""

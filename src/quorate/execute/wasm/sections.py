@@ -33,8 +33,8 @@ TYPE, IMPORT, FUNCTION, TABLE, MEMORY, EXPORT, START, CODE, DATA, DATA_COUNT, TA
 _REF_NULL, _REF = 0x63, 0x64
 _GROUP, _SUBTYPE, _FINAL_SUBTYPE, _ARRAY, _STRUCT, _FUNC = 0x4E, 0x50, 0x4F, 0x5E, 0x5F, 0x60
 _HAS_INITIALISER, _IS_SHARED, _END, _GC, _SIMD = 0x40, 0x02, 0x0B, 0xFB, 0xFD
-_CONSTANT_OPERANDS = {0x23: 1, 0x41: 1, 0x42: 1, 0xD0: 1, 0xD2: 1}
-_CONSTANT_BYTES = {0x43: 4, 0x44: 8}
+_CONSTANT_OPERANDS = {0x23: 1, 0x41: 1, 0x42: 1, 0xD0: 1, 0xD2: 1}  # by opcode, how many LEB128 operands follow
+_CONSTANT_BYTES = {0x43: 4, 0x44: 8}  # by opcode (f32.const, f64.const), the size of the operand
 GC_OPERANDS = {
     **dict.fromkeys((0, 1, 6, 7, 11, 12, 13, 14, 16, 20, 21, 22, 23), 1),
     **dict.fromkeys((2, 3, 4, 5, 8, 9, 10, 17, 18, 19), 2),

@@ -161,7 +161,7 @@ class CompiledProgram(NamedTuple):
     module: wasmtime.Module | Component
     linked: wasmtime.InstancePre | LinkedComponent | None
     libraries: tuple[tuple[Digest, CompiledProgram], ...] = ()
-    link_fuel: int = 0
+    link_fuel: int = 0  # what each run pays for linking the dependencies
 
     @property
     def memory_bytes_min(self) -> int:

@@ -29,7 +29,7 @@ class Memory:
         self.process: Any = None
 
 
-MAIN = scheduler.memory = Memory({})
+MAIN = scheduler.memory = Memory({})  # the variables of the main process
 
 
 def switch(other: Memory | None) -> None:

@@ -44,7 +44,7 @@ MARGIN_MS = 250
 """Wait this much longer than a window lasts, so that the next transaction arrives after its end."""
 FORCE_AFTER_MS = 30_000
 """The grace period that a provider adds to the job's timeouts while it waits for the requester's next message."""
-REVEALING = ("reveal", "close")
+REVEALING = ("reveal", "close")  # the values of `forced` once the commitment is posted
 CLOSE_ERRORS = ("close_malformed", "close_conflict", "audit_seed_wrong", "commit_mismatch", "bad_signature")
 """The ledger's refusal codes which mean that the requester's node gave this provider an invalid RoundClose."""
 

@@ -104,7 +104,7 @@ UNFINISHED = ("new", "fetching", "running", "proving")
 AT_WORK = (*UNFINISHED, "stopping")
 BALLOT = ("committed", "opened", "delivered")  # the stages in which the provider takes part in the vote
 OPENINGS_MAX = 64
-RUNS_MAX = 2
+RUNS_MAX = 2  # after this many interrupted starts of the program, the job is refused
 
 
 def begin(assignment: Signed, brief: bytes, now: Millis) -> LeaseStep:

@@ -70,7 +70,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     member: NodeId
     assigned_ms: Millis
     probed_ms: Millis  # when its timer for resending last restarted
-    heard_ms: Millis
+    heard_ms: Millis  # its last message about this job, or the last start of its timeouts
     asked_ms: Millis = Millis(0)
     """The time of the first assignment. Unlike `assigned_ms`, it is not reset when the timeouts restart."""
     ack: Signed | None = None
@@ -84,7 +84,7 @@ class Slot(msgspec.Struct, frozen=True, kw_only=True):
     came_back: bool = False
     reported: bool = False
     vouched_ms: Millis = Millis(0)
-    challenged_ms: Millis = Millis(0)
+    challenged_ms: Millis = Millis(0)  # when its enclave was last asked for an attestation
     unanswered: int = 0
     final: MemberEvidence | None = None  # its enclave's attestation of the result
     unchecked: Opening | None = None
@@ -189,7 +189,7 @@ class JobState(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
     detail: str = ""
     cancel_acks: tuple[Signed, ...] = ()
-    stopped: tuple[NodeId, ...] = ()
+    stopped: tuple[NodeId, ...] = ()  # the members that have acknowledged the order to stop
     ending: Ending = "completed"
     settlement: Proven | None = None
     ended_ms: Millis = Millis(0)

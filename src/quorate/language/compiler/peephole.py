@@ -13,7 +13,7 @@ from quorate.language.opcodes import CELL_MAX, CELL_MIN, ENDS, Mode, Op
 
 _INVERSE: Final = {Op.EQ: Op.NEQ, Op.NEQ: Op.EQ, Op.LT: Op.GTE, Op.GTE: Op.LT, Op.GT: Op.LTE, Op.LTE: Op.GT}
 _FLIPPED: Final = {Op.JZ: Op.JNZ, Op.JNZ: Op.JZ}
-_MIRRORED: Final = {Op.LT: Op.GT, Op.GT: Op.LT, Op.LTE: Op.GTE, Op.GTE: Op.LTE}
+_MIRRORED: Final = {Op.LT: Op.GT, Op.GT: Op.LT, Op.LTE: Op.GTE, Op.GTE: Op.LTE}  # for swapped operands
 _COMMUTES: Final = frozenset({Op.ADD, Op.MUL, Op.AND, Op.OR, Op.XOR, Op.EQ, Op.NEQ, Op.MIN, Op.MAX})
 
 Window = Sequence[Item]

@@ -71,7 +71,7 @@ class _Body(NamedTuple):
     file: str
     function: SourceFunction
     items: list[Item]
-    slots: int
+    slots: int  # the number of locals
 
 
 class _Compiler:

@@ -15,7 +15,7 @@ from quorate.errors import CompileError
 
 SOURCE_CHARACTERS_MAX: Final = 1 << 20
 
-_REDUCED: Final = "write a loop, or put it into sum, any, all, min or max"
+_REDUCED: Final = "write a loop, or put it into sum, any, all, min or max"  # the fix for a comprehension
 _INSTEAD: Final[dict[type[ast.AST], tuple[str, str]]] = {
     ast.ClassDef: ("a class", "write functions, and keep persistent data in the state"),
     ast.FunctionDef: ("a function inside a function", "define it at the top of the file"),

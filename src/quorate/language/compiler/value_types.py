@@ -32,7 +32,7 @@ class Kind(StrEnum):
 
 
 _CELLS: Final = {Kind.INT: 1, Kind.BOOL: 1, Kind.BYTES: 2, Kind.BUFFER: 2, Kind.NONE: 0}
-_WIDER: Final = {(Kind.INT, Kind.BOOL), (Kind.BYTES, Kind.BUFFER)}
+_WIDER: Final = {(Kind.INT, Kind.BOOL), (Kind.BYTES, Kind.BUFFER)}  # (expected kind, another kind that it accepts)
 NAMES: Final = ("int", "nat", "bool", "bytes", "buffer")
 
 

@@ -10,7 +10,7 @@ from quorate.language.translate.emission import Emitter, number_of
 from quorate.language.translate.operand_stack import ValueCell
 from quorate.language.translate.writer import W, WasmCode
 
-_HALF: Final = 1 << 31
+_HALF: Final = 1 << 31  # adding it maps the signed 32-bit range onto the unsigned one
 
 
 def _add_constant(e: Emitter, a: ValueCell, number: int, instruction: W) -> None:

@@ -21,8 +21,8 @@ from quorate.language.translate.emission import Site, StopReason
 from quorate.language.translate.module import Translation
 from quorate.language.verify import effect_of
 
-_HEAD: Final = struct.Struct("<IIqq16s16s")
-_NOWHERE: Final = 0xFFFF_FFFF
+_HEAD: Final = struct.Struct("<IIqq16s16s")  # the fields of the exchange area from SITE to SELF
+_NOWHERE: Final = 0xFFFF_FFFF  # the initial value of SITE, which is no site's number
 
 
 class TranslatedRun:

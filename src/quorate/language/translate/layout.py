@@ -53,7 +53,7 @@ class Locals(NamedTuple):
     active: int
     below: int
     following: int
-    parameters: int
+    parameters: int  # a count; each `_at` field is the number of the first local of its group
     parameters_at: int
     others_at: int
     stack_at: int

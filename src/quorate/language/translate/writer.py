@@ -71,7 +71,7 @@ class W(IntEnum):
 
 I32: Final = 0x7F
 I64: Final = 0x7E
-_EMPTY: Final = 0x40
+_EMPTY: Final = 0x40  # the type of a block without results
 _FUNCTION_TYPE: Final = 0x60
 _MAGIC: Final = b"\0asm\x01\0\0\0"
 _HINTS: Final = "metadata.code.branch_hint"

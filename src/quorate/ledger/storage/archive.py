@@ -47,7 +47,7 @@ _DECODERS: dict[str, msgspec.msgpack.Decoder[Any]] = {
     "jobs": msgspec.msgpack.Decoder(tuple[int, int, Taken]),
     "escrows": msgspec.msgpack.Decoder(tuple[int, int, Escrow]),
 }
-_DATES = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
+_DATES = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])  # reads an archived row's expiry, but not its content
 _ENCODER = msgspec.msgpack.Encoder()
 
 

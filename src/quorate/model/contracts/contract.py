@@ -21,7 +21,7 @@ CONTRACT_STATE_MAX: Final = 16 * MIB
 CONTRACT_BYTES_MAX: Final = 4 * MIB
 BYTECODE_BYTES_MAX: Final = 256 * KIB
 BYTECODE_MEMORY_MAX: Final = 16 * MIB
-CALL_CYCLES: Final = 10**9
+CALL_CYCLES: Final = 10**9  # the default cycle limit of a call, unless the contract's own is lower
 ID_BYTES: Final = 16
 """The size of the short ids that contracts use: the first bytes of a NodeId or of a contract's id."""
 

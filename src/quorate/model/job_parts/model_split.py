@@ -32,7 +32,7 @@ class SplitTerms(Part, frozen=True):
     samples: Small
     recovered_percent: Annotated[int, msgspec.Meta(ge=0, le=100)]
     epsilon_milli: Small
-    delta_ppb: Small
+    delta_ppb: Small  # parts per billion
     follows: Annotated[bytes, msgspec.Meta(max_length=DIGEST_BYTES)]
 
     def __post_init__(self) -> None:

@@ -108,7 +108,7 @@ _OPERANDS = {
     "random": {"random_get": "ii"},
     SOCKETS: {"sock_accept": "iii", "sock_recv": "iiiiii", "sock_send": "iiiii", "sock_shutdown": "ii"},
 }
-CALL_NEEDS = {name: need for need, calls in _OPERANDS.items() for name in calls}
+CALL_NEEDS = {name: need for need, calls in _OPERANDS.items() for name in calls}  # the facility that each call needs
 CALL_SIGNATURES = {
     name: FunctionType(
         tuple("i64" if letter == "I" else "i32" for letter in operands), () if name == "proc_exit" else ("i32",)

@@ -16,7 +16,7 @@ SUBSCRIPTIONS_MAX = 4_096
 _SUBSCRIPTION = struct.Struct("<QB7xI4xQ8xH6x")
 _EVENT = struct.Struct("<QHB5xQ8x")
 _TIMER, _READABLE, _WRITABLE = range(3)
-_ABSOLUTE = 1
+_ABSOLUTE = 1  # the flag of a subscription whose time is a deadline, not a duration
 
 
 def clock_time_get(session: WasiSession, clock: int, precision: int, time_at: int) -> None:

@@ -21,7 +21,7 @@ BlockFetcher: TypeAlias = Callable[[int, int], bytes]
 class DataContent(NamedTuple):
     """A file that begins at byte `start` of its data set."""
 
-    block: Callable[[int], bytes]
+    block: Callable[[int], bytes]  # returns the data set's block with this number
     start: int
     size: int
 

@@ -14,12 +14,12 @@ from quorate.execute.wasm.wasi.session import WasiSession
 
 VECTORS_MAX = 1_024
 OFFSET_MAX = 2**63 - 1
-_ADVICE_MAX = 5
+_ADVICE_MAX = 5  # the highest valid `advice` of fd_advise
 _LISTED_BYTES = 96
 """The memory charged for one entry of a directory listing, in addition to its name."""
-_VECTOR = struct.Struct("<II")
-_STATE = struct.Struct("<BxH4xQQ")
-ENTRY = struct.Struct("<QQIB3x")
+_VECTOR = struct.Struct("<II")  # WASI's iovec: address and length
+_STATE = struct.Struct("<BxH4xQQ")  # WASI's fdstat
+ENTRY = struct.Struct("<QQIB3x")  # WASI's dirent
 
 
 def fd_read(session: WasiSession, number: int, vectors_at: int, count: int, size_at: int) -> None:

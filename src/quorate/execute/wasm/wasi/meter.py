@@ -9,7 +9,7 @@ from quorate.execute.wasm.wasi.abi import U64_MAX
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import MIB
 
-CALL_FUEL = 5_000
+CALL_FUEL = 5_000  # the base cost of a WASI call
 VECTOR_FUEL = 1_000
 """The fuel for each buffer of a read or write, and for each awaited event. Each byte costs one more unit."""
 NAME_FUEL = 1_000

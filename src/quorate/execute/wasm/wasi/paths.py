@@ -9,7 +9,7 @@ from quorate.execute.wasm.wasi.session import WasiSession
 from quorate.execute.wasm.wasi.tree import PathEnd
 
 PATH_BYTES_MAX = 4_096
-FOLLOW = 1
+FOLLOW = 1  # the lookup flag for following a symbolic link at the end of a path
 CREATE, ONLY_FOLDER, EXCLUSIVE, TRUNCATE = 1, 2, 4, 8
 
 

@@ -11,7 +11,7 @@ from quorate.execute.wasm.wasi.meter import FuelMeter, GuestStopped
 from quorate.model.runs.trap import RunStatus
 
 NULL, PROGRESS = 3, 4
-LOG_GAP = b"\n[...]\n"
+LOG_GAP = b"\n[...]\n"  # marks where the middle of a long log was dropped
 PERMILLE_MAX = 1_000
 _READS, _WRITES = Right.OF_STREAM & ~Right.WRITE, Right.OF_STREAM & ~Right.READ
 STREAM_RIGHTS = {STDIN: _READS, STDOUT: _WRITES, STDERR: _WRITES, NULL: Right.OF_STREAM, PROGRESS: _WRITES}

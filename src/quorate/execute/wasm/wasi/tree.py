@@ -18,7 +18,7 @@ from quorate.execute.wasm.wasi.streams import DEVICES, STREAM_RIGHTS
 from quorate.model.runs.workspace import NAME_BYTES_MAX, RESERVED_NAMES, RESUME_FILE, RunFile
 
 SYSTEM_FOLDERS = tuple(name.encode() for name in RESERVED_NAMES)
-LINKS_MAX = 32
+LINKS_MAX = 32  # symbolic links followed in one path
 AnyInode = TypeVar("AnyInode", bound=Inode)
 
 
