@@ -14,7 +14,7 @@ from quorate.model.signing.signed_statements import Signed
 from quorate.model.units import NodeId
 
 SIGN_IN = "sign in, or send the header `Authorization: Bearer TOKEN` with a token from `quorate token new`"
-ALL_HOLDERS = b"holders of tickets"
+ALL_HOLDERS = b"holders of tickets"  # the one group of all callers who signed in with a ticket
 
 
 class Scope(StrEnum):
@@ -67,7 +67,7 @@ class Caller(msgspec.Struct, frozen=True, eq=False):
     """
 
     name: str
-    via: Via
+    via: Via  # how the caller was authenticated, if at all
     scopes: frozenset[Scope]
     identities: AbstractSet[NodeId] | None
     tenant: str = ""

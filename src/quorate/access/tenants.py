@@ -40,7 +40,7 @@ class SavedInvitation(msgspec.Struct, frozen=True):
     maker: str
     owed_micro: int
     expires_ms: int
-    used_by: bytes = b""
+    used_by: bytes = b""  # the account that has redeemed it, or empty
 
 
 class Tenant(msgspec.Struct, frozen=True):
@@ -63,6 +63,7 @@ class Tenant(msgspec.Struct, frozen=True):
         return sum(one.owed_micro for one in self.valid(now_ms))
 
     def welcome(self, check: bytes) -> SavedInvitation | None:
+        """Return the invitation whose secret has the hash `check`, even if it is used or expired, or None."""
         return next((one for one in self.invitations if compare_digest(one.check, check)), None)
 
 

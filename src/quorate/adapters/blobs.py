@@ -27,7 +27,7 @@ from quorate.ports import Row, Store
 BLOB_BYTES_MAX = 256 * MIB
 ROW_BLOB_BYTES_MAX = 32 * 1024
 RANGE_BYTES_MAX = 4 * MIB
-BLOB_KIND = "blob"
+BLOB_KIND = "blob"  # the kind of the database rows that hold small blobs
 _INLINE_BYTES_MAX = 256 * 1024  # larger blobs are hashed in another thread
 _DISK_THREADS = 4
 

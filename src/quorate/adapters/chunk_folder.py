@@ -16,7 +16,7 @@ from quorate.files.free_space import measure_free_bytes
 from quorate.files.private import make_private_folder, open_private_replacement, sync_folder, world_error
 from quorate.model.units import Digest
 
-_UNFINISHED = "unfinished"
+_UNFINISHED = "unfinished"  # the temporary file name of a chunk that is being written
 
 
 class ChunkFolder:

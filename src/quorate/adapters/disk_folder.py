@@ -17,7 +17,7 @@ from quorate.files.private import (
     write_all,
 )
 
-_UNFINISHED = ".new"
+_UNFINISHED = ".new"  # the suffix of a file that is being written
 _OPEN_AT_ONCE = 64
 
 

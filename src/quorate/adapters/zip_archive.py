@@ -20,7 +20,7 @@ from quorate.errors import DiskFull
 from quorate.files.private import FILE_MODE, create_private_file, make_private_folder, sync_folder
 from quorate.model.networks.node_departure import bad_backup
 
-FORM = b"quorate backup 1 "
+FORM = b"quorate backup 1 "  # the start of the zip's comment; the digest of the content follows
 PIECE_BYTES = 1 << 20
 _DAMAGE = (zipfile.BadZipFile, EOFError, ValueError, RuntimeError, OverflowError, struct.error)
 

@@ -15,8 +15,8 @@ from quorate.model.units import KIB
 
 FREE_BYTES = 32 * KIB
 """Bodies up to this size use no `SharedBytes`, so large ones cannot starve them. The connection limit bounds them."""
-SENT_BYTES = 256 * KIB
-STORED_BYTES = 192 * KIB
+SENT_BYTES = 256 * KIB  # the size of the pieces in which a response is sent
+STORED_BYTES = 192 * KIB  # an upload is passed on in pieces of at least this size, except the last
 
 
 class SharedBytes:

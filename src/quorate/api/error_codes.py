@@ -27,7 +27,7 @@ from quorate.model.units import Small
 
 OK: Final = 0
 USAGE: Final = 2
-VALID_SIMULATED: Final = 10
+VALID_SIMULATED: Final = 10  # a verification's outcome: valid, but parts are simulated
 UNAUTHENTICATED: Final = 11
 INVALID: Final = 12
 INTERRUPTED: Final = 130
@@ -229,7 +229,7 @@ class Problem(msgspec.Struct, frozen=True):
     field: str = ""
     limit: str = ""
     fix: str = ""
-    extra: str = ""
+    extra: str = ""  # for MissingExtra, the name in `pip install quorate[extra]`
     retry_after_s: Small = 0
 
 

@@ -25,7 +25,7 @@ JSON = "application/json"
 BYTES = "application/octet-stream"
 TEXT = "text/plain"
 EVENTS = "text/event-stream"
-BODY = "body"
+BODY = "body"  # the field of a request type that receives the raw HTTP body
 _MAKING = Lock()
 """Serializes the creation of decoders: msgspec could give a second thread a half-built type, and crash the process."""
 PRIVATE = {"Cache-Control": "no-store", "X-Content-Type-Options": "nosniff"}

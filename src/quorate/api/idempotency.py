@@ -20,7 +20,7 @@ from quorate.model.units import KIB, MIB
 
 HEADER = "Idempotency-Key"
 KEY = re.compile(r"^[!-~]{1,128}$")
-KEPT_S = 3_600
+KEPT_S = 3_600  # how long a response is stored
 TENANT_BYTES_MAX = 16 * MIB
 ENTRY_BYTES = 2 * KIB  # the overhead that is counted for each stored response
 
@@ -36,7 +36,7 @@ def require_valid_key(key: str) -> None:
 
 
 class _First(NamedTuple):
-    request: bytes
+    request: bytes  # the digest of the first request with a key
     answer: asyncio.Future[Response]
 
 

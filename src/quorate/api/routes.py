@@ -53,7 +53,7 @@ BLOBS_READ_AT_ONCE = 4
 TENANT_QUESTIONS_MAX = 512
 """The most concurrent requests of one tenant. Each holds a connection, and one tenant must not take them all."""
 FOR_SCRIPTS = f"start quorate api and send your script to {ADDRESS}{RUNS}, because a node cannot sign for you"
-_CREDENTIAL = re.compile(rb"q[ts]1_")
+_CREDENTIAL = re.compile(rb"q[ts]1_")  # the prefix of a token or session
 
 _Handler: TypeAlias = Callable[[Request, Caller, ExitStack], Awaitable[Response]]
 """Resources that a handler puts on the ExitStack are held until its response has been sent."""

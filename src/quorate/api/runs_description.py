@@ -13,8 +13,8 @@ PORT = 7172
 ADDRESS = f"http://127.0.0.1:{PORT}"
 RUNS = "/v1/runs"
 SERVED_BY = "`quorate api` serves this on your own machine, because it needs your keys."
-UPLOADS = ("program", "file")
-REPEATED = ("file", "env")
+UPLOADS = ("program", "file")  # the form fields that must be files
+REPEATED = ("file", "env")  # the form fields that may occur more than once
 FIELDS = {
     "program": "The Python script or notebook.",
     "file": "A data file or module that the script uses. Its file name is its path, such as data/may.csv.",
@@ -92,7 +92,7 @@ class RunRoute(NamedTuple):
         return f'curl -H "Authorization: Bearer $KEY" {url} {self.options}'.rstrip()
 
 
-_JOB = "5e" * 32
+_JOB = "5e" * 32  # the job id in the examples
 _URL = f"{ADDRESS}{RUNS}/{_JOB}"
 _TABLE = "region,sum\nnorth,12.50\n"
 _FILE = ResultFile("by_region.csv", len(_TABLE), f"{_URL}/files/by_region.csv")

@@ -43,7 +43,7 @@ T = TypeVar("T")
 class _Token(NamedTuple):
     signed: bytes
     signature: bytes
-    bits: int
+    bits: int  # the size of the signature's curve and hash
     claims: Any
 
     def is_from(self, key: bytes) -> bool:

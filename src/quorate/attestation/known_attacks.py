@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from quorate.model.attestation import HardwareFamily
 
-AS_OF = "December 2026"
+AS_OF = "December 2026"  # the date of the list below
 
 
 class KnownBreak(NamedTuple):

@@ -19,7 +19,7 @@ from quorate.model.attestation import Attestation
 
 ROOTS: Roots = {"a90c4eb5acfd3e3d03a25db6a26b84f720ad0503196c627c21ddd48dd85b06a4": "NVIDIA Device Identity CA"}
 REQUEST, ANSWER = bytes.fromhex("11e001ff"), bytes.fromhex("1160")
-MODEL = b"NVIDIA GH100 Identity"
+MODEL = b"NVIDIA GH100 Identity"  # occurs in the subject of the certificate below the root
 FIRMWARE_OID = "2.23.133.5.4.1"
 DRIVER, FIRMWARE_ID = 3, 20
 

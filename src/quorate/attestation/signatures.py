@@ -16,7 +16,7 @@ _KEY_HEADS = {
     384: bytes.fromhex("3076301006072a8648ce3d020106052b81040022036200"),
 }
 _RSA_HEAD = bytes.fromhex("30820222300d06092a864886f70d01010105000382020f003082020a0282020100")
-_RSA_TAIL = bytes.fromhex("0203010001")
+_RSA_TAIL = bytes.fromhex("0203010001")  # the DER encoding of the exponent 65537
 _RSA_BYTES = 512
 _FAILURES = (InvalidSignature, UnsupportedAlgorithm, ValueError)
 

@@ -22,9 +22,9 @@ from quorate.model.attestation import Attestation
 from quorate.model.units import CLOCK_SKEW_MS_MAX, DAY_MS
 
 FIRMWARE_VERSION = 1
-CERTIFICATE_MS = 365 * DAY_MS
-_ALWAYS_MS = (0, LAST_MS)
-_RESERVED_BIT = 1 << 17
+CERTIFICATE_MS = 365 * DAY_MS  # how long the chip's certificate is valid
+_ALWAYS_MS = (0, LAST_MS)  # the validity period of the root's and the signer's certificates
+_RESERVED_BIT = 1 << 17  # a reserved bit of the SNP guest policy, which is always set
 
 
 @dataclass(frozen=True)

@@ -14,7 +14,7 @@ from quorate.attestation.signatures import pair_fits
 from quorate.errors import AlteredEvidence, ForeignChain, MalformedEvidence, MaskedChip, UnsafeEnclave
 from quorate.model.attestation import Attestation
 
-TURIN = "AMD ARK-Turin"
+TURIN = "AMD ARK-Turin"  # the root key of AMD's Turin processors, whose FIRMWARE field has another layout
 ROOTS: Roots = {
     "9f056bee44377e29308cb5ffa895bdfb62d18881fa6bed8d6f075b0204089cb9": "AMD ARK-Milan",
     "429a69c9422aa258ee4d8db5fcda9c6470ef15f8cd5a9cebd6cbc7d90b863831": "AMD ARK-Genoa",

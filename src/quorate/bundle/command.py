@@ -48,7 +48,7 @@ EXIT_CODES = {
     "invalid": error_codes.INVALID,
 }
 _INTERRUPTED = 130
-_PLAIN_COLUMNS = 200
+_PLAIN_COLUMNS = 200  # the line width if the output is not a terminal
 _OTHER_RECEIPTS = {SERVICE_FORMAT: "the receipt of a service", NOTE_FORMAT: "the receipt of a note"}
 _HISTORY_NOTE = "former validators could have forged this file; verify it on a machine that runs a node of this network"
 _EPILOGUE = f"""exit codes:

@@ -148,10 +148,10 @@ class BuiltPackage(Document, frozen=True):
     origin: SourceOrigin
     package: ShortText
     version: ShortText
-    reference: ShortText
+    reference: ShortText  # the Bioconductor release, git commit or PyPI file name; see `SourceArchive`
     folder: ShortText
     source: Content
-    needs: tuple[ShortText, ...]
+    needs: tuple[ShortText, ...]  # the R packages that the build can use, by conda name
     result: Content
     wheels: tuple[BuildWheel, ...] = ()
     carried: bool | msgspec.UnsetType = msgspec.UNSET
@@ -190,15 +190,15 @@ class NativeSettings(Document, frozen=True):
     folder: FilePath
     home: FilePath
     empty_folders: FilePaths
-    root_names: FilePaths
+    root_names: FilePaths  # the names that can also be opened as /NAME
     import_folders: FilePaths
-    patterns: FilePaths
+    patterns: FilePaths  # the file patterns that the user's code contains
     zone_name: FilePath
-    zone: bytes
+    zone: bytes  # the time zone as a TZif file, or empty for UTC
     file_times: tuple[RecipeFileTime, ...]
-    observers: tuple[Observer, ...]
-    findings: tuple[Finding, ...]
-    skips_missing: bool
+    observers: tuple[Observer, ...]  # optional checks that add to the run's record
+    findings: tuple[Finding, ...]  # what was found in the code before the run
+    skips_missing: bool  # if false, a missing package fails the job
 
 
 class NativeRuntime(Document, frozen=True, tag_field="kind", tag="native", omit_defaults=True):
@@ -306,9 +306,9 @@ class VersionChange(Document, frozen=True):
 class Instructions(Document, frozen=True):
     """Checksums of the instructions that processors and emulators compute differently (`instructions.c`)."""
 
-    nan: Checksum
-    x87: Checksum
-    estimates: Checksum
+    nan: Checksum  # the addition of two NaNs
+    x87: Checksum  # the x87 unit's sine, exponential, logarithm and arctangent
+    estimates: Checksum  # the approximate reciprocal and reciprocal square root
 
 
 class StepFiles(Document, frozen=True):
@@ -410,7 +410,7 @@ class ReceiptFile(Document, frozen=True, omit_defaults=True):
     receipt: bytes
     salt: bytes
     out_key: bytes
-    run_record: bytes
+    run_record: bytes  # the job's output file `RUN_RECORD`, which is not among the bundle's outputs; may be empty
     data_sets: Annotated[tuple[DisclosedDataSet, ...], msgspec.Meta(max_length=JOB_SETS_MAX)] = ()
 
 

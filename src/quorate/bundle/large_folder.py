@@ -29,7 +29,7 @@ class StampedFile(NamedTuple):
     place: Path
     size_bytes: int
     modified_ns: int
-    changed_ns: int
+    changed_ns: int  # the inode's change time (ctime)
     inode: int
 
     def require_unchanged(self) -> None:

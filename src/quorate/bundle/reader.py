@@ -29,7 +29,7 @@ from quorate.files.file_formatting import printable
 from quorate.model.locks.wheel_lock import WHEELS_BYTES_MAX
 from quorate.model.units import MIB
 
-HEAD_BYTES = 4
+HEAD_BYTES = 4  # how many of a file's first bytes are kept in `heads`
 _LFS_POINTER = b"version https://git-lfs"
 _JOB_BYTES_MAX = 256 * MIB
 _LINE_END_BYTES_MAX = 16 * MIB

@@ -52,7 +52,7 @@ class Rules(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     known_files: dict[str, str]
     step_paths: dict[str, str]
     wheels: tuple[Rule, ...]
-    wheel_members: tuple[Rule, ...]
+    wheel_members: tuple[Rule, ...]  # for the paths inside a wheel that the bundle contains
     variables: tuple[Rule, ...]
     make_arguments: tuple[Rule, ...]
     places: tuple[Rule, ...]

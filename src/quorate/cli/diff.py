@@ -17,7 +17,7 @@ from quorate.publishing.differences import describe_numbers
 
 CHANGES_SHOWN = 4
 VALUE_CHARACTERS_SHOWN = 32
-DIFFERS = exit_code(errors.RerunDiffers(""))
+DIFFERS = exit_code(errors.RerunDiffers(""))  # the exit code if the two are not the same
 
 app = App(
     name="diff",

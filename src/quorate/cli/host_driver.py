@@ -33,7 +33,7 @@ from quorate.execute.slurm import commands
 from quorate.execute.slurm.cluster import Cluster
 from quorate.files.project_files import LOCK_FILE
 
-BEAT_S = 1
+BEAT_S = 1  # the interval between touches of the heartbeat file `alive`
 _Options = TypeVar("_Options")
 
 

@@ -22,7 +22,7 @@ EXAMPLES = "quorate model test encoder.onnx --cut 1,5 --samples docs.txt\nquorat
 PAGE = epilogue(
     EXAMPLES, errors.UnreadableFile, errors.NotAModel, errors.BadCut, errors.BadEpsilon, errors.WideBottleneck
 )
-USELESS_PERCENT = 25
+USELESS_PERCENT = 25  # the model is reported as useless if noise leaves less of the output's variance than this
 
 app = App(
     name="model", help="Test what a provider could learn about your input from a split model.", help_epilogue=PAGE

@@ -16,7 +16,7 @@ from quorate.model.serialization.codec import decode
 from quorate.model.units import NodeId
 from quorate.node.deployment.control import node_ids
 
-WINDOW_BYTES = 8
+WINDOW_BYTES = 8  # the length of the pieces of a secret that are searched for
 
 
 @dataclass(frozen=True)

@@ -124,7 +124,7 @@ if TYPE_CHECKING:
     from quorate.model.responses.provider_price_views import PriceView
     from quorate.scripts.job_files import Named
 
-WAIT_MS = 10_000
+WAIT_MS = 10_000  # the longest wait of one long-polling request
 COLLUDERS_PER_MILLE = 200
 Home = str | PathLike[str] | None
 

@@ -12,7 +12,7 @@ from quorate.home.config import load_genesis, read_settings
 from quorate.home.paths import API_SOCKET, is_of_tenant
 from quorate.model.users.access import DoorAddress
 
-ADDRESS_FILE = "door.json"
+ADDRESS_FILE = "door.json"  # holds a `DoorAddress`: the address of a node's API, and how to verify its certificate
 
 
 def address_in(folder: Path) -> DoorAddress | None:

@@ -16,7 +16,7 @@ from quorate.errors import CohortTooLarge
 from quorate.model.agreement import Agreement, Roster, RosterEntry
 from quorate.model.units import ROUNDS_MAX, Digest, NodeId
 
-PICK_BYTES = 32
+PICK_BYTES = 32  # the pseudorandom bytes that are used to draw one provider
 
 
 def draw_seed(agreement: Digest, beacon: bytes) -> Digest:

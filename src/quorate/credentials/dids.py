@@ -33,8 +33,8 @@ _Date = Annotated[datetime, msgspec.Meta(tz=True)]
 
 
 class PublicJwk(msgspec.Struct, frozen=True, omit_defaults=True):
-    kty: str
-    crv: str = ""
+    kty: str  # the key type
+    crv: str = ""  # the curve
     x: str = ""
     y: str = ""
 
@@ -70,6 +70,7 @@ class DidDocument(msgspec.Struct, frozen=True, rename="camel"):
         return tuple(key for key in self.verification_method if self.whole(key.id) in named)
 
     def whole(self, key_id: str) -> str:
+        """Return `key_id` as an absolute id: one that starts with # gets this document's DID as a prefix."""
         return self.id + key_id if key_id.startswith("#") else key_id
 
 

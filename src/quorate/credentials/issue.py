@@ -15,7 +15,7 @@ from quorate.model.users.grant import DID
 
 PLACES = 65_536
 """The number of credentials in one issuer's status list, in which each has two bits: valid, suspended or revoked."""
-ALL_VALID = bytes(PLACES // 4)
+ALL_VALID = bytes(PLACES // 4)  # a status list in which nothing is suspended or revoked
 CLAIMS_MAX = 16
 _CLAIM = re.compile(r"[a-z][a-z0-9_]{0,31}")
 

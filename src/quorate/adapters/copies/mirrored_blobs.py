@@ -21,7 +21,7 @@ from quorate.ports import Row, Store
 
 log = logging.getLogger("quorate.node")
 
-REMOVAL_KIND = "copy_to_remove"
+REMOVAL_KIND = "copy_to_remove"  # the kind of the database rows that record pending removals from the bucket
 AT_ONCE = 4  # how many blobs are copied or removed in parallel
 RETRY_S = 3.0
 FIRST_LIST_S = 5.0

@@ -17,7 +17,7 @@ _CREDENTIALS = re.compile(rb"([!-~]+)\s+([!-~]+)\s*")
 _REASON = re.compile(r"<Code>(\w{1,40})</Code>|status code: (\d{3})")
 _FOREIGN_SETTING = re.compile(r"AWS_.*|(?i:(http|all)_proxy)")
 """HTTPS_PROXY is kept: some machines cannot connect without it, and it only tunnels TLS to the bucket's host."""
-ANSWER_S = 30
+ANSWER_S = 30  # the timeout of a request, not counting the time allowed for its bytes
 BYTES_PER_S_MIN = MIB // 8
 
 

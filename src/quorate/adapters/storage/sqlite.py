@@ -48,7 +48,7 @@ STATEMENT_ROWS_MAX = 256
 """A row binds three variables. Before 3.32, SQLite allows 999 in a statement."""
 SCAN_ROWS_MAX = 256
 SCAN_BYTES_MAX = 1 << 20
-CHECKPOINT_BYTES = 8 << 20
+CHECKPOINT_BYTES = 8 << 20  # the write-ahead log is checkpointed after about this many bytes
 BUSY_MS_MAX = 5000
 READER_WAIT_MS = 50
 """How long the writer waits for readers before truncating the log: enough for one query, but not for a backup."""

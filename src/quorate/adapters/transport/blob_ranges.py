@@ -13,7 +13,7 @@ from quorate.errors import WorldError
 from quorate.model.units import Digest, NodeId
 from quorate.ports import BlobSource
 
-RANGE = struct.Struct(">32sQI")
+RANGE = struct.Struct(">32sQI")  # a request: the blob's digest, the offset and the size
 HEAD_BYTES = 9
 """The header has one byte for the message kind, and a random nonce that the response repeats."""
 _LOG = logging.getLogger(__name__)

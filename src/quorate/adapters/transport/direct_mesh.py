@@ -45,7 +45,7 @@ _LOG = logging.getLogger(__name__)
 _GATHER_S = 0.05  # a delay, so that several changes share one reopening
 _REST_S, _REST_S_A_MEMBER = 0.5, 0.05
 """The minimum lifetime of a session, plus a share per member, so that messages get through while many nodes join."""
-_TOKENS_MAX = 8
+_TOKENS_MAX = 8  # the most liveliness tokens that are tracked per peer
 REDIAL_S = 600.0
 """An absent member triggers at most one reopening in this time, since it can announce new addresses at will."""
 MEET_S = 30.0

@@ -17,7 +17,7 @@ from enum import IntEnum
 from quorate.errors import InvalidField
 from quorate.model.units import NodeId
 
-_NETWORK_BYTES = 8
+_NETWORK_BYTES = 8  # the length of the network id's prefix that appears in keys
 _NODE = re.compile(r"[0-9a-f]{64}")
 _WORD = re.compile(r"[0-9a-z.:\[\]_-]{1,320}")
 PAUSE, BYE = "pause", "bye"

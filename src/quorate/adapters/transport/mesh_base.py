@@ -34,12 +34,12 @@ from quorate.ports import ReplyHandler
 _LOG = logging.getLogger(__name__)
 _CLOSE_PATIENCE_S, _PAUSE_PATIENCE_S = 2.0, 0.5
 _RETRY_S_MIN, _RETRY_S_MAX = 0.05, 2.0
-_SAVE_S = 1.0
+_SAVE_S = 1.0  # the interval between saves of the address book
 
 CHALLENGE_EVERY_S = 2.0
 PROOF_VALID_S = 15.0
 """A second copy counts as detected for this long after its last proof, which covers the reopening of its session."""
-_TOKENS_MAX = 8
+_TOKENS_MAX = 8  # the most tokens of possible second copies that are tracked
 _FRAMES_PER_TICK = 8
 """Limits how many signature operations forged frames can cause."""
 
@@ -48,8 +48,8 @@ class Above(NamedTuple):
     """The callbacks from `Routes` to its transport. `frame` gets only members' frames, and their proven sender."""
 
     frame: Callable[[NodeId, Channel, bytes], None]
-    reached: Callable[[NodeId], None]
-    waiting_bytes: Callable[[], int]
+    reached: Callable[[NodeId], None]  # called when a peer shows that it is connected, or its route is replaced
+    waiting_bytes: Callable[[], int]  # the size of the received messages that await their handler
     ping: Callable[[NodeId], None] = lambda peer: None
 
 
@@ -159,6 +159,7 @@ class Routes(ABC):
         return {node: str(address) for node, address in self._addresses.items() if not address.is_wildcard}
 
     def admits(self, node: NodeId) -> bool:
+        """Return whether `node` is another node, and both it and this node are members."""
         own, members = self.settings.node, self.settings.members
         return node != own and node in members and own in members
 

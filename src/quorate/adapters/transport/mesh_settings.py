@@ -41,11 +41,11 @@ class MeshSettings:
     identity: Identity
     listen: str
     credentials: Credentials
-    connect: tuple[str, ...] = ()
+    connect: tuple[str, ...] = ()  # the addresses to dial
     links: tuple[LinkKind, ...] = ("tls",)
     members: frozenset[NodeId] = frozenset()
-    has_hubs: bool = False
-    hub: bool = False
+    has_hubs: bool = False  # whether the network uses hubs
+    hub: bool = False  # whether this node is one
     announced: str = ""
     """The address that a hub announces to its peers, if it differs from `listen`."""
     addresses_path: Path | None = None

@@ -19,7 +19,7 @@ RESTART_S = 0.5
 @dataclass(slots=True)
 class _Peer:
     run: str
-    since: float = -inf
+    since: float = -inf  # the time from which it is reported as present
     lost_at: float = inf
     excused_until: float = -inf
 

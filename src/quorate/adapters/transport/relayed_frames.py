@@ -35,11 +35,11 @@ from quorate.model.network_membership import MEMBERS_MAX
 from quorate.model.nodes.addresses import parse_endpoint
 from quorate.model.units import Digest, NodeId
 
-SIDES = (0, 1)
+SIDES = (0, 1)  # the numbers of a node's sessions, one per hub
 _LINGER_S = 1.0
 """A lost peer stays reachable for this long, since the tokens behind a dead hub may vanish before the hub's own."""
 ASK_AGAIN_S_MIN, ASK_AGAIN_S_MAX = 0.3, 4.0
-SUSPECT_S = 2.0
+SUSPECT_S = 2.0  # a peer that acknowledges nothing for this long is pinged
 PINGS = 6
 """This many pings, over about 12 s, must go unanswered before a new key is requested from a peer."""
 FRESH_KEY_S = 10.0
@@ -92,15 +92,15 @@ class _Peer:
     run: str = ""
     """The peer's run that granted the key, or empty if there is no working key."""
     way: _Way | None = None
-    ask_at: float = inf
+    ask_at: float = inf  # when the next ping or key request is due
     ask_again_s: float = ASK_AGAIN_S_MIN
-    last_ask: bytes = b""
+    last_ask: bytes = b""  # the digest of the peer's latest key request
     pings: int | None = None
     """The number of pings sent so far while the existing key is being tested, and otherwise None."""
     unsent_grant: bytes = b""
     """A grant that cannot be sent until the peer's first token arrives."""
     granted_at: float = -inf
-    proved_at: float = -inf
+    proved_at: float = -inf  # when a grant, or a frame during pings, last showed that the peer is reachable
     tokens: dict[_Way, set[str]] = field(default_factory=dict)
 
 

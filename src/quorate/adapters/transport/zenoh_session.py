@@ -54,7 +54,7 @@ _ONCE, _EXIT_PATIENCE_S = "zenoh-once", 2.0
 _SOURCE_PLACE = re.compile(r" at \S+\.rs:\d+\.?")
 """Matches the Rust source location in Zenoh's error messages, which is removed because it does not help a user."""
 
-_REPLY_INFO = b"quorate discovery reply"
+_REPLY_INFO = b"quorate discovery reply"  # the context string for encrypting replies
 _ENCRYPTED = b"x"
 """The attachment that marks a reply as encrypted for the query's key. Releases before protocol 12 use neither."""
 
@@ -65,7 +65,7 @@ _T = TypeVar("_T")
 os.environ.setdefault("ZENOH_RUNTIME", "(tx: (worker_threads: 8))")
 _CALLS_PER_TURN = 256
 
-_ZENOH_LINGER = struct.pack("ii", 1, 10)
+_ZENOH_LINGER = struct.pack("ii", 1, 10)  # the SO_LINGER value of Zenoh's sockets: on, 10 s
 _NO_LINGER = struct.pack("ii", 0, 0)
 
 
@@ -133,7 +133,7 @@ class Listener(Protocol):
 class _Connection(NamedTuple):
     peer: tuple[str, str]
     """The name in the peer's certificate, and the id of its session."""
-    ends: tuple[str, str]
+    ends: tuple[str, str]  # the locators (addresses) of its two ends
 
 
 class Session:

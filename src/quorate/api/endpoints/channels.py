@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from quorate.node.handlers.channel_handler import ChannelHandler
 
 CHANNELS: ApiRole[ChannelHandler] = ApiRole("channels")
-DIGITS_MIN = 4
+DIGITS_MIN = 4  # the shortest accepted prefix of a channel id
 
 
 class ChannelName(Parameters, frozen=True):

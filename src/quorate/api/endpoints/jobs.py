@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 WAIT_MS_MAX = 60_000
 """The longest time for which one request may wait."""
-PREFIX_MIN = 4
+PREFIX_MIN = 4  # the shortest accepted prefix of a job id, in hex digits
 RESULTS_BYTES_MAX = 4 * MIB
 """The most bytes of results that one response includes along with the job states."""
 

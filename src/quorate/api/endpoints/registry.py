@@ -26,7 +26,7 @@ JOBS_PER_POINT = 4
 """A request costs one extra rate-limit point per this many jobs that it names, because the node reads each job."""
 _READING = (Scope.JOBS_READ, Scope.RESULTS_READ)
 _NAMING = ("case", "job", "jobs", "digest", "contract", "account", "channel", "name", "tenant", "grant", "object")
-_LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")
+_LOGGED = re.compile(r"[A-Za-z0-9._-]{1,64}")  # the names and ids that may appear in the access log
 
 Q = TypeVar("Q")
 A = TypeVar("A")

@@ -13,7 +13,7 @@ from quorate.access.caller import Scope
 from quorate.api.description import api_description
 from quorate.model.serialization.json_form import is_wide
 
-INPUT = "input"
+INPUT = "input"  # the name of the argument that holds an endpoint's request body
 INT_MAX = 2**31 - 1
 SCALARS = {
     "Hex": "Bytes in lower-case hexadecimal.",

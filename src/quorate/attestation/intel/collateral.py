@@ -35,17 +35,17 @@ _Date = Annotated[datetime, msgspec.Meta(tz=True)]
 
 class _Collateral(msgspec.Struct):
     root_ca_crl: _Hex
-    pck_crl: _Hex
+    pck_crl: _Hex  # the revocation list for the certificates of chip keys (PCK)
     tcb_info_issuer_chain: str
     tcb_info: str
     tcb_info_signature: _Hex
     qe_identity_issuer_chain: str
-    qe_identity: str
+    qe_identity: str  # the identity of the quoting enclave
     qe_identity_signature: _Hex
 
 
 class _Component(msgspec.Struct):
-    svn: int
+    svn: int  # the security version number
 
 
 _Components = Annotated[list[_Component], msgspec.Meta(min_length=16, max_length=16)]
@@ -53,12 +53,12 @@ _Components = Annotated[list[_Component], msgspec.Meta(min_length=16, max_length
 
 class _MinimumTcb(msgspec.Struct):
     sgxtcbcomponents: _Components
-    pcesvn: int
+    pcesvn: int  # the security version of the provisioning certification enclave (PCE)
     tdxtcbcomponents: _Components | None = None
 
 
 class _MinimumVersion(msgspec.Struct):
-    isvsvn: int
+    isvsvn: int  # the security version of the quoting enclave or TDX module
 
 
 class TcbLevel(msgspec.Struct, rename="camel", kw_only=True):
@@ -77,7 +77,7 @@ class _VersionLevel(TcbLevel):
 
 
 class _Module(msgspec.Struct, rename="camel"):
-    mrsigner: _Hex
+    mrsigner: _Hex  # the hash of the key that signed the TDX module
     attributes: _Hex
     attributes_mask: _Hex
     id: str = ""
@@ -92,7 +92,7 @@ class _Statement(msgspec.Struct, rename="camel"):
 
 
 class _TcbInfo(_Statement):
-    fmspc: _Hex
+    fmspc: _Hex  # the chip model
     pce_id: _Hex
     tcb_levels: list[_PlatformLevel]
     tdx_module: _Module | None = None
@@ -100,12 +100,12 @@ class _TcbInfo(_Statement):
 
 
 class _Quoting(_Statement):
-    miscselect: _Hex
+    miscselect: _Hex  # the enclave's extended feature bits
     miscselect_mask: _Hex
     attributes: _Hex
     attributes_mask: _Hex
     mrsigner: _Hex
-    isvprodid: int
+    isvprodid: int  # the enclave's product id
     tcb_levels: list[_VersionLevel]
 
 
@@ -118,7 +118,7 @@ class IntelChip(NamedTuple):
 
     model: bytes
     pce_id: bytes
-    components: tuple[int, ...]
+    components: tuple[int, ...]  # the security version of each of the 16 SGX components
     pce_version: int
 
     @classmethod

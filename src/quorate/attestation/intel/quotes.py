@@ -19,7 +19,7 @@ SGX_BYTES, TDX_BYTES = 384, 584
 _HEADER_BYTES = 48
 _VENDOR, _INTEL = slice(12, 28), bytes.fromhex("939a7233f79c4ca9940a0db3957f0607")
 _ECDSA_P256, _PCK_CHAIN, _QUOTING_REPORT = 2, 5, 6
-_KINDS: dict[int, HardwareFamily] = {0: "intel-sgx", 0x81: "intel-tdx"}
+_KINDS: dict[int, HardwareFamily] = {0: "intel-sgx", 0x81: "intel-tdx"}  # by the header's TEE type
 _BODIES = {"intel-sgx": {1: SGX_BYTES}, "intel-tdx": {2: TDX_BYTES, 3: 648, 4: 885}}
 """The body sizes in a version 5 quote, by hardware family and body type."""
 
@@ -28,10 +28,10 @@ _BODIES = {"intel-sgx": {1: SGX_BYTES}, "intel-tdx": {2: TDX_BYTES, 3: 648, 4: 8
 class SgxReport:
     """The report of an SGX enclave. Intel's quoting enclave is an SGX enclave even under TDX."""
 
-    misc: bytes
+    misc: bytes  # MISCSELECT, the extended feature bits
     attributes: bytes
     measurement: bytes
-    signer: bytes
+    signer: bytes  # MRSIGNER, the hash of the key that signed the enclave
     product: int
     version: int
     report_data: bytes
@@ -81,9 +81,9 @@ class IntelQuote:
     body: bytes
     signature: bytes
     key: bytes
-    quoting: bytes
+    quoting: bytes  # the report of the quoting enclave
     quoting_signature: bytes
-    authentication: bytes
+    authentication: bytes  # extra data that is hashed with `key` into that report
     certificates: list[bytes]
 
     def check_signatures(self, chip_key: bytes) -> None:

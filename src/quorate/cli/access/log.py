@@ -16,7 +16,7 @@ from quorate.client.node_address import api_client_for
 from quorate.home.config import home_folder
 from quorate.model.responses.access_views import AccessLine
 
-SHOWN = 10
+SHOWN = 10  # the default number of lines
 EXAMPLE = "quorate tenant log --refused\nquorate tenant log --export > access.jsonl"
 
 app = App(name="log", help_epilogue=epilogue(EXAMPLE, errors.InvalidField, errors.NotAllowed, *SYSTEM_ERRORS))

@@ -65,4 +65,5 @@ class Prompt:
         return done.stdout
 
     def asked(self, command: str) -> Any:
+        """Run `command` with --json without showing it, and return the parsed output."""
         return json.loads(self.quietly(f"{command} --json"))

@@ -34,7 +34,7 @@ from quorate.node.deployment.new_network import FOUNDING
 OPERATORS = ("acme", "blue", "cobalt", "dune")
 """The operators of provider-1 to provider-4."""
 RUN = "run reverse.wasm --input word.txt --fuel 1e8"
-WORD = "tekram"
+WORD = "tekram"  # the input of reverse.wasm: "market" backwards
 REPORTS = {"may.txt": "The river rose, and the flood came.\n", "june.txt": "The river fell again.\n"}
 LEDGER_AWAY_S = 20  # how long the sequencer stays suspended
 PAUSE_S = 0.5
@@ -47,8 +47,8 @@ class Played:
     commands: list[dict[str, str]]
     jobs_without_ledger: int
     channel_paid_micro: int
-    genesis_micro: int
-    held_micro: int
+    genesis_micro: int  # the total of the founding accounts at genesis
+    held_micro: int  # their total at the end, including stakes and channels
     burnt_micro: int
 
 

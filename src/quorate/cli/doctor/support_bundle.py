@@ -26,13 +26,13 @@ from quorate.errors import QuorateError
 from quorate.home.config import BUCKET_KEY, load_config
 from quorate.home.processes import SUPERVISOR_LOG
 
-LOG_BYTES = 64 << 10
-ANSWER_S = 20
+LOG_BYTES = 64 << 10  # how much of the end of a log is read
+ANSWER_S = 20  # the timeout for querying a node
 CUT = "[cut]"
 SHOWN_SETTINGS = ("roles", "name", "links", "region", "device_class", "contract_engine")
 """The settings whose values are reported. Other settings, except integers, appear only as set or unset."""
 _LIBRARIES = ("wasmtime", "eclipse-zenoh", "cryptography", "msgspec", "uvicorn", "uvloop")
-_SOURCE = re.compile(r'File "[^"]*?/(\w+/\w+\.py)"')
+_SOURCE = re.compile(r'File "[^"]*?/(\w+/\w+\.py)"')  # a path in a traceback, to keep only its last two parts
 _SUSPECT = re.compile(
     r"""(?<!\w)b?(['"]).*\1"""  # from the first quotation mark of a line to the last
     r"|\bq[a-z]1_\S+|(?<=Bearer )\S+|(?<=://)\S+(?=@)"  # tokens, and the user and password of a URL

@@ -32,11 +32,11 @@ from quorate.errors import DISK_FULL_CODES, QuorateError, WorldError
 from quorate.execute.slurm import commands
 from quorate.files.replacement import open_replacement
 
-VARIABLE = "QUORATE_RUNS"
+VARIABLE = "QUORATE_RUNS"  # the environment variable that overrides the directory ~/quorate-runs
 WAIT_S = 10
 POLL_S = 0.03
 SILENT_S = 180  # a driver on another login node counts as lost if it has not touched `alive` for this long
-CANCEL_S = 120
+CANCEL_S = 120  # how long `cancel` waits for the run to stop
 
 
 class HostedRun:

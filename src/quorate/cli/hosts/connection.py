@@ -23,7 +23,7 @@ AGENT = "quorate.cli.hosts.agent"
 INSTALLATION = "~/.cache/quorate/installed"
 """Where Quorate is installed on the host. This is separate from a node's releases, which an upgrade deletes."""
 RESPONSE_BYTES_MAX = 64 * 2**20
-PROGRESS_S = 10
+PROGRESS_S = 10  # the minimum interval between progress lines of a transfer
 
 
 class Connection:

@@ -36,7 +36,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
     is_rerun: bool
     folder: str
-    words: tuple[str, ...]
+    words: tuple[str, ...]  # the script and its arguments, or the path of the bundle to rerun
     options: tuple[dict[str, object], dict[str, object]]
     slurm: Options | None
     is_json: bool
@@ -48,7 +48,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 class Listing(msgspec.Struct, frozen=True):
     files: dict[str, FileEntry] = {}
     folders: list[str] = []
-    links: dict[str, str] = {}
+    links: dict[str, str] = {}  # the target of each symbolic link, by its path
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):

@@ -16,7 +16,7 @@ from quorate.scripts.excluded_files import Sieve, is_tool_directory
 from quorate.scripts.tracked_files import list_tracked
 
 FILES_MAX = 100_000
-NEIGHBOURS_MAX = 1000
+NEIGHBOURS_MAX = 1000  # the most entries that are listed of each directory above the project
 
 
 class HostFiles:
@@ -62,6 +62,7 @@ class HostFiles:
         return self.add(place, f"{GIVEN}/{len(self.places)}-{len(self.folders)}/{place.resolve().name}")
 
     def reach(self, path: str) -> str:
+        """Return the host's `path` relative to the directory in which the run starts."""
         return os.path.relpath(path, self.folder)
 
     def list_unsent(self) -> list[str]:

@@ -39,7 +39,7 @@ from quorate.publishing.recipes import (
 from quorate.publishing.saved_command import SavedCommand, edit_command, format_command, read_command, write_command
 from quorate.texts.strict_parsers import moment_of, ms_of
 
-_PATHS = ("input", "packages_from", "out")
+_PATHS = ("input", "packages_from", "out")  # the options whose values are paths
 _Options = TypeVar("_Options", JobOptions, RunResultOptions)
 
 

@@ -18,7 +18,7 @@ from quorate.cli.terminal import foreground, render
 from quorate.home.config import home_folder
 from quorate.model.responses.views import LedgerView
 
-HANDOVER_S = 30.0
+HANDOVER_S = 30.0  # how long to wait for the sequencer to hand over after the approval
 FIRST_BLOCK_S = 120.0
 POLL_S = 0.2
 WITHDRAW = "quorate ledger hand-over --withdraw"

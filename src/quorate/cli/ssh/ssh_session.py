@@ -33,14 +33,14 @@ T = TypeVar("T")
 
 PYTHON_MINORS = range(11, 15)
 CONNECT_S = 20
-LOGIN_S = 300
-STEP_S = 3 * installer.COMMAND_S
+LOGIN_S = 300  # the timeout for logging in, and for the installer's start
+STEP_S = 3 * installer.COMMAND_S  # the timeout of one step of the installer
 CLOSE_S = 5
 LINE_BYTES_MAX = 1 << 20
 CHUNK_BYTES = 1 << 16
-QUOTED_MAX = 1000
+QUOTED_MAX = 1000  # the most characters of remote text that a message quotes
 NAME_LENGTH_MAX = 63
-NO_PYTHON = "quorate-no-python"
+NO_PYTHON = "quorate-no-python"  # the marker that the remote shell prints if it could not start a suitable Python
 RECEIVE_PYTHON = f"""
 read -r size place; source=$(head -c "$size")
 case $place in "~/"*) place=$HOME/${{place#??}} ;; /*) ;; *) place=$PWD/$place ;; esac

@@ -18,7 +18,7 @@ from quorate.cli.warm import fingerprint
 from quorate.cli.warm.messages import BEGUN, COMMAND_BYTES_MAX, DESCRIPTORS_MAX, HandedCommand
 from quorate.client.local.places import Place
 
-PATIENCE_S = 10.0
+PATIENCE_S = 10.0  # the socket timeout while receiving the command
 
 
 def attend(connection: socket.socket, server: socket.socket | None) -> NoReturn:

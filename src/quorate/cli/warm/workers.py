@@ -41,7 +41,7 @@ class TaskOrder(msgspec.Struct, tag=True):
 
 
 class TaskSeen(msgspec.Struct, tag=True):
-    glimpse: Glimpse
+    glimpse: Glimpse  # a snapshot of the running guest: its processor time, progress and output
 
 
 class TaskEnded(msgspec.Struct, tag=True):

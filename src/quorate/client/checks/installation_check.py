@@ -46,7 +46,7 @@ _COMMAND_LINES = frozenset(
 _SMALL_BYTES_MAX = 8192
 _SOURCE_BYTES_MAX = 64 << 20
 
-_HEAD_BYTES = 16
+_HEAD_BYTES = 16  # the size of a .pyc file's header
 _WITHOUT_REFERENCES = 2
 """The marshal version. Later versions depend on reference counts, so equal code could give different bytes."""
 

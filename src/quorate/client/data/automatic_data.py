@@ -23,7 +23,7 @@ from quorate.model.job_parts.dataset import DataSet
 from quorate.model.runs.large_files import LocalFile
 
 AUTOMATIC_NAME = re.compile("auto-[0-9a-f]{12}")
-SETS_KEPT = 4
+SETS_KEPT = 4  # older automatic sets beyond this number are removed, unless they were used recently
 KEPT_S = 7 * 24 * 3600
 """How long an unused set is kept. Providers keep their copies for the same time."""
 RECENT_S = 600

@@ -77,7 +77,7 @@ PREPARE_MS_PER_MIB = 5_000
 ARRAY_RUN_MS = 600_000
 """The total run time for all elements of an array, unless `timeouts` sets another."""
 EXPIRY_SLACK_MS = 600_000
-ROUNDS = 3
+ROUNDS = 3  # the number of rounds for which the default expiry leaves time
 REGIONS_MAX = 16
 NATIVE_MODEL_BYTES = 128 * MIB
 """In a native job, Python and onnxruntime count towards the memory of a model."""

@@ -62,7 +62,7 @@ PIECES_MAX = 128
 _PT_INTERP, _SEGMENT_BYTES = b"\3\0\0\0", 56
 
 HIDDEN_FILES_SHOWN = 5
-IMAGES_KEPT = 32
+IMAGES_KEPT = 32  # the most images that stay in the cache
 SLOW_CHECK_S = 1.5
 TICK_S = 0.02
 """An upper bound for the resolution of file timestamps."""

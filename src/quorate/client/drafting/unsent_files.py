@@ -37,7 +37,7 @@ from quorate.scripts.steps.step_files import needs_of_found_scripts
 
 ADDRESSES_MAX = 100
 """The maximum number of URLs that are fetched after one run."""
-INDEX = f"{SENT_DOWNLOADS}/index"
+INDEX = f"{SENT_DOWNLOADS}/index"  # one line per response: its number, that of the last of its redirects, its URL
 
 
 class RunAgain(Exception):

@@ -27,7 +27,7 @@ _ERROR_OF_PYTHON_2_CODE = re.compile(
     r"name '(xrange|unicode|basestring|raw_input|execfile|long|reduce)' is not|'dict' .* '(iter[a-z]+|has_key)'"
     r"|Missing parentheses in call|TabError|'(map|zip|dict_keys|dict_values)' object"
 )
-SUBJECT = "the program "
+SUBJECT = "the program "  # the prefix that is removed from a reason to leave only its predicate
 IN_A_FOLDER = ", and open it by a relative path; a new file needs os.makedirs for its directory"
 CRASH = "a compiled library or program has a bug; try another version of it, or a smaller input"
 SIGNALS = {

@@ -7,8 +7,8 @@ from quorate.files.file_formatting import plural as plural
 from quorate.files.file_formatting import printable as printable
 from quorate.market.amount_formatting import in_credits
 
-SHORT_ID = 12
-PARTS = 10**9
+SHORT_ID = 12  # the number of characters in an abbreviated id
+PARTS = 10**9  # a probability of 1, in parts per billion
 
 
 def age(milliseconds: int) -> str:

@@ -41,9 +41,9 @@ from quorate.home.config import home_folder
 from quorate.home.processes import recorded
 from quorate.model.job import ELEMENTS_MAX, INPUT_BYTES_MAX
 
-PART_CALLS = 2_048
+PART_CALLS = 2_048  # the most calls per part if a map exceeds one job and the number of parts is not set
 CHUNKS_MAX = 256
-FEW_CALLS = 50
+FEW_CALLS = 50  # a part with at most this many calls keeps its chunks even on shared cores
 SPLIT_INTO = 8
 """A chunk that failed without any result is retried as this many chunks."""
 

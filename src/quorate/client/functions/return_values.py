@@ -53,8 +53,8 @@ class FunctionEnd(NamedTuple):
 
     value: Any
     error: FunctionFailed | None
-    printed: str
-    logged: str
+    printed: str  # standard output
+    logged: str  # standard error
     files: dict[str, bytes]
 
 

@@ -12,7 +12,7 @@ from quorate.model.outcome import Outcome
 from quorate.model.units import JobId
 from quorate.privacy.tier import JobKeys, SealedJob
 
-ATTEMPTS = 3
+ATTEMPTS = 3  # the default for the most jobs to try on secret shares, each with new shares
 OnSubmitted = Callable[[str, tuple[str, ...]], None]
 """A callback that gets the job id and the operators of each attempt."""
 

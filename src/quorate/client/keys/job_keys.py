@@ -25,7 +25,7 @@ from quorate.model.users.grant import GRANTEE_DOMAIN, Grantee
 from quorate.privacy.tier import JobKeys
 from quorate.verify.methods import method_of
 
-RECENT_MAX = 4_096
+RECENT_MAX = 4_096  # the most jobs in each of the finder's caches
 
 
 class KeyFinder:

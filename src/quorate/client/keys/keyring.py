@@ -68,8 +68,8 @@ DATA_KEYS_BYTES_MAX = 32 * MIB
 KEPT_BYTES_MAX = 256 * MIB
 _DATA_NAME = re.compile(r"\w[\w.-]{0,47}")
 _VAULT = re.compile(r"vault(?:-([1-9][0-9]{0,8}))?\.key")
-PSEUDONYMS = "as"
-AS_VARIABLE = "QUORATE_AS"
+PSEUDONYMS = "as"  # the subdirectory that holds one keyring per pseudonym
+AS_VARIABLE = "QUORATE_AS"  # the environment variable that selects a pseudonym
 SecretBytes = Annotated[bytes, msgspec.Meta(max_length=1024)]
 
 
@@ -149,7 +149,7 @@ class Submitted(Value, frozen=True, tag="submitted"):
 
 class KeptPlan(msgspec.Struct, frozen=True):
     plan: bytes
-    finish: bytes
+    finish: bytes  # the steps that the client applies to the outputs of a job on secret shares
 
 
 class KeptModel(msgspec.Struct, frozen=True):

@@ -34,7 +34,7 @@ class Spent(NamedTuple):
     """The privacy budget spent on one model. Epsilons are simply added, which never underestimates the loss."""
 
     jobs: int
-    epsilon_milli: int
+    epsilon_milli: int  # the total epsilon, in thousandths
 
     @property
     def left_milli(self) -> int:
@@ -44,7 +44,7 @@ class Spent(NamedTuple):
 class KeptSplit(msgspec.Struct, frozen=True):
     model: Hash
     tail: Hash
-    needs: TailNeeds
+    needs: TailNeeds  # the tail's other inputs
 
 
 class OwnSplits:

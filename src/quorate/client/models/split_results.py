@@ -16,7 +16,7 @@ from quorate.model.runs.tensors import Tensors
 from quorate.model.runs.trap import RunStatus
 from quorate.model.units import JobId
 
-TAIL_S = 120.0
+TAIL_S = 120.0  # the timeout for running the tail (the model's last layers) on this machine
 
 
 class SplitResult(ModelResult):

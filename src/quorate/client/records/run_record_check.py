@@ -41,7 +41,7 @@ TEXTS_MAX = 40_000
 """The maximum number of entries that are read from a record. A job records at most 5,000 of each kind."""
 LOG_END_CHARACTERS = 2000
 _CANNOT_OPEN = re.compile("cannot open|No such file|does not exist")
-_DATABASE = b"SQLite format 3\0"
+_DATABASE = b"SQLite format 3\0"  # the first bytes of an SQLite file
 _ALWAYS_SOUGHT = re.compile(r"(^|/)(__pycache__/|(matplotlibrc|matplotlib-config|\.Rprofile|\.Renviron[^/]*)$)")
 """Matches the files that Python, matplotlib and R look for on their own."""
 _IN_EVERY_PYTHON = ("pip", "pkg_resources", "setuptools")

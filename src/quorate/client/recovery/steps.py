@@ -49,7 +49,7 @@ from quorate.model.users.key_recovery import (
     RecoveryRequest,
 )
 
-RECOVERED_MARK = "recovered"
+RECOVERED_MARK = "recovered"  # the file that lets an interrupted recovery finish after its keys were installed
 
 
 class Recovered(NamedTuple):

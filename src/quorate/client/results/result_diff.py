@@ -46,7 +46,7 @@ _LIMITS: dict[str, tuple[str, LikelyCause]] = {
 
 
 class RunDifference(NamedTuple):
-    said: str
+    said: str  # the description for the user
     cause: LikelyCause = "unknown"
 
 

@@ -79,15 +79,15 @@ BATCH_BYTES = 8 * MIB
 INLINE_BYTES_MAX = 256 * KIB
 """A larger blob is uploaded separately, before the submission that refers to it."""
 DRAW_WAIT_MS = 500
-FINISHED_MAX = 4_096
+FINISHED_MAX = 4_096  # the most job ids that `has_finished` remembers
 KEY_CHARACTERS_MAX = 128
 UPLOAD_VALID_NS = 24 * 3_600 * 10**9
 """How long the client assumes that the node still has an uploaded program. The node deletes unused programs."""
-CLAIM_S = 60.0
+CLAIM_S = 60.0  # how long to wait for the lock on an idempotency key
 CLAIM_AGAIN_S = 0.02
 MATCH_POLL_S = 0.1
 
-MODULES_MAX = 256
+MODULES_MAX = 256  # the most sealed modules whose digests and keys are cached
 
 
 class Submitter:

@@ -69,7 +69,7 @@ class CopyChanges:
 class _StarterSettings(msgspec.Struct):
     script: str = ""
     main: tuple[str, ...] = ()
-    empty: tuple[str, ...] = ()
+    empty: tuple[str, ...] = ()  # the empty directories to create
     parts: dict[str, object] = {}
 
     @property

@@ -21,7 +21,7 @@ from quorate.errors import InvalidField
 from quorate.files.keys import read_secret, write_secret
 from quorate.files.private import make_private_folder, replace_file
 
-KEY_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}
+KEY_KINDS = {32: "ed25519", 1952: "ml_dsa_65"}  # by the length of the public key in bytes
 _TYPES = {"ed25519": "tendermint/PubKeyEd25519", "ml_dsa_65": "cometbft/PubKeyMlDsa65"}
 JOURNAL_FILES_KEPT = 8
 

@@ -24,7 +24,7 @@ _CLOCK_PANIC = re.compile(rb"\n(?:panic: |E\[[\d|:.-]+\] CONSENSUS FAILURE).{0,3
 _PANIC_BYTES_MAX = 512
 PACKAGE = "github.com/cometbft/cometbft/cmd/cometbft"
 LOG_BYTES_MAX = 1 << 20
-STOP_S = 3.0
+STOP_S = 3.0  # the wait between SIGTERM and SIGKILL
 _ENVIRONMENT = {"GOMAXPROCS": "1"}
 """The ledger is single-threaded, so more engine threads would only add wake-ups."""
 # The node has threads, so it must not run Python code between fork and exec. A fresh Python process therefore requests

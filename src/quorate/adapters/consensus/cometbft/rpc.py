@@ -17,7 +17,7 @@ import msgspec
 
 from quorate.errors import WorldError
 
-CALL_S = 10.0
+CALL_S = 10.0  # the timeout of one RPC call
 QUESTION_BYTES_MAX = 1_024
 
 

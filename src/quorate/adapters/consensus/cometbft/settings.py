@@ -23,7 +23,7 @@ class EngineSettings(NamedTuple):
 
     folder: Path
     network: bytes
-    created_ms: int
+    created_ms: int  # the network's genesis time
     founders: tuple[Voter, ...]
     listen: str
     address: str
