@@ -103,8 +103,8 @@ class ProjectState(msgspec.Struct):
     bundle: confirmations (second runs of a step) and probes (runs with an input hidden).
     """
 
-    folder: bytes
-    clock_ms: int
+    folder: bytes  # the project's absolute path
+    clock_ms: int  # the fixed clock of the project's runs
     files: dict[str, OwnFile] = {}
     folders: dict[str, str] = {}
     """The directories that were created to save results, each with its step."""

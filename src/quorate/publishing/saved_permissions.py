@@ -36,8 +36,8 @@ class Permission(NamedTuple):
     `target` identifies what it accesses. A path is resolved, so that a changed symbolic link needs a new permission.
     """
 
-    words: tuple[str, ...]
-    effect: str
+    words: tuple[str, ...]  # the option as it is typed on the command line
+    effect: str  # what it does, as shown to the user
     target: str = ""
 
     def locate(self) -> Path:

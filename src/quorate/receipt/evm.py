@@ -17,7 +17,7 @@ CONTRACT_FILE = "QuorateReceipts.sol"
 _CHECK = bytes.fromhex("0f3f62c2")
 _REFUTE = bytes.fromhex("5f546dd5")
 """The selectors of the contract's two functions."""
-_WORD = 32
+_WORD = 32  # the bytes in an EVM word
 
 
 def contract_source() -> str:

@@ -16,7 +16,7 @@ from quorate.errors import MalformedBytes
 from quorate.model.text_encodings import as_utf8
 
 _FORMAT_FIRST = re.compile(rb'\s*\{\s*"format"\s*:\s*"([ \w]*)"')
-_EXPONENT = re.compile(rb"\+1\d[\s,\]}]")
+_EXPONENT = re.compile(rb"\+1\d[\s,\]}]")  # a quick test for a number such as 1.5e+17
 _STRING_OR_POWER = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|([\s:,\[]-?[1-9])(?:\.(\d{1,10}))?[eE]\+(1\d)(?=[\s,\]}])')
 _STRINGS_MAX = 200_000
 """The limit on strings to scan. Each costs a Python call and memory, and a forged file can have millions."""

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from quorate.receipt.verify import ReceiptCheck
 
 SENTENCE_COLUMNS_MAX = 100
-_NAME_COLUMNS = 11
+_NAME_COLUMNS = 11  # the width of the labels, in characters
 _TEXT_COLUMNS_MIN = 20
 _STEP_TITLES = ("step", "name", "", "what was found")
 

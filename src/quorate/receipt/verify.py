@@ -110,7 +110,7 @@ class ReceiptCheck(msgspec.Struct, frozen=True, kw_only=True):
     channel: str = ""
     accepted: bool = False
     settled: bool = False
-    height: int = 0
+    height: int = 0  # the ledger's height at the checkpoint of the receipt's latest event
     given: tuple[str, ...] = ()
     session: tuple[str, ...] = ()
     simulated: tuple[str, ...] = ()

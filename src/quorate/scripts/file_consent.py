@@ -25,7 +25,7 @@ from quorate.scripts.tracked_files import find_tracked
 if TYPE_CHECKING:
     from quorate.scripts.request import RunRequest
 
-OPTIONS_MAX = 8
+OPTIONS_MAX = 8  # with more options to pass, the error may suggest --send-needed instead
 
 
 class Need(NamedTuple):

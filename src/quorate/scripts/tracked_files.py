@@ -8,7 +8,7 @@ from pathlib import Path
 
 from quorate.environments.projects.project import folders_above
 
-GIT_S = 60
+GIT_S = 60  # the timeout of a git command
 
 
 def git_variables() -> dict[str, str]:

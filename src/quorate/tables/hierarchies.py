@@ -18,7 +18,7 @@ ROWS_MAX = 5000
 NAMES_MAX = 4000
 CODE = r"^\s*([A-Z]{0,4}[\d.\-]{0,12}\d[A-Z]??|[A-Z]{1,4})(?:XX+|xx+)?\.?(?:$|[ :])"
 INDENT = " \t\xa0\u3000.–·>-"
-CLOSE = 0.01
+CLOSE = 0.01  # the relative difference below which a parent nearly equals the sum of its children
 
 
 def parent_rows(sums: RowSums, keys: Sequence[TextColumn], rows: Any) -> list[int]:

@@ -19,7 +19,7 @@ from quorate.tables.total_labels import Categories, Labels
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
 
-TRIED_MAX = 3
+TRIED_MAX = 3  # the most labels that are tested
 SHORT_LIST_MAX = 60
 """In a column with more categories than this, a label such as All Saints or Total Care is probably a proper name."""
 

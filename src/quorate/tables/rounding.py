@@ -14,11 +14,11 @@ from quorate.tables.numbers import Numbers
 PLACES_MAX = 18
 FOUND_PLACES_MAX = 9
 """The most places that are kept regardless of magnitude. Numbers with more are tiny, or come from a computation."""
-KEPT_DIGITS = 12
+KEPT_DIGITS = 12  # the significant digits that automatically chosen places aim to keep
 KEPT_DIGITS_MIN = 6
 RANGED_DIGITS_MIN = 3  # the fewest digits that the largest number must keep if the user states a range
 FLOAT_DIGITS = 15
-WHOLE_LIMIT = 2**63
+WHOLE_LIMIT = 2**63  # scaled integers must fit in int64
 SUM_LIMIT = 2**60
 Where = Callable[[int], str]
 """A function that describes the position of the cell with an index, such as `row 7 of a.csv, column age`."""

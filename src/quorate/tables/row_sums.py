@@ -14,7 +14,7 @@ from typing import Any
 import numpy as np
 
 SAMPLE_ROWS = 500
-HUGE = 1e30
+HUGE = 1e30  # values of at least this magnitude count as 0
 GROUP_ROWS_MAX = 60
 EASY_FIT = 0.02  # a sum that matches by chance with at least this probability is no evidence
 BEYOND_CHANCE = 3

@@ -34,7 +34,7 @@ class Source(ABC):
     aliases: Sequence[Sequence[str]] = ()  # for each column, its name followed by its other names
     form = ""
     """A description of how the file was read."""
-    skipped: Sequence[str] = ()
+    skipped: Sequence[str] = ()  # phrases that say which rows were left out
     elsewhere = ""
     """Text to append to an error's fix if the file contains other tables."""
     is_plain = True

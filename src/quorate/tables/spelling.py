@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 STORED = "\x1f"
 """A suffix for a workbook cell that is stored as a number, so its decimal point is certain. `str.strip` removes it."""
-LETTERS_MAX = 100
+LETTERS_MAX = 100  # a longer cell is neither a number nor a gap
 TRUTHS = {"true": 1, "false": 0}
 _MINUS = "-−–‐‑－"
 _CURRENCY = (
@@ -63,8 +63,8 @@ class Spelling(NamedTuple):
     digits: str
     is_negative: bool
     unit: str
-    is_flagged: bool
-    is_stored: bool
+    is_flagged: bool  # a flag or a footnote mark follows the number
+    is_stored: bool  # a workbook stores the cell as a number
     has_letters: bool = False
     """Whether its flag could also be a unit, as in `85 p`."""
 

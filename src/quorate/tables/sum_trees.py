@@ -23,7 +23,7 @@ BLOCK_COST = 0.5
 UNEVEN_COST = 2  # the score penalty for a sum that mixes levels, and for each last row that is in no sum
 KNOWN_PART_DIGITS = 0.35
 """The small score per known part if a row exceeds these parts by a plausible amount for the missing ones."""
-DIGITS_MIN = 1
+DIGITS_MIN = 1  # the lowest score with which a tree can be accepted
 
 
 class Tree(NamedTuple):

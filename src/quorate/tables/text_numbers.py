@@ -20,9 +20,9 @@ from quorate.tables.spelling import TRUTHS, Spelling, is_gap, plain_number, spel
 from quorate.tables.text_column import TextColumn, column_from, column_with
 
 SHAPES_MAX = 20_000
-MANY_CELLS = 5
+MANY_CELLS = 5  # the fewest cells of each form that show that a mark groups thousands
 SAMPLE_CELLS = 30
-CODE = re.compile(r"0[0-9]{5,}")
+CODE = re.compile(r"0[0-9]{5,}")  # an ID with a leading zero
 LIST = re.compile(r"[0-9]+(,[0-9]+){2,}")
 FULL_WIDTH = str.maketrans("０１２３４５６７８９．，＋", "0123456789.,+")
 CURRENCY_IN_NAME = re.compile(

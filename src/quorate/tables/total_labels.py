@@ -10,7 +10,7 @@ import numpy as np
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
 
-DIMENSIONS_MAX = 12
+DIMENSIONS_MAX = 12  # the most comma-separated codes into which a cell is split
 _SUMS = (
     "(?:grand |sub-? ?|sous-)?tota(?:l|ls|le|li|les|ux|al|lt|is)|insg|sum|sum[amy]|summ[ae]|somm[ae]|soma"
     "|(?:zwischen|gesamt|end|jahres)summe|(?:ins)?gesamt|(?:gesamt|teil)?ergebnis|zusammen|eindtotaal|i ?alt|yhteensä"

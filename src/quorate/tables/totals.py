@@ -22,7 +22,7 @@ from quorate.tables.total_labels import Labels, derived, dimensions, is_ledger_s
 if TYPE_CHECKING:
     from quorate.tables.text_column import TextColumn
 
-LEVELS_MAX = 5
+LEVELS_MAX = 5  # the most levels of nested totals that one search looks for
 CERTAIN_DIGITS = 15
 """An unlabelled row is sure if it matches the sum of all other rows in this many digits."""
 

@@ -18,7 +18,7 @@ TABLE_TOTAL = re.compile(r"(?:SUBTOTAL\(\d+,|SUM\()[\w.]*\[[^\[\]@]+\]\)")
 CURRENCY = re.compile(
     r'\[\$([^\]-]+)|\[[^\]]*\]|[_*].|([A-Z]{0,2}\$|[£¥￥元円\u20a0-\u20bf]|zł|Kč|kr)|"\s?([A-Z]{3})\s?"'
 )
-SIGNS = {"EUR": "€", "GBP": "£", "USD": "$", "US$": "$", "JPY": "¥", "￥": "¥"}
+SIGNS = {"EUR": "€", "GBP": "£", "USD": "$", "US$": "$", "JPY": "¥", "￥": "¥"}  # currency symbols
 LOCAL_CURRENCY_FORMATS = ("5", "6", "7", "8", "42", "44")
 
 

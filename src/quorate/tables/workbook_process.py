@@ -24,7 +24,7 @@ from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, Shee
 FORMULA = rb'<c( r="\w+"|)%b[^<>]*+>\s*<f\b[^<>]*+>(?:[^<]*+</f>)?\s*+%b\s*</c>'
 NO_VALUE = FORMULA % (rb'(?![^<>]* t="str")', rb"(?:<v ?/>|<v></v>)?")
 ZERO = FORMULA % (b"", b"<v>0</v>")
-MARKED = rb'<c\1 t="inlineStr"><is><t>uncalculated-formula</t></is></c>'
+MARKED = rb'<c\1 t="inlineStr"><is><t>uncalculated-formula</t></is></c>'  # replaces a formula without a result
 
 
 def with_marked_formulas(data: bytes) -> bytes:

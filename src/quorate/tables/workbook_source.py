@@ -26,7 +26,7 @@ from quorate.tables.options import ReadingOptions
 from quorate.tables.source import folded
 from quorate.tables.spelling import STORED
 
-SPARE_BYTES = 96 * MIB
+SPARE_BYTES = 96 * MIB  # the fixed part of the subprocess's memory limit
 MEMORY_PER_BYTE = 8
 CELL_BYTES = 32
 """The memory that python-calamine needs for a cell, including the empty cells above and left of a table."""

@@ -15,8 +15,8 @@ _DID = re.compile(r"did:(quorate:[0-9a-f]{64}|key:z[0-9A-Za-z]{1,4990}|web:[\w.%
 
 
 class Authorities(NamedTuple):
-    dids: tuple[str, ...]
-    needed: int
+    dids: tuple[str, ...]  # the decentralized identifiers (DIDs) of those who may sign
+    needed: int  # how many of them must sign
 
     def signers(self, text: SignedText, resolve: Resolver = no_resolver, name: str = "text") -> tuple[str, ...]:
         """Verify that enough authorities signed `text`, and return them. Raises TooFewSignatures or BadSignature."""

@@ -30,7 +30,7 @@ from quorate.texts.strict_parsers import require_plain
 Edition = Literal[1, 2]
 NEWEST_EDITION: Final = 2
 CHARS_MAX = 2000
-SUMS_MAX = 16
+SUMS_MAX = 16  # the most + operators in an expression
 PATTERNS_MAX, PATTERN_CHARS_MAX = 4, 64
 _TRIED_PATTERN_COST_MAX = 5000
 _LOOPS = frozenset(("all", "exists", "exists_one", "filter"))
@@ -331,7 +331,7 @@ def edition_warning(text_id: str) -> str:
 class NumberField(NamedTuple):
     path: FieldPath
     words: str  # the field's name in messages
-    may_lack: bool
+    may_lack: bool  # the field may be missing
 
     def flaw(self, facts: Mapping[str, Any]) -> str:
         """Return an error message if the field is wrongly missing or is not a number, and otherwise ""."""

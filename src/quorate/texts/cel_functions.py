@@ -24,7 +24,7 @@ ARITHMETIC: _Functions = {
 }
 _OF_TEXTS: _Functions = {"contains": operator.contains, "startsWith": str.startswith, "endsWith": str.endswith}
 _DECIMAL = re.compile(r"\s*+[+-]?(\d++\.?\d*+|\.\d++)([eE][+-]?\d{1,4})?\s*", re.ASCII)
-_DIGITS = Context(prec=34, rounding=ROUND_HALF_EVEN)
+_DIGITS = Context(prec=34, rounding=ROUND_HALF_EVEN)  # the precision for converting a fraction to a string
 _LIBRARY_CALL = 20  # the cost that is charged for each value that is passed to the library
 
 

@@ -14,7 +14,7 @@ from quorate.texts.strict_parsers import read_json, typed
 
 FILE_LIST_TYPE = "application/vnd.quorate.files+sha256sum"
 FILE_LIST_BYTES_MAX = 8 << 20
-FIELD = "list"
+FIELD = "list"  # the `field` of this module's errors
 _LINE = re.compile(r"([0-9a-f]{64})  ([^\x00-\x1f\x7f\\]+)")
 
 

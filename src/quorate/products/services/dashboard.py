@@ -21,7 +21,7 @@ from quorate.products.services.client.log_search import LogSearch, describe_sile
 from quorate.products.services.client.services import Services
 from quorate.products.services.client.traffic import ServiceTraffic
 
-MESSAGES = 20
+MESSAGES = 20  # how many log messages a page requests
 AGAIN_S = 5  # how often a page refreshes
 MEMBERS_S = 6
 """How long the page waits for the members. It is bounded so that the buttons work even when the members are down."""

@@ -43,7 +43,7 @@ _ANCHOR_ROWS_MAX = 500
 _NAMING_WORDS_MAX = 500_000  # the most words of public files that are compared with the keys of rows
 _WORD = re.compile(r"-?\w++(?:[-.:/@+]\w++)*+")
 _NUMBER = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+]?[0-9]+)?")
-_GAPS = frozenset({"na", "nan", "n/a", "null", "none", "nat"})
+_GAPS = frozenset({"na", "nan", "n/a", "null", "none", "nat"})  # spellings of a missing value
 _DECIMAL_COMMA = re.compile(r"(?<=[0-9]),(?=[0-9])")
 _HAS_DECIMAL_COMMA = re.compile(r'[;\t|]|"-?[0-9]++,[0-9]++"')
 _STATISTIC = re.compile(r"""[\s"'|#,]*+((min|max)(imum)?\b|mean\b|median\b|[0-9]+%|(1st|3rd) qu)""")

@@ -44,7 +44,7 @@ from quorate.publishing.projects.project_results import ProjectRun
 from quorate.publishing.projects.step_results import StepInputs, StepRun
 from quorate.publishing.recipe_runs import RecipeRun, draft_run
 
-_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}")
+_ADDRESS = re.compile(rb"0x[0-9a-f]{6,16}")  # a printed memory address
 
 
 class Mismatch(NamedTuple):
@@ -52,7 +52,7 @@ class Mismatch(NamedTuple):
 
     difference: Difference
     step_index: int
-    done: Execution
+    done: Execution  # the confirming run
     is_in_addresses: bool
     """Whether only printed memory addresses differ. They depend on the number of files in the run."""
 

@@ -86,7 +86,7 @@ zeros to their real size, unless their total exceeds this. Then all are empty.""
 
 class _Candidate(NamedTuple):
     tree: JobTree
-    placeholders: frozenset[str] = frozenset()
+    placeholders: frozenset[str] = frozenset()  # the files whose content is replaced by zeros or by nothing
 
 
 class _Attempt(NamedTuple):

@@ -42,7 +42,7 @@ _HAS_DEADLINE = (
 _MEETS_TIMEOUTS = rb"except .*Timeout|signal\.(alarm|setitimer)\(|\.(join|wait)\((timeout ?= ?)?\d"
 _SEEDS_FROM_MACHINE = rb"(?m)^[^#\n]*\b(seed|Random(State)?|default_rng)\([^#\n]*\b(time|now|getpid)\(\)"
 _FOLLOWS_LINKS = rb"\.resolve\(|realpath|samefile|is_symlink|islink|readlink"
-_SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"
+_SUBTRACTS = rb"[\w)\]] ?- ?(?!(\w+\.)?timedelta)[a-zA-Z_]"  # a subtraction, except of a timedelta
 _ASKS_THE_MACHINE = (
     rb"platform\.(node|uname|platform|processor|release)\(|os\.(uname|getlogin)|getuser\(|gethostname|psutil\."
     rb"|os\.sysconf|getrlimit|mimetypes\.guess|disk_usage|(print\(.*|\{[\w.]*)cpu_count"

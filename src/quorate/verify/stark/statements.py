@@ -14,7 +14,7 @@ from quorate.model.contracts.stark import ARGUMENT_BYTES_MAX, StarkArgument, Sta
 from quorate.model.serialization.codec import decode, encode
 
 BETA: Final = "beta: the proof system has not been audited"
-CELL_BYTES: Final = 8
+CELL_BYTES: Final = 8  # the size of an integer argument
 LAST_PROVABLE_TRAP: Final = Trap.ABORTED
 SHOWN_BYTES_MAX: Final = 8
 

@@ -30,8 +30,8 @@ from quorate.scripts.languages.python.script import Script, ScriptSources, repor
 DJANGO = f"{HARNESS_PACKAGE}.for_django"
 _WSGI = ("bottle", "django", "falcon", "flask", "flask_cors", "flask_login", "flask_sqlalchemy", "werkzeug")
 _ASGI = ("fastapi", "litestar", "quart", "starlette")
-_GUARD = "_quorate_late_errors"
-_TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__|\(type\(\w+\),")
+_GUARD = "_quorate_late_errors"  # the module name under which `late_errors.py.txt` is shipped
+_TAKES_ERROR = re.compile(rb"exc_info\(\)|__traceback__|\(type\(\w+\),")  # code that may build an exc_info tuple
 _DOTTED_TEXT = re.compile(r"""["']([A-Za-z_]\w*(?:\.\w+)*)(?::\w+)?["']""")
 _DJANGO_LISTS = re.compile(r"(?m)^\s*\w*(?:_APPS|MIDDLEWARE)\s*\+?=\s*[\[(]([^\])]*)")
 _NOT_RUN = re.compile(r"(^|/)(tests?(/|\.py|_)|management/|[wa]sgi\.py|conftest\.py)")

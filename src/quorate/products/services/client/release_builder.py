@@ -89,7 +89,7 @@ _PRIVATE_NAME = re.compile(
     r"(~|\.(bak|backup|old|orig))?"
 )
 _PRIVATE_CONTENT = re.compile(rb"\A%b|%b" % (app_files.SQLITE, PRIVATE_KEY))
-_TOOLS = ("__pycache__", "node_modules")
+_TOOLS = ("__pycache__", "node_modules")  # directories that tools generate
 
 _MAKES_TABLES = re.compile(r"(?i)create table|create_(all|tables?)\b|executescript")
 _Function = ast.FunctionDef | ast.AsyncFunctionDef
@@ -109,8 +109,8 @@ class PackOptions(NamedTuple):
     memory_bytes: int = 0
     fuel: int = 0
     state_bytes: int = 0
-    every_ms: int = 0
-    label: str = ""
+    every_ms: int = 0  # the interval between scheduled calls of the app ("ticks")
+    label: str = ""  # a name for this version, such as v1.2
     files: tuple[Named, ...] = ()
     note: Callable[[str], None] = _silent
     run_ms: int = 0

@@ -47,7 +47,7 @@ _FIXES = {
     "the rows could not": "increase --fuel",
     "it drops the table": "keep the table, or pass --file to upload the database that was shipped before",
 }
-PROGRESS_BYTES = 50_000_000
+PROGRESS_BYTES = 50_000_000  # the upload's progress is reported at each multiple of this
 LAST_MEMBER_S = 5.0
 """How long to wait for the slowest member. After that, it has to fetch the chunks from the other members."""
 

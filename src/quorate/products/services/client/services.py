@@ -67,10 +67,10 @@ if TYPE_CHECKING:
     from quorate.products.services.client.release_builder import PackedRelease
 
 PERMIT_MS = 3_600_000  # how long the owner's permit lets its node call the members
-OPENING_MICRO = MicroCredits(1)
+OPENING_MICRO = MicroCredits(1)  # the balance with which a service is opened on the ledger
 DRAWS_MAX = 16
 """If one provider in four is up, this many draws find it with a probability of 99 %."""
-FOLLOW_S = 0.5
+FOLLOW_S = 0.5  # the pause between polls while following a log
 NOTES_S, NOTES_EVERY = 1, 8  # the wait for members' notes of failed reads; `follow` asks on every 8th poll
 LINES_AT_ONCE = 1_000
 

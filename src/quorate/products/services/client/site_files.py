@@ -28,7 +28,7 @@ BUILD_FOLDERS = ("dist", "build", "out", "_site", ".output/public", "build/clien
 OF_OTHER_HOSTS = ("_headers", "_redirects", "netlify.toml", "vercel.json")
 _UNBUILT = re.compile(rb"""<script[^<>]{1,200}src=["'][^"']{1,200}\.(jsx|tsx?)["']""")
 _SCRIPT_AT_ROOT = re.compile(r"""<script[^<>]{1,200}src=["']/([^/"'][^"'?#]{0,200})""")
-_COPY = r"(~|\.(bak|backup|old|orig|save|txt))?"
+_COPY = r"(~|\.(bak|backup|old|orig|save|txt))?"  # the optional suffix of a backup copy
 _PYTHON = re.compile(rf"(?i).*\.(py[cw]?|ipynb|sql){_COPY}")
 _SOURCE = re.compile(
     r"(?i)(.*\.(php[0-9]?|phtml|e?rb|go|rs|java|jsp|kt|scala|cs|cshtml|aspx?|exs?|cgi|p[lm]|r|lua|c|cpp|sh|ps1|tf|ejs"

@@ -33,7 +33,7 @@ class BodyOffer:
 
     chunks: HeldPieces
     admits: Callable[[NodeId], bool]
-    asked_ms: int
+    asked_ms: int  # when chunks were last requested, or else when the offer began
     is_taken: asyncio.Event = field(default_factory=asyncio.Event)
 
 

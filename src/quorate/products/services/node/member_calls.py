@@ -9,7 +9,7 @@ from quorate.node.node import Node
 from quorate.node.peers.peer_requests import PeerRequests
 
 ASK_AGAIN_S = 2.0
-CALL_S = 10.0
+CALL_S = 10.0  # the default timeout of a call
 
 
 class MemberCalls:

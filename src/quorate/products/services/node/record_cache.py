@@ -22,7 +22,7 @@ from quorate.node.peers.peer_requests import PeerRequests
 
 RECORDS_MAX = 1024
 _EVENT = type_tag(ServiceChanged).encode()
-REFRESH_S = 0.25
+REFRESH_S = 0.25  # the pause after a refresh, before the same source can cause another
 ASK_AGAIN_S, TRIES = 0.5, 10
 
 

@@ -10,7 +10,7 @@ from quorate.hosting.chunked_bodies import compute_body_limit
 from quorate.model.services.service_slot import ServiceMessage
 from quorate.model.services.web import WebReply, WebRequest
 
-_MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")
+_MARK = re.compile(r"([0-9a-f]{16})\.([0-9]{1,15})")  # a cookie value from `mark_of`
 
 
 class Served(NamedTuple):

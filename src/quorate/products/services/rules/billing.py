@@ -16,10 +16,10 @@ from quorate.model.services.service_bill import MemberTally, ServiceBill
 from quorate.model.services.service_slot import ServiceHead
 from quorate.model.units import HOUR_MS, MIB, Millis, NodeId
 
-BILL_MS = HOUR_MS
+BILL_MS = HOUR_MS  # the regular interval between bills
 LOOK_MS, TALLY_MS = 15_000, 60_000
 """A member reports its load every `LOOK_MS`. While idle, it only sends a heartbeat every `TALLY_MS`."""
-SILENCE_MS = 5 * TALLY_MS // 2
+SILENCE_MS = 5 * TALLY_MS // 2  # a member without a heartbeat for longer counts as absent
 TURN_MS = 2 * LOOK_MS
 """The leader proposes a bill first. Each further voting replica waits this much longer."""
 OVERDUE_MS = 600_000
@@ -154,7 +154,7 @@ class BillWatch:
 
 class LoadSample(NamedTuple):
     time_ms: int
-    per_mille: int
+    per_mille: int  # the load, in thousandths
 
 
 def wanted_copies(record: ServiceRecord, samples: Sequence[LoadSample]) -> int:

@@ -11,14 +11,14 @@ from quorate.model.units import NodeId
 
 BEAT_MS = 250
 """How often an active leader sends a heartbeat, and how often a member resends an unanswered message."""
-SILENCE_MS = 1_000
+SILENCE_MS = 1_000  # how long the leader may be silent while a member waits for it
 EXPECTED_MS_MIN = 400  # the shortest wait before silence counts
-UNANSWERED_MS = 5_000
+UNANSWERED_MS = 5_000  # how long a member waits for progress before it suspects the leader
 CROWDED_OUT_MS = 30_000
 """How long a leader may keep a message waiting while it fills its slots (batches) with other messages."""
 DOUBT_MS = 2_000
 """How long a member's announced suspicion stays valid."""
-ABSENT_MS = 300_000
+ABSENT_MS = 300_000  # a member that is silent for longer is to be replaced
 WRONG_RESULTS_MAX = 3
 """A member that signs this many wrong results within an hour is replaced."""
 

@@ -23,7 +23,7 @@ from quorate.model.units import Digest, NodeId
 
 UNSIGNED = sentence(403, "no gateway of this network has signed this request")
 OTHER_GATEWAY = sentence(403, "this service takes messages only through the gateways that its owner has named")
-_VISIT = "service visit"
+_VISIT = "service visit"  # the domain separator of the signature and the digest
 
 
 def idempotent_name(request: WebRequest) -> Digest | None:

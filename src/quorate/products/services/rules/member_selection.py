@@ -16,7 +16,7 @@ SILENCE_MS = 300
 SILENCE_MS_MAX = 2_000
 SLOW_FOR_MS, DOUBTED_FOR_MS, LIAR_FOR_MS = 5_000, 60_000, 24 * 3_600_000
 SHOWN_FOR_MS = 5_000  # how long a status report counts
-CONTRADICTIONS_MAX = 3
+CONTRADICTIONS_MAX = 3  # a member is avoided once this many of its recent replies were contradicted
 CONTRADICTION_COUNTS_MS = 3_600_000
 AVOIDED_FOR_MS = 600_000
 
@@ -27,14 +27,14 @@ class MemberGauge:
     A slow or avoided member is queried last, and a barred member is not queried at all.
     """
 
-    trip_ms: float | None = None
+    trip_ms: float | None = None  # the smoothed round-trip time of status polls
     asked: int = 0
     slow_until: int = 0
     barred_until: int = 0
     shown: OutlookShown | None = None
-    shown_ms: int = 0
+    shown_ms: int = 0  # when `shown` arrived
     avoided_until: int = 0
-    contradicted_ms: tuple[int, ...] = ()
+    contradicted_ms: tuple[int, ...] = ()  # when other members last contradicted its replies
 
     def count_contradiction(self, now: int) -> bool:
         """Count a reply of a native app that the other members contradict. Return whether the member is now avoided.

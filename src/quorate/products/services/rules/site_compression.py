@@ -11,8 +11,8 @@ from contextlib import aclosing
 
 _HEADER = b"\x1f\x8b\x08\0\0\0\0\0\0\xff"
 """The gzip header: deflate, without a file name or a timestamp."""
-_LAST_BLOCK = b"\x03\0"
-_WANTED = re.compile(r"gzip(;q=(1(\.0*)?|0\.0*[1-9][0-9]*))?")
+_LAST_BLOCK = b"\x03\0"  # an empty final deflate block
+_WANTED = re.compile(r"gzip(;q=(1(\.0*)?|0\.0*[1-9][0-9]*))?")  # an Accept-Encoding item that allows gzip
 
 
 def accepts_gzip(accept_encoding: str) -> bool:

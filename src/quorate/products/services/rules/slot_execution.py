@@ -48,10 +48,10 @@ from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.runtime.runner_interface import AppCall, AppEnd, AppRunner, AppState
 
 PIECES_A_STEP = 64
-ERROR_BYTES = 1024
+ERROR_BYTES = 1024  # how much of a failed start's reply is quoted
 ENTRY_BYTES = 512
 """The overhead that each message adds to the size of the history, in addition to its bodies and its log."""
-TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")
+TICK = WebRequest("POST", OWN_PATHS + "tick", (), b"")  # the request of a timer message
 START = WebRequest("POST", OWN_PATHS + "start", (), b"")
 NO_START = "it does not start: "
 WROTE = "a read has changed /state, and the change was dropped: use POST, PUT, PATCH or DELETE"

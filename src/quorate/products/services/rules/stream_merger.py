@@ -18,7 +18,7 @@ AHEAD_BYTES_MAX = MIB
 
 @dataclass
 class _Report:
-    since: int
+    since: int  # one member's report covers the messages in `range(since, until)`
     until: int
     events: deque[NumberedEvent] = field(default_factory=deque)
     size_bytes: int = 0

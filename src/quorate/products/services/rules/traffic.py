@@ -27,8 +27,8 @@ NO_REQUESTS = RequestCounts((0,) * len(STATUS_CLASSES), (0,) * BUCKETS, 0)
 class RequestCounter:
     """The mutable form of `RequestCounts`."""
 
-    statuses: list[int] = field(default_factory=lambda: list(NO_REQUESTS.statuses))
-    latencies: list[int] = field(default_factory=lambda: list(NO_REQUESTS.latencies))
+    statuses: list[int] = field(default_factory=lambda: list(NO_REQUESTS.statuses))  # a count for each status class
+    latencies: list[int] = field(default_factory=lambda: list(NO_REQUESTS.latencies))  # see `LATENCY_BOUNDS_MS`
     total_ms: int = 0
 
     def count(self, status_class: int, took_ms: int | None) -> None:

@@ -27,7 +27,7 @@ PAGES_MAX = 12
 PAGE_BYTES, LINKS_MAX = 256 * KIB, 200
 """The limits of the search for links in one page."""
 REPORT_CHARACTERS = 600
-FAILURES = (500, 507)
+FAILURES = (500, 507)  # the HTTP statuses that mean that the app has failed
 _NO_DATA = re.compile(r"(\.log|\.pid|-wal|-shm|-journal)$|(^|/)(\.quorate-|logs/|logs?\.txt$)")
 _DJANGO_MIGRATION = "_quorate_app.for_django:migrate"
 _LINK = re.compile(r"""<a\s[^<>]{0,200}?href=["']([^"'#\s]{1,200})""")

@@ -17,7 +17,7 @@ STALLED_MS = 10_000
 """A transfer that makes no progress for this long is aborted, and an offered body that nobody requests is dropped."""
 REPORT_MS = 500  # how often a replica tells the others whether it has a body
 REPORT_COUNTS_MS = 2_500  # how long such a report is valid
-ROOM_BYTES = 512 * MIB
+ROOM_BYTES = 512 * MIB  # a node's memory for bodies in transit; transfers with members may fill twice as much
 SENDER_ROOM_BYTES = 128 * MIB
 
 

@@ -11,7 +11,7 @@ from quorate.model.services import web
 from quorate.products.services.runtime.runner_interface import AppCall
 
 NO_WEBSOCKET = "a service has no WebSocket; take messages by POST, and write events to /out/stream/NAME"
-OWN_HEADERS = "quorate-"
+OWN_HEADERS = "quorate-"  # the prefix of Quorate's own headers
 _NOT_PASSED = ("content-length", "proxy", *web.HOP_HEADERS)
 """`Proxy` would become HTTP_PROXY, which libraries read as their proxy setting."""
 _PASSED_NAME = re.compile(r"[a-z0-9-]+")

@@ -23,7 +23,7 @@ from quorate.model.units import Digest
 from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile, PieceFolder, PieceReader
 
-_SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_SENT_NAME = re.compile(rb"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")  # a valid file name in a directory of `/out`
 _LOCK = b".lock"
 
 

@@ -72,9 +72,9 @@ class AppCallEnded(frames.Frame, frozen=True):
     size_bytes: Count
     fuel: Count
     log: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_LOG_BYTES_MAX)]
-    events: _Sent
-    letters: _Sent
-    wrote: bool
+    events: _Sent  # the files of `/out/stream`
+    letters: _Sent  # the files of `/out/send`: messages to other services
+    wrote: bool  # a read changed `/state`, and the change was discarded
     failure: Annotated[str, msgspec.Meta(max_length=1024)]
     pieces: tuple[bytes, ...]
     body: bytes

@@ -20,7 +20,7 @@ from quorate.products.services.runtime.runner_interface import AppState
 from quorate.products.services.runtime.state import PieceFile
 
 CONFLICTS_MAX = 8
-_INSTANCE = b"instance"
+_INSTANCE = b"instance"  # Flask's instance directory
 _PLAIN_PATH = re.compile(rb"app/(\.?[^./][^/]{0,200})")
 _SQLITE_HEAD = b"SQLite format 3\0"
 _UNLISTED = (*CODE_FOLDERS, b".quorate-")

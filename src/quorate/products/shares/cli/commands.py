@@ -70,7 +70,7 @@ class LibraryOptions(TableOptions):
     output: OutputOptions = PLAIN
 
 
-USUAL = LibraryOptions()
+USUAL = LibraryOptions()  # the default options
 app = PreparedApp(
     name="shares",
     help=WHO,

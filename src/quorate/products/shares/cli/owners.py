@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from quorate.products.shares.client.owners.propose import Proposed
 
 AVERAGE = "average"
-READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)
+READ = (errors.BadProposal, errors.RevealingPlan, errors.MissingExtra)  # errors that each command's help lists
 TABLE = (errors.BadTable, errors.OwnerShape, errors.OwnerRange, errors.RowsNotAligned, errors.OwnerWithdrew)
 ProposalFolder = Annotated[Path, Parameter(help="The directory that `quorate shares propose` created.")]
 OwnTable = Annotated[Path | None, Parameter(help="Your table; for an average, your vector as .npy or text.")]

@@ -26,8 +26,8 @@ from quorate.privacy.claims import FUEL_BUCKET_MIN, bucket
 from quorate.privacy.tier import PlanInputs
 from quorate.privacy.tiers import tier_named
 
-RUN_MS = 60_000
-ROUND_MS = 300
+RUN_MS = 60_000  # the base of the computed time limit
+ROUND_MS = 300  # added to it for each round of communication
 SENT_BYTES_PER_MS = 1_000
 FUEL_PER_MS = 10**6
 """These four constants set the default time limit. It suits a slow machine on another continent, at 1 MB a second."""

@@ -18,7 +18,7 @@ from quorate.products.shares.client.functions import relu, secret
 from quorate.products.shares.client.program import SharesProgram
 from quorate.tables.fixed_point import PLACES_MAX
 
-PLACES = 5
+PLACES = 5  # the default number of decimal places
 
 
 def _gemm(left: Any, right: Any, bias: Any = 0, **attrs: Any) -> Any:

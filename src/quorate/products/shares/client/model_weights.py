@@ -19,7 +19,7 @@ from quorate.products.shares.client.functions import public as public_value
 from quorate.products.shares.client.program import SharesProgram
 from quorate.tables import Column, DataTable, column_of
 
-COMPARED_PLACES = 9
+COMPARED_PLACES = 9  # the decimal places for the programs that make comparisons
 SCORED_PLACES = 15
 """`score` makes no comparisons, so its values can have more decimal places without overflow."""
 DIGITS_MIN = 3

@@ -27,7 +27,7 @@ class _Inbox:
 
     waiting: deque[bytes] = field(default_factory=deque)
     count: int = 0
-    opened_bytes: int = 0
+    opened_bytes: int = 0  # the bytes decrypted so far
 
 
 class PartySession:

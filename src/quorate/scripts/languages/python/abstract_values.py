@@ -11,7 +11,7 @@ from quorate.scripts.languages.python import file_calls
 from quorate.scripts.languages.python.abstract_argparse import ScriptParser, converted
 from quorate.scripts.languages.python.file_calls import ANY, UNKNOWN, PathText, is_known, joined, text_of
 
-ITEMS_MAX = 64
+ITEMS_MAX = 64  # the longest list or range that is tracked
 _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 
@@ -30,7 +30,7 @@ class Bindings:
 
 class OwnFunction(NamedTuple):
     node: _Definition
-    names: Bindings
+    names: Bindings  # the scope in which the function was defined
     bound: tuple[Any, ...] = ()  # for a method, the object or class that becomes its first argument
 
 

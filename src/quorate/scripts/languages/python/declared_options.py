@@ -8,11 +8,11 @@ from collections.abc import Iterator, Sequence
 
 from quorate.scripts.languages.python.source_analysis import PythonFile
 
-_ABBREVIATING = {"argparse", "configargparse", "optparse", "getopt", "docopt"}
+_ABBREVIATING = {"argparse", "configargparse", "optparse", "getopt", "docopt"}  # these accept abbreviated options
 _FROM_PARAMETERS = {"fire", "typer", "cyclopts", "defopt", "argh", "plac", "clize", "tyro", "jsonargparse"}
 _FROM_FIELDS = {"tyro", "jsonargparse", "simple_parsing", "tap", "pydantic_settings", "draccus"}
 _WITH_HELP = (_ABBREVIATING - {"getopt"}) | _FROM_PARAMETERS | _FROM_FIELDS | {"click", "rich_click", "absl", "hydra"}
-_READERS = _WITH_HELP | {"getopt", "fileinput", "unittest", "pytest", "doctest", "runpy"}
+_READERS = _WITH_HELP | {"getopt", "fileinput", "unittest", "pytest", "doctest", "runpy"}  # these read the command line
 _OPTION = re.compile(r"(?<![\w-])--\w[\w-]*|(?<![\w-])-h\b")
 _ONLY_OPTIONS = re.compile(r"\^?(--\w[\w-]*|-h)(=.*|\s*/\s*--[\w-]+)?")
 

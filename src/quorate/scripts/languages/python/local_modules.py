@@ -37,12 +37,12 @@ _ADDS_FOLDER = ("sys.path.insert", "sys.path.append", "sys.path.extend", "site.a
 _COMPUTES = re.compile(rb"sys\b.*\bpath|import_?(lib|_)|runpy|pkgutil|pydoc|addsitedir|discover")
 _HAS_ALNUM = re.compile(r"[^\W_]")
 """A module pattern must contain a letter or a digit, or it would match the whole directory."""
-_EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")
+_EXAMPLE = re.compile(r"(?m)^\s*>>> (?:from ([\w.]+) )?import ([\w., ]+)")  # an import in a doctest
 ANY = "*"
 """A wildcard for the part of a string that is unknown before the run."""
 VALUES_MAX = 200
 _DEPTH_MAX = 24
-_SAME = ("str", "fspath", "as_posix", "expanduser", "list", "sorted", "lower", "strip")
+_SAME = ("str", "fspath", "as_posix", "expanduser", "list", "sorted", "lower", "strip")  # treated as identity functions
 _CALLS: Mapping[str, Callable[..., str]] = {
     **dict.fromkeys(_SAME, lambda text: text),
     **dict.fromkeys(("abspath", "realpath", "resolve", "absolute"), os.path.abspath),
@@ -77,7 +77,7 @@ class WantedModule(NamedTuple):
 
 
 class OwnModule(NamedTuple):
-    local: Path
+    local: Path  # its path on this machine
     source: bytes
     reach: Reach
     file: PythonFile | BadScript

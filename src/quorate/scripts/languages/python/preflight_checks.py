@@ -17,7 +17,7 @@ from quorate.scripts.languages.python.source_analysis import PythonFile
 
 _JPEG_NAME = re.compile(r"(?i)(.*\.)?jpe?g")
 _WORD_SIZE_CALLS = ("hash", "sys.getsizeof", "struct.calcsize")
-_PROCESSES = unsupported_calls.obstacle_named("subprocess.run")
+_PROCESSES = unsupported_calls.obstacle_named("subprocess.run")  # the obstacle to starting a process
 _C_LONG = re.compile(r"ctypes\.c_(u?long|s?size_t)")
 _TAKES_FORMAT = re.compile(r"array\.array|struct\.(Struct|(iter_)?(un)?pack(_from|_into)?)")
 _NATIVE_LONG = re.compile(r"(?=.*[lLnNP])@?[\d\s%{}xcbB?hHiIlLqQnNefdspP]+")

@@ -76,7 +76,7 @@ class Script(NamedTuple):
     also: tuple[Path | str, ...] = ()
     """Files and modules that the script runs without importing them, such as tests."""
     notebook: Notebook | None = None
-    is_uploaded: bool = False
+    is_uploaded: bool = False  # it came from a web form, and not from a local project
     versions: VersionOptions = VersionOptions()
 
     @property

@@ -14,7 +14,7 @@ from quorate.execute.runtimes.known_starters import KnownStarter, prefer_stored
 from quorate.execute.starter_packing import join_starter, packed_sources
 from quorate.model.runs.workspace import PACKAGES, RunFile
 
-_PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""
+_PATTERN = rb"""(?<=["'])[\w./=-]*\*[\w./=*?-]*(?=\\?["'])"""  # a string literal with a wildcard
 _BRINGS_NUMPY = rb"numpy|pandas|scipy|sklearn|matplotlib|pylab|seaborn|statsmodels|patsy|networkx|joblib|pickle"
 _MENTIONS = {"numpy": _BRINGS_NUMPY, "pandas": _BRINGS_NUMPY, "sys": rb"maxsize\b(?! ?=[^=])"}
 """Patterns for code that may use a module. Other libraries also return numpy and pandas objects. In `sys`, the starter

@@ -23,7 +23,7 @@ _PLACEHOLDER = re.compile(r"%\d{0,2}[sd]|\{\w{1,80}\}")
 
 
 _PROJECT_ROOT = re.compile(r"\bhere\b|rprojroot")
-_SHARED_FORMATS = ("_output.yml", "_output.yaml", "_site.yml")
+_SHARED_FORMATS = ("_output.yml", "_output.yaml", "_site.yml")  # output settings for a directory's documents
 
 
 def find_files(source: Path, text: str, kind: str | None) -> NamedFiles:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from quorate.environments.conda.project import CondaProject
     from quorate.environments.version_options import VersionOptions
 
-_RENDERED = (".docx", ".epub", ".html", ".odt", ".pdf", ".pptx")
+_RENDERED = (".docx", ".epub", ".html", ".odt", ".pdf", ".pptx")  # the suffixes of rendered documents
 _RENV_PROFILE = b'source("renv/activate.R")'
 _PACKRAT_PROFILE = b'source("packrat/init.R")'
 _COMMENT_LINE = re.compile(rb"(?m)^[ \t]*#[^\r\n]*")

@@ -83,7 +83,7 @@ class _Bracket:
     sign: str
     is_sure: bool
     call: Call | None = None
-    is_header: bool = False
+    is_header: bool = False  # it follows a keyword of `_HEADERS`, so a body comes after it
     is_guarded: bool = False
 
     def add(self, token: Token) -> None:

@@ -17,14 +17,14 @@ from quorate.scripts.user_locale import find_user_locale
 _SHELL_VARIABLES = frozenset(("HOME", "PATH", "PWD", "OLDPWD", "SHELL", "SHLVL", "TMPDIR", "TZ", "LANG", "LC_ALL", "_"))
 """Variables that the job or its shell sets itself."""
 _COMMENT = r"(?m)(^|\s)#.*$"
-_USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"
+_USE = r"(?<!\\)\$[{(]?([A-Za-z_]\w*)"  # a reference to a variable
 _ASSIGNMENT = r"(?m)(?:^[ \t]*(?:export[ \t]+)?|;[ \t]*)([A-Za-z_]\w*) *:?=(?![^\n]*\$[{(]?\1\b)"
 """An assignment that does not use the old value. make's `?=` keeps that value, so it does not match."""
 _UNSORTED_FIND = r"(?m)\b(find|grep -\w*[rR]\w*) (?![^\n]*(\bsort\b|\bwc\b|-delete\b))"
 _TESTS_PROGRAM = r"\b(?:which|command -v|type -[pP]) +([\w.+-]+)"
 _TESTS_PERMISSIONS = r"(\[|\btest)( !)? -x |\bstat [^\n]*%[aA]|-perm\b|-executable\b"
 _DRAWS_IN_AWK = r"\bawk [^|]*\brand\(\)"
-_COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"
+_COLLATES = r"(?m)\b(sort|ls|comm|join)\b(?! -[nghV])|\s[\w./-]*(/\*|\*[\w.])"  # depends on the sort order
 
 
 def list_shell_differences(text: str, sent_variables: Collection[str]) -> Iterator[str]:

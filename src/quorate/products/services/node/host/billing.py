@@ -31,7 +31,7 @@ class _BillHandler:
     head: ServiceHead
     stored_bytes: int = 0
     told_ms: int = 0  # when this member last sent its heartbeat, a `MemberTally`
-    ended_ms: int = 0
+    ended_ms: int = 0  # when this member saw that the service had ended, or 0
     bill: ServiceBill | None = None
     signatures: dict[NodeId, bytes] = field(default_factory=dict)
     is_posting: bool = False

@@ -28,7 +28,7 @@ from quorate.products.services.rules import draft_rules
 from quorate.products.services.rules.admission import TIME_OFF_MS_MAX
 from quorate.products.services.rules.failure_detector import BEAT_MS, UNANSWERED_MS
 
-AGAIN_MS = 2 * BEAT_MS
+AGAIN_MS = 2 * BEAT_MS  # the interval between resends
 URGENT_MS = 1_000
 """If a draft is still undecided after this time, a member aborts its run of an earlier draft in its favour."""
 YIELD_MS = 2 * UNANSWERED_MS
@@ -41,15 +41,15 @@ DRAFTS_MAX = 3
 class _Draft:
     """The `attempt`-th draft after one head. `said_ms` times the next resend, and `ran_ms` is when our run ended."""
 
-    said: SlotDrafted
+    said: SlotDrafted  # the leader's message with the draft
     statement: DraftResult
     attempt: int
-    is_late: bool
-    taken_ms: int
+    is_late: bool  # on arrival, the slot's time was more than `TIME_OFF_MS_MAX` in the past
+    taken_ms: int  # when this member received the draft
     said_ms: int
-    is_admitted: bool = False
+    is_admitted: bool = False  # it is valid, and may follow this member's head
     ran_ms: int | None = None
-    quorum_ms: int | None = None
+    quorum_ms: int | None = None  # when the leader first had a quorum of results
     block: tuple[MessageSlot, tuple[SignedDraftResult, ...]] | None = None
 
 

@@ -11,7 +11,7 @@ from quorate.model.units import MIB, NodeId
 from quorate.node.loop.loop_turn import Turn
 from quorate.products.services.rules.stream_merger import EVENT_BYTES
 
-KEPT_BYTES = MIB
+KEPT_BYTES = MIB  # beyond this size, the oldest events are dropped
 GATEWAY_STREAMS_MAX = 512
 
 

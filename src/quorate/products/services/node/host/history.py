@@ -12,7 +12,7 @@ from quorate.node.loop.rows import pack, unpack
 from quorate.products.services.node.host.rows import ENTRY, NAME, OWN, UNSENT, ServiceRows
 from quorate.products.services.node.host.stored_bodies import StoredBodies
 
-_OUTLINE = b"history"
+_OUTLINE = b"history"  # the key of the row that stores the gaps and the releases
 
 
 class HistoryGap(msgspec.Struct, frozen=True):

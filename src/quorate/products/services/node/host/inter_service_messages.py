@@ -39,7 +39,7 @@ NAME_MS = 5_000
 @dataclass
 class _Delivery:
     to: ServiceRecord | None = None
-    answered: set[NodeId] = field(default_factory=set)
+    answered: set[NodeId] = field(default_factory=set)  # the receiver's replicas that have acknowledged
     done: asyncio.Event = field(default_factory=asyncio.Event)
 
 

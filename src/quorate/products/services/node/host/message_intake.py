@@ -26,7 +26,7 @@ from quorate.products.services.rules.failure_detector import BEAT_MS, CROWDED_OU
 from quorate.products.services.rules.gateway_signatures import gateway_refusal
 
 PASS_ON_MS = 4 * BEAT_MS
-GATEWAYS_MAX = 8
+GATEWAYS_MAX = 8  # the most gateways that may wait for the reply to one message
 NOT_WARRANTED = sentence(403, "no visitor may send this request")
 CROWDED = sentence(503, "too many messages wait for this service; try again in a moment")
 

@@ -53,7 +53,7 @@ SNAPSHOT_MS, SNAPSHOT_BYTES = 5_000, 32 * MIB
 SWEEP_BYTES_MIN = 64 * MIB
 BEHIND_MS = 200
 """How long a member waits for a slot whose proof has arrived first."""
-AGAIN_S = 0.25
+AGAIN_S = 0.25  # the pause after a background task has failed
 _SNAPSHOT = b"snapshot"
 
 OWN_RUN_S = 1.0

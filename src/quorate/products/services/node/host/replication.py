@@ -42,8 +42,8 @@ log = logging.getLogger("quorate.node")
 AWAKE_MS = 3_000
 """How long a leader keeps sending frequent heartbeats after its last slot."""
 SLEEPING_BEAT_MS = 30_000
-AGAIN_MS = 2 * BEAT_MS
-_SAVED = b"keeping"
+AGAIN_MS = 2 * BEAT_MS  # the interval between resends
+_SAVED = b"keeping"  # the key of the row with the voting state and the last accepted slot
 
 
 class _Saved(msgspec.Struct, frozen=True):

@@ -47,7 +47,7 @@ from quorate.products.services.rules.trial import Trial
 Q = TypeVar("Q", bound=Value)
 CALLS_MAX = 16
 """The most calls from one node that are handled concurrently."""
-ORDER_S = 120
+ORDER_S = 120  # how long a call waits for its message to be agreed
 TRIAL_POLL_S = 5
 
 

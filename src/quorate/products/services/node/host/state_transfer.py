@@ -32,7 +32,7 @@ from quorate.products.services.rules.owner_signatures import order_in
 from quorate.products.services.rules.sealed_calls import answer_in, entries_from, sealed_call
 
 T = TypeVar("T")
-ASK_S = 3.0
+ASK_S = 3.0  # the timeout of one call to a member
 TURN_MS = 3_000
 PIECES_AHEAD_MAX = 16 * CALL_PIECES_MAX
 ENTRIES_A_SAVE = 64

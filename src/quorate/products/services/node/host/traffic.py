@@ -36,13 +36,13 @@ from quorate.products.services.rules.traffic import RequestCounter, classify_rep
 
 SETTLE_MS = 500
 """A read is counted only after this delay, during which the gateway can withdraw it. So no count ever decreases."""
-READS_KEPT = 1_024
+READS_KEPT = 1_024  # per service: the most reads that wait to be counted, and the most read keys remembered
 QUESTION_BYTES_MAX = 128
 ReadKey = tuple[NodeId, bytes]
 
 
 class _UnsettledRead(NamedTuple):
-    due_ms: int
+    due_ms: int  # when the read is to be counted
     time_ms: int
     status_class: int
     took_ms: int

@@ -37,11 +37,11 @@ class _Upload:
     sender: NodeId
     since_ms: int
     held: ExitStack
-    gateways: dict[NodeId, None] = field(default_factory=dict)
+    gateways: dict[NodeId, None] = field(default_factory=dict)  # an ordered set of those that sent the message
     reports: dict[NodeId, tuple[bool, int]] = field(default_factory=dict)
     task: asyncio.Task[None] | None = None
-    stored_ms: int | None = None
-    reported_ms: int | None = None
+    stored_ms: int | None = None  # when this member finished storing the body
+    reported_ms: int | None = None  # when it last sent its report to the other voting replicas
 
 
 class UploadIntake:

@@ -19,7 +19,7 @@ from quorate.products.services.rules.backend import Served
 from quorate.products.services.rules.stream_merger import StreamMerger
 
 FEEDS_MAX, SERVICE_FEEDS_MAX = 1_024, 256
-FEED_BYTES = 512 * KIB
+FEED_BYTES = 512 * KIB  # the size of each feed's ring buffer
 FIRST_MS = 500  # the interval of subscription requests until a feed has begun
 RENEW_MS = LEASE_MS // 4
 BEGIN_MS = 5_000  # how long a reader waits for its feed to begin

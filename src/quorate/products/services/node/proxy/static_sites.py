@@ -22,7 +22,7 @@ from quorate.products.services.rules.site_compression import deflated, gzipped
 from quorate.products.services.rules.static_sites import page_of
 
 CACHE_BYTES = 64 * MIB
-DEFLATED_BYTES = 16 * MIB
+DEFLATED_BYTES = 16 * MIB  # the size of the cache of compressed chunks
 WHOLE_BYTES_MAX = 32 * KIB
 """A file up to this size is sent in one part, because a stream would cost more than the file itself."""
 PIECE_BYTES = 256

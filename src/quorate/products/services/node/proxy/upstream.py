@@ -41,7 +41,7 @@ from quorate.products.services.rules.member_selection import (
 
 LOOK_MS = 1_000
 """How often the gateway polls all members for their status ("outlook") while visitors are active."""
-POLLS_KEPT = 4
+POLLS_KEPT = 4  # only responses to this many latest polls are accepted
 CURRENT_MS = 2_500  # how long a confirmed version counts as current
 ASK_AGAIN_MS = 1_000
 LAST_WAIT_MS = 1_500  # the remaining wait once all were asked and an honest one has declined

@@ -30,7 +30,7 @@ TOUCHED = 0
 class FileRecord(NamedTuple):
     """A regular file. `blocks` has the digests of its data chunks, and `unsaved` the indexes of the new ones."""
 
-    piece: Digest
+    piece: Digest  # the digest of the file's root chunk
     size_bytes: int
     blocks: tuple[Digest, ...]
     inode: int

@@ -23,8 +23,8 @@ from quorate.products.services.runtime.native.state_layers import CallFailed, La
 PROJECT = "/app"
 PINS = ".pins"
 """The determinism shim's own file in /dev/shm. The harness resets it for each fork."""
-_FIXED_FOLDERS = ("/", "/etc", "/call")
-_SENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_FIXED_FOLDERS = ("/", "/etc", "/call")  # the directories that the app must not change
+_SENT_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")  # a valid file name in a directory of `/out`
 
 
 class JailFiles:

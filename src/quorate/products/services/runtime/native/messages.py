@@ -46,7 +46,7 @@ class RunNativeCall(frames.Frame, frozen=True):
     output_bytes_max: int
     is_read: bool
     is_start: bool  # the call starts the app, and serves no request
-    migrate: str
+    migrate: str  # the release's migration if this call starts the app, or else ""
 
 
 class NativeCallEnded(frames.Frame, frozen=True):

@@ -51,7 +51,7 @@ OWN_BYTES = 32 * MIB
 """The approximate memory use of the supervisor itself."""
 IDLE_POLL_S = 0.25
 CONFLICTS_LOGGED_MAX = 8
-FAILURE_BYTES = 400
+FAILURE_BYTES = 400  # the limit on the length of the harness's error message
 LOST = "the process that holds the imported app ended or stopped answering, twice"
 
 _ACCESS, _CLOSED_UNWRITTEN, _OPEN = 0x1, 0x10, 0x20

@@ -29,9 +29,9 @@ READY = b"R"
 CALL = b"C"
 FRESH_CALL = b"F"
 """Like `CALL`, but the template was imported on the state of this same call, so it cannot be stale."""
-DYING_S = 5.0
+DYING_S = 5.0  # how long to wait for killed processes to end
 IDLE_CPU_MS_MAX = 100
-_CREDENTIALS = struct.Struct("iII")
+_CREDENTIALS = struct.Struct("iII")  # struct ucred: the sender's pid, uid and gid
 
 
 class LimitExceeded(CallFailed):

@@ -19,7 +19,7 @@ from quorate.products.shares.client.owners.proposal_summary import ProposedWork
 from quorate.tables import FILE_BYTES_MAX, Column, DataTable, table
 from quorate.tables.rounding import FOUND_PLACES_MAX, PlacesAdvice
 
-NO_ROWS = Digest(bytes(DIGEST_BYTES))
+NO_ROWS = Digest(bytes(DIGEST_BYTES))  # the value of `OwnNumbers.rows` if there is no key column
 OR_ASK = "or ask the proposer for another proposal"
 AVERAGE_PLACES = 6
 QUIET_ROUNDING_MAX = 0.001

@@ -45,13 +45,13 @@ from quorate.products.shares.client.owners.proposal_folder import (
 )
 from quorate.products.shares.client.owners.proposal_summary import ProposalReading, ProposedWork
 
-REPEATED = "repeated-data"
+REPEATED = "repeated-data"  # the value of --allow that permits data that was used before
 WITHDRAWN = b"withdrawn"
 
 
 class _KeptJoin(msgspec.Struct, frozen=True):
     key: bytes
-    prints: list[bytes]
+    prints: list[bytes]  # the digests of the owner's columns or vector
     file: bytes
     numbers: bytes = b""
     """A digest of the parsed values, which depend on the decimal mark. Releases up to 0.2.0 did not store it."""

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from quorate.client.gaussian_noise import DELTA_PPB, SENSITIVITY, delta_of, scale_for
 
 DELTA = DELTA_PPB / 10**9
-EPSILON_BUDGET = 10.0
+EPSILON_BUDGET = 10.0  # the default limit on an owner's total privacy loss
 DEVIATION_MIN = 16
 """In units of the last decimal place. From this size, a sum of discrete Gaussians looks like a single one."""
 DEVIATIONS_OF_ROOM = 20  # the allowed range of a value leaves room for this much noise

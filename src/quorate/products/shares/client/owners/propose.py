@@ -45,7 +45,7 @@ from quorate.tables import Column, DataTable, column_of, table
 from quorate.tables.fixed_point import FOUND_PLACES_MAX
 
 HOURS, HOURS_MAX = 72, 24 * 30
-TRIED_MAX = 64
+TRIED_MAX = 64  # the most combinations of operators that are quoted
 EPSILON_MAX = 1000
 AVERAGED_MAX = 8_300_000
 """The most numbers, over all owners, whose shares fit into the input of one operator."""
@@ -56,7 +56,7 @@ OwnerNames = Mapping[str, str] | Sequence[str]
 class ExpectedTable:
     """The table that a study requires from one owner. `expect` creates it."""
 
-    stand_in: DataTable
+    stand_in: DataTable  # a table of dummy values with the required columns, for tracing
     key: str
     declared: frozenset[str] = frozenset()
     """The columns whose decimal places the study declares."""
@@ -240,9 +240,9 @@ class ProposalTerms(NamedTuple):
     """The terms of a proposal. `owners` maps each name to an id, or to "" for the network member of that name."""
 
     owners: dict[str, str]
-    least: int | None = None
+    least: int | None = None  # the fewest owners that must take part; None means all
     operators: str | Sequence[str] | None = None
-    hours: float = HOURS
+    hours: float = HOURS  # how long the proposal stays open
 
 
 async def propose(client: Client, folder: FolderName, proposed: Proposed, terms: ProposalTerms) -> ProposedWork:

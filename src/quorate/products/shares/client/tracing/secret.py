@@ -57,7 +57,7 @@ class ClientStep:
     arguments: tuple[Any, ...]
     keywords: dict[str, Any]
     shape: tuple[int, ...]
-    kind: str
+    kind: str  # numpy's kind of the elements: "b", "i" or "f"
     cause: str
 
 
