@@ -39,7 +39,6 @@ KINDS = {
     "model": "model",
     "plan": "script on shares",
 }
-# the sentence for each outcome of a spot check
 SPOT_MARKS = {
     "": "One provider ran it, and nobody checked it",
     "right": "One provider ran it, and a second run has confirmed it",

@@ -12,7 +12,6 @@ from quorate.execute.functions.added.generation import (
 from quorate.model.units import MIB
 
 LANGUAGES = {"de": "German", "fr": "French", "ro": "Romanian"}
-# the required values of configuration keys
 FIXED = {
     "architectures": ["T5ForConditionalGeneration"],
     "feed_forward_proj": "relu",

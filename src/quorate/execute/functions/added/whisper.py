@@ -13,7 +13,6 @@ PREPROCESSOR = "preprocessor_config.json"
 PROCESSOR = "processor_config.json"
 HEAD_SIZE = 64
 VOCABULARY = 51865
-# the required values of configuration keys
 FIXED = {
     "activation_function": "gelu",
     "scale_embedding": False,
