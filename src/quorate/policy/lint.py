@@ -21,7 +21,6 @@ from quorate.texts.cel import Fault, tokens_of
 
 SAMPLES_MAX = 2_000
 """The most samples that are tried for one rule, or for one pair of rules."""
-# the consequence, at each decision point, if no rule allows anything there
 CLOSED = {
     "start": "no job starts",
     "offer": "no provider gets a job",

@@ -41,7 +41,6 @@ class ProverProcesses:
         return os.path.isfile(self._note)
 
     async def passes(self) -> bool:
-        """Return whether the self-test passes. Run it unless it has passed before."""
         async with lock_note(self._note):
             return self.has_passed() or await self._run_self_test()
 

@@ -104,7 +104,6 @@ class _StepTable(_Table, frozen=True, kw_only=True):
     data_class: _Label | None = None
     purpose: _Label | None = None
     credentials: Annotated[tuple[_DemandTable, ...], Meta(max_length=4)] | None = None
-    # sealed inputs that the signatures bind
     pin: Annotated[tuple[str, ...], Meta(min_length=1, max_length=32)] | None = None
     operators: Annotated[tuple[str, ...], Meta(min_length=3)] | None = None
     disclose: Literal["inputs", "outputs"] | None = None

@@ -47,7 +47,6 @@ from quorate.tables.workbook_source import WorkbookSource, convert_sheet
 
 EMPTY_SHARE = 0.05
 """The placeholder for any share of missing values, because the real share would reveal a statistic of the data."""
-# texts that commonly stand for a missing value
 _MARKERS = (
     "",
     " ",

@@ -75,7 +75,6 @@ _ON_DEMAND_NATIVELY = (
 )
 """More rules for the native runtime. Edition 2 includes some of these modules, and cannot run the current FastAPI."""
 _PLUGINS = re.compile(r"(django|flask|quart).*|email-validator|python-(dotenv|multipart)|itsdangerous|pygments|pytz")
-# servers, drivers and development tools, which being listed does not suffice to upload
 _TOOLS = re.compile(
     r"(gunicorn|uvicorn|uwsgi|waitress|gevent|eventlet|greenlet|uvloop|httptools|psycopg2?|mysqlclient|pip|pipenv|wheel"
     r"|setuptools|virtualenv|pkg-resources|pytest|coverage|tox|black|ruff|flake8|pylint|astroid|isort|mypy|autopep8"

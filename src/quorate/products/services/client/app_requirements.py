@@ -20,7 +20,6 @@ from quorate.environments.pure.package import name_of
 from quorate.errors import BadScript
 from quorate.files.script_source import parsed
 
-# the names under which a requirements file is looked for
 _LISTS = (
     *("requirements.txt", "Requirements.txt", "requirement.txt", "requirements.in", "requirements"),
     *(f"requirements/{name}.txt" for name in ("production", "prod", "base", "common")),

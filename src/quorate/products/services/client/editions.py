@@ -78,7 +78,6 @@ class ServicePast(NamedTuple):
         return replace(release, inherits_state=self.inherits_state)
 
     def tell(self, requested: int | None, note: Callable[[str], None], newest: int = EDITION) -> None:
-        """Mention an available upgrade, unless the user has requested an edition."""
         newest = min(newest, EDITION)  # the native edition is no upgrade for an app that does not need it
         if requested is None and self.edition and self.edition < newest:
             note(

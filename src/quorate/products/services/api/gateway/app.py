@@ -44,7 +44,7 @@ LOCAL_DOMAIN = "localhost"
 CONNECTIONS = 16_384
 ADDRESSES_MIN = 8
 """The minimum number of addresses that it takes to use up all connections."""
-BODIES_BYTES = 256 * MIB  # the memory that all ordinary request bodies share
+BODIES_BYTES = 256 * MIB  # the shared memory limit for request and reply bodies, other than large ones
 LARGE_BODIES_BYTES = 512 * MIB
 """A separate memory pool for uploads and large downloads, which are slow and must not starve other requests."""
 BODY_S = 900
