@@ -108,7 +108,7 @@ class Windows(Part, frozen=True):
 
     commit_ms: Ms
     reveal_ms: Ms
-    cancel_ms: Ms  # how long the ledger waits before it ends a job at the requester's request
+    cancel_ms: Ms  # for providers to add evidence, before a job ends without a proven outcome
 
 
 class Genesis(Value, frozen=True, tag="genesis"):

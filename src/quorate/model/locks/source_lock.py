@@ -28,7 +28,6 @@ ORIGIN_TITLES = {
     "address": "another repository",
 }
 _PATH = r"\w[\w.-]*(/\w[\w.-]*)*"
-# the pattern of `reference` for each origin that is not a git host
 _REFERENCES = {
     "cran": "",
     "address": "",

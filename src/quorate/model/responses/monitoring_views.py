@@ -13,7 +13,6 @@ StepName = Literal["submit", "match", "distribute", "execute", "verify", "settle
 StepState = Literal["done", "under_way", "to_come", "failed", "skipped"]
 VoteState = Literal["due", "sealed", "shown", "agreed", "dissented", "failed", "none"]
 Period = Literal["minute", "hour"]
-# how many periods of each length keep their counts
 PERIODS_KEPT: dict[Period, int] = {"minute": 24 * 60, "hour": 90 * 24}
 
 

@@ -61,7 +61,6 @@ _BASE_FILES, _VALIDATOR_KEYS = ("config.json", "identity.key", "tls.pem", "tls.k
 _NEEDED = (GENESIS, "authority.pem", *(f"node/{name}" for name in _BASE_FILES))
 _NETWORK_FILES = (GENESIS, "authority.pem", "artefact.key", "validator")
 _OR_RECOVER = "; if the server's disk is lost, you need a recovery file and quorate network recover"
-# the further files that a backup must have, by role
 _NEEDED_BY = {
     "provider": (STORE, "node/seal.key", "artefact.key"),
     "requester": (STORE, "client/identity.key"),
