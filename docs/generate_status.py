@@ -26,8 +26,9 @@ attackers can do.
 
 The tier of an area says what further work you can expect there. In every tier, a program that was written against a
 release keeps working in later releases. No part of Quorate has had an independent audit, whatever its tier."""
-OPEN_FEATURES = """This table has the goals of the project that are not fully met, under the names that
-`quorate doctor --all` prints. In those names, "Tier 1" is the privacy tier `split`, and "Tier 3" is `enclave`."""
+OPEN_FEATURES = """This table has the goals of the project that are not fully met, and what each still needs.
+`quorate doctor --all` lists them together with the goals that are met. In that list, "Tier 1" is the privacy tier
+`split`, and "Tier 3" is `enclave`. SEV-SNP and TDX are the enclaves of AMD and Intel."""
 PRINTED_FIELDS = ("feature", "state", "kind", "note")
 PAGE_SECTIONS = ("tiers", "gaps")
 """The keys of the table that describe the page. Every other key is the id of a feature."""
@@ -49,7 +50,7 @@ def format_page(table: dict[str, Any]) -> str:
         lines += ["", f"## {heading}", "", "| subject | state | what that means |", "| --- | --- | --- |"]
         lines += [f"| {gap['subject']} | {gap['state']} | {gap['text']} |" for gap in gaps]
     lines += ["", "## What each open feature waits for", "", OPEN_FEATURES]
-    lines += ["", "| feature | waits for |", "| --- | --- |"]
+    lines += ["", "| goal | waits for |", "| --- | --- |"]
     lines += [f"| {row['feature']} | {row['waits_for']} |" for row in table.values() if "waits_for" in row]
     return "\n".join(lines) + "\n"
 
