@@ -61,7 +61,7 @@ class UptimeRecord(msgspec.Struct, frozen=True):
     counted: int = 0
     covered: int = 0
     allowance: int = 0
-    hours: int = 0  # the total of accounted hours
+    hours: int = 0  # the hours accounted since it began to promise uptime
     missed: int = 0  # how many of those it was absent
 
 
@@ -511,7 +511,7 @@ class State(msgspec.Struct, frozen=True, kw_only=True):
     services: Table[Digest, ServiceRow]
     service_names: Table[str, Digest]
     undrawn_services: Table[bytes, OpenService]
-    answered: Table[bytes, Answered]  # the first response to each recent transaction
+    answered: Table[bytes, Answered]  # recent first responses, except those kept with an escrow
     used: Table[tuple[bytes, str], int]
     ticket_funds: Table[Digest, TicketFund]
     purchases: Table[bytes, Purchase]

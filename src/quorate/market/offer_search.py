@@ -35,7 +35,7 @@ NEIGHBOURS_MAX = 16
 """The maximum number of machines from one neighbourhood, for a job whose members must be in different ones."""
 NEAR_MS = 16
 """Response times below this count as equally near. Above it, each doubling adds one step of distance."""
-_UNMEASURED = 64  # the distance of a provider that has never responded
+_UNMEASURED = 64  # the distance of a provider whose response time is unknown
 
 
 def tier_subject(name: str) -> str:

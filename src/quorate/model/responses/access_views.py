@@ -8,7 +8,7 @@ from quorate.model.units import MIB, Count, Small, Word
 
 RoleName: TypeAlias = Literal["viewer", "submitter", "manager", "operator"]
 Via: TypeAlias = Literal["socket", "session", "token", "stranger"]
-DAYS_MAX = 90  # the longest lifetime of a token or an invitation
+DAYS_MAX = 90  # the longest lifetime of a token, or of an invitation to a tenant
 Days: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=DAYS_MAX)]
 TOKEN_DAYS = 30
 INVITATION_DAYS = 7

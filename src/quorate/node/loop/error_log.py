@@ -16,7 +16,7 @@ from quorate.model.units import Millis
 
 log = logging.getLogger("quorate.node")
 
-QUIET_MS = 60_000  # the minimum time between two lines about one kind of error
+QUIET_MS = 60_000  # the minimum time between two lines with the same source and kind of error
 KINDS_MAX = 1_000
 """If more kinds of errors than this are tracked, the rate limits are reset."""
 

@@ -54,7 +54,7 @@ class DatedBlobs:
         return await self._store.has(digest)
 
     def small(self, digest: Digest) -> bytes | None:
-        """Return the blob if it is stored as a database row and is not being deleted, or else None."""
+        """Return the blob if it is stored as an intact database row and is not being deleted, or else None."""
         return None if digest in self._sweeper.leaving else self._store.small(digest)
 
     async def read_range(self, digest: Digest, offset: int, size: int) -> bytes | None:
