@@ -147,7 +147,7 @@ class Task(msgspec.Struct, frozen=True, kw_only=True):
     given: tuple[str, ...] = ()
     dependencies: tuple[Module, ...] = ()
     workspace: Workspace = NO_WORKSPACE
-    started_ms: int = 0  # the time at which the guest's clock begins
+    started_ms: int = 0  # the default start of the guest's clock; a WASI guest sees it only if it is given "clock"
     blocks: BlockSource | None = None
     saves: Saves | None = None
     requester: bytes = b""

@@ -84,7 +84,7 @@ class RunTask(Frame, frozen=True):
     given: tuple[str, ...]
     dependencies: tuple[bytes, ...]
     workspace: Workspace
-    started_ms: int  # the time at which the guest's clock begins
+    started_ms: int  # the time at which the guest's clock begins, if it is given "clock"
     is_stoppable: bool
 
 

@@ -16,7 +16,7 @@ from quorate.model.nodes.addresses import LinkKind, parse_endpoint
 from quorate.model.units import NodeId
 
 _OVERHEAD_BYTES_MAX = 4096
-_DIAL_MS = 4000  # the timeout for opening a link, and the longest pause between retries
+_DIAL_MS = 4000  # the timeout for opening a link, and the longest pause before redialling a learned address
 _PUT_US_MAX = "transport/link/tx/queue/congestion_control/block/wait_before_close"
 """Zenoh closes a link that does not accept a whole frame in this time. A blob range takes seconds on a lossy link."""
 _DROPPING_QUEUES = {
@@ -24,7 +24,7 @@ _DROPPING_QUEUES = {
     "transport/link/tx/queue/congestion_control/drop/wait_before_drop": 10_000,
 }
 """A short frame is dropped if its queue stays full for 10 ms. These are Zenoh's longest queues, of 1 MiB."""
-_OWNED = ["declare_subscriber", "liveliness_token"]  # message types that a node may send only for its own keys
+_OWNED = ["declare_subscriber", "liveliness_token"]  # without hubs, a node may send these only for its own keys
 _WATCHED = ["liveliness_query", "declare_liveliness_subscriber"]  # message types for observing liveliness tokens
 _ANSWERED = ["declare_queryable", "reply"]  # message types for answering discovery queries
 _OTHER = ["delete", "query"]

@@ -77,7 +77,7 @@ class FunctionLoaded(Frame, frozen=True):
     build's files. With `is_shared`, workers are forked from one load; otherwise each worker loads it again."""
 
     build: bytes
-    exact: bool  # whether the function declares that the same call always gives the same bytes
+    exact: bool  # whether the function declares that the same call always gives the same bytes; false on a GPU
     example: CallFunction | None = None
     answer: bytes | None = None
     stamps: dict[bytes, str] = msgspec.field(default_factory=dict)

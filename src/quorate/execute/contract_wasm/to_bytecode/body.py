@@ -17,7 +17,7 @@ LOCAL_USES: Final = frozenset({"local.get", "local.set", "local.tee"})
 _ONE_INDEX: Final = """br br_if call return_call throw global.get global.set memory.size memory.grow memory.fill
     data.drop elem.drop ref.func table.get table.set table.grow table.size table.fill"""
 _TWO_INDICES: Final = "call_indirect return_call_indirect memory.copy memory.init table.init table.copy"
-# how many index operands each instruction has
+# how many numbers follow each opcode: indexes, or the alignment and offset of a load or store
 _INDICES: Final = {
     **dict.fromkeys((*_ONE_INDEX.split(), *LOCAL_USES), 1),
     **dict.fromkeys((*_TWO_INDICES.split(), *ACCESSES, "f32.load", "f64.load", "f32.store", "f64.store"), 2),
