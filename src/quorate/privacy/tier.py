@@ -249,7 +249,7 @@ class TierCells(NamedTuple):
     """A tier's row in the table that compares all tiers. Keep the texts short."""
 
     sees: str  # who can read the data
-    one_dishonest: str  # what one dishonest operator can do
+    one_dishonest: str  # what one dishonest party can do
     two_dishonest: str
     hardware: str
     extra_work: str

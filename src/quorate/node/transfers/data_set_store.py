@@ -40,7 +40,7 @@ from quorate.ports import Chunks, Clock, Row, Store
 
 log = logging.getLogger("quorate.node")
 
-FETCHED_DAYS = 7  # the minimum retention period of a set that is fetched for a job
+FETCHED_DAYS = 7  # a set fetched for a job is kept at least this long, unless its space is needed
 SETS_MAX = 1_024
 _SET, _DIGESTS, _HOLDER, _SENT = "data_set", "data_chunks", "data_holder", "data_sent"
 _KEPT, _KEPT_LIST = "data_kept", "data_kept_list"

@@ -21,7 +21,7 @@ from quorate.scripts.steps.job_step import JobStep, command_kind, split_command
 
 _IN_PLACE = ("-q", "build_ext", "--inplace")
 _ACTIONS = ("build_ext", "build", "install", "develop")
-_HERE = r"""["']?\.{1,2}/?(\[.*\])?["']?(?![^\s;])"""  # the path . or .. as an argument of pip
+_HERE = r"""["']?\.{1,2}/?(\[.*\])?["']?(?![^\s;])"""  # the path . or .. as a requirement for pip
 _BUILDS = re.compile(rf"\bpip3? +install\b[^;&|\n]* {_HERE}|\bsetup\.py\b.* ({'|'.join(_ACTIONS)})\b")
 _LISTS_ITSELF = re.compile(rf"(?m)^((-e|--editable) +)?{_HERE}")
 

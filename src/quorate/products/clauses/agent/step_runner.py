@@ -27,7 +27,7 @@ JOBS_AT_ONCE = 64
 """More jobs would only queue at the providers, where their timeouts run and a case's `rank` (urgency) is ignored."""
 AGAIN_S, AGAIN_S_MAX = 0.5, 30.0  # the first and the longest pause before a stage is retried
 UNREACHED = "the node or the ledger does not respond"
-_WITH_JOB = ("starting", "running", "cancelling")  # the stages in which a step holds its semaphore slots
+_WITH_JOB = ("starting", "running", "cancelling")  # in these stages, a step keeps its slots between retries
 
 
 class JobPlaces:

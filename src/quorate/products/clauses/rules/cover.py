@@ -35,7 +35,7 @@ WITNESSES_MAX = 16
 UNLIMITED = 2**63 - 1
 TIME_MS_MAX = 253_402_300_799_000
 """The end of the year 9999."""
-_RECORD_BYTES = ID_BYTES + 8 + 32  # a stored payment: recipient, amount and trail
+_RECORD_BYTES = ID_BYTES + 8 + 32  # the start of a stored payment: recipient, amount and trail
 _KEYED_NUMBERS = (b"since", b"until", b"end_epoch", b"length", b"limit")
 """The keys under which the contract's state stores the numeric fields of `KeyedTerms`, in field order."""
 

@@ -74,7 +74,7 @@ class AppCallEnded(frames.Frame, frozen=True):
     log: Annotated[bytes, msgspec.Meta(max_length=MESSAGE_LOG_BYTES_MAX)]
     events: _Sent  # the files of `/out/stream`
     letters: _Sent  # the files of `/out/send`: messages to other services
-    wrote: bool  # a read changed `/state`, and the change was discarded
+    wrote: bool  # a read changed `/state` or tried to send something, and that was discarded
     failure: Annotated[str, msgspec.Meta(max_length=1024)]
     pieces: tuple[bytes, ...]
     body: bytes

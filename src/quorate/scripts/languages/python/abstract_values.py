@@ -11,7 +11,7 @@ from quorate.scripts.languages.python import file_calls
 from quorate.scripts.languages.python.abstract_argparse import ScriptParser, converted
 from quorate.scripts.languages.python.file_calls import ANY, UNKNOWN, PathText, is_known, joined, text_of
 
-ITEMS_MAX = 64  # the longest list or range that is tracked
+ITEMS_MAX = 64  # the most items of a converted list, an expanded range or an unrolled loop
 _Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
 

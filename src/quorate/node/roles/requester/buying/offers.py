@@ -49,7 +49,7 @@ ASK_PROVIDER_MS = 1_000
 ASK_PROVIDER_MS_MAX = 600_000
 IDLE_MS = 30_000
 """In a large network, a node without jobs for this long polls the ledger only at this interval."""
-SILENT_MS = 3_000  # after this long without a response from the ledger, offers are presumed valid
+SILENT_MS = 3_000  # after this long without a response from the ledger, members' offers may be presumed valid
 PRESUMED_LASTS_MS = 600_000
 """The minimum remaining lifetime of an offer that is saved without the ledger's confirmation, and the minimum interval
 between two such offers of one member, which could otherwise fill the disk."""
