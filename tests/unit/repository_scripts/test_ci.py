@@ -28,7 +28,7 @@ exit "$(cat "$n.status")"
 PYTHON = """#!/bin/sh
 case "$2" in
 --commit) printf 'always.py\\ndrawn.py\\n' ;;
---shards) mkdir "$3"; for n in 0 1 2; do echo "shard_$n.py" >"$3/$n"; done ;;
+--shards) mkdir "$3"; for n in $(seq 0 16); do echo "shard_$n.py" >"$3/$n"; done ;;
 --changed) ;;
 tests.*) echo "$2" >>scripts.txt ;;
 *) echo "$1" >>scripts.txt ;;
@@ -135,10 +135,11 @@ def test_the_tests_that_lack_genuine_evidence_are_named(tmp_path: Path) -> None:
 
 
 def test_a_full_run_takes_every_shard_and_records_the_times(tmp_path: Path) -> None:
-    done = ci(tmp_path, *[(0, GOOD)] * 4, arguments="--all")
+    done = ci(tmp_path, *[(0, GOOD)] * 3, arguments="--all")
     assert done.returncode == 0, done.stderr
-    shards = [f"test-slow ARGS=shard_{number}.py" for number in range(3)]
-    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *shards]
+    files = [f"shard_{number}.py" for number in range(17)]
+    groups = [f"test-slow ARGS={' '.join(group)}" for group in (files[:15], files[15:])]
+    assert (tmp_path / "runs").read_text().splitlines() == ["test bare", *groups]
     recorders = [
         "tests.support.execution_record.instrument",
         "scripts/record_durations.py",
@@ -148,10 +149,17 @@ def test_a_full_run_takes_every_shard_and_records_the_times(tmp_path: Path) -> N
 
 
 def test_a_full_run_goes_on_after_a_failed_shard_and_says_how_to_repeat_it(tmp_path: Path) -> None:
-    done = ci(tmp_path, (0, GOOD), (0, GOOD), (1, LATE), (1, "no second chance"), (0, GOOD), arguments="--all")
+    report = "FAILED shard_1.py::test_it - assert 3.1 < 2.0\nERROR shard_12.py"
+    done = ci(tmp_path, (0, GOOD), (1, report), (1, "no second chance"), (0, GOOD), arguments="--all")
     assert done.returncode == 1
-    assert "resume it with: .ci/run --all 1 2\n" in done.stdout.rpartition("== shard 2")[2]
-    assert done.stderr.endswith("run them with: .ci/run --all 1\n")
+    assert "resume it with: .ci/run --all 1 12 15 16\n" in done.stdout.rpartition("== shards 15 16")[2]
+    assert done.stderr.endswith("run them with: .ci/run --all 1 12\n")
+
+
+@pytest.mark.parametrize("report", ["Killed", "FAILED shard_15.py::test_it\ntotal: 1 failed; some tests did not run"])
+def test_no_shard_of_a_group_passes_if_its_run_broke_off(tmp_path: Path, report: str) -> None:
+    done = ci(tmp_path, (0, GOOD), (0, GOOD), (2, report), (1, "no second chance"), arguments="--all")
+    assert done.stderr.endswith("run them with: .ci/run --all 15 16\n")
 
 
 def test_a_resumed_run_takes_and_claims_only_its_shards(tmp_path: Path) -> None:
