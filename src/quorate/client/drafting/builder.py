@@ -513,7 +513,7 @@ class Builder:
         if self._proof.place not in ("", place):
             raise ContradictoryOptions(
                 "the option away cannot be used together with here: away buys from providers, and here runs the "
-                "job on it",
+                "job on your own node",
                 field="away",
                 fix="omit one of them",
             )

@@ -274,6 +274,6 @@ class FunctionCalls(Generic[R]):
             for file in saved:
                 if file.how == "beside":
                     print(f"quorate: kept your {file.path!r}, and wrote {str(file.place)!r}", file=sys.stderr)
-            fix = "only an out= directory in which you do not work"
+            fix = "only an out= directory apart from your own files"
         if unsaved:
             print(f"quorate: {self._name} wrote {unsaved[0][:80]!r}; {fix} saves such files", file=sys.stderr)
