@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     Naming = Callable[[type], str] | None
     Finding = Callable[[str], type] | None
 
-_OWN = "own"  # takes the place of the library's name for the classes that `own_values` handles
+_OWN = "own"
 
 
 def taken_apart(value: object, name_of: Naming) -> dict[str, Any] | None:

@@ -14,7 +14,7 @@ _KNOWN = {*sys.stdlib_module_names, "numpy", "pandas", "scipy", "sklearn", "jobl
 """These work in a copy, and draw from `random` or `numpy.random`, which each call seeds anew."""
 _PREPARES_IMPORTS = ("environ", "putenv", "dotenv", "sys.path", "sys.modules", "meta_path", "monkey")
 """Code with these words may decide how a library is imported."""
-_ACTS = ("this", "antigravity", "__main__", "__hello__")  # importing these has side effects
+_ACTS = ("this", "antigravity", "__main__", "__hello__")
 _HAVE_VALUES = {"collections", "dataclasses", "datetime", "decimal", "enum", "fractions", "pathlib", "typing", "uuid"}
 
 

@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-PIECE_BYTES = 16_384  # the size of the first read from standard input
+PIECE_BYTES = 16_384
 SEED_BYTES = 32
 
 

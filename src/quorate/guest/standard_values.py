@@ -9,7 +9,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_FACTORIES = (None, int, float, str, list, set, dict, Counter)  # the supported factories of a defaultdict
+_FACTORIES = (None, int, float, str, list, set, dict, Counter)
 
 
 def exactly(kind: type, part: Any) -> Any:

@@ -17,7 +17,7 @@ RETURNED, RAISED = "returned.value", "raised.value"
 """The files that a call leaves."""
 DEPTH_MAX = 64
 EQUAL_HASHES_MAX = 256
-_GROUPS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"e", frozenset: b"z"}  # the letter of each collection
+_GROUPS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"e", frozenset: b"z"}
 _GROUP_OF = {letter: kind for kind, letter in _GROUPS.items()}
 _CONSTANTS = (None, False, True)
 

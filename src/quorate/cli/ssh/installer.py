@@ -36,11 +36,11 @@ T = TypeVar("T")
 
 REPLY = "quorate-reply "
 FREE_BYTES_MIN = 1 << 30
-COMMAND_S = 3600  # the timeout of one subprocess
-START_S = 120  # how long `_retry` keeps trying
+COMMAND_S = 3600
+START_S = 120
 POLL_S = 1
 PROCESSORS = ("x86_64", "aarch64")
-DRAINED = "not_serving"  # the health problem of a drained node, which accepts no new jobs
+DRAINED = "not_serving"
 NOT_RUNNING_EXIT_CODE = 61
 LIMITATIONS = ("memory", "runtime")
 """The codes of problems with which a node still works. An upgrade accepts those that the node already had."""

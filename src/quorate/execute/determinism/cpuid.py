@@ -17,12 +17,12 @@ from pathlib import Path
 from iced_x86 import Decoder, Instruction, Mnemonic, OpKind, Register  # type: ignore[import-not-found,unused-ignore]
 
 CPUID = b"\x0f\xa2"
-TRAP = b"\x0f\x0a"  # the invalid instruction that replaces each `cpuid`
+TRAP = b"\x0f\x0a"
 SYSTEM_LOADER = "ld-linux-x86-64.so.2"
 """Commands without pins start with it. So it stays as it is, and `c/loader.c` takes a rewritten copy."""
 PINNED_LOADER = "ld-pinned.so"
-NEAR_BYTES = 256  # how far around a possible `cpuid` is decoded, if it is outside the known functions
-NEAR_INSTRUCTIONS = 6  # how many instructions are then examined, up to and including that `cpuid`
+NEAR_BYTES = 256
+NEAR_INSTRUCTIONS = 6
 USUAL_NAMES = "MOV MOVSXD MOVZX LEA XCHG XOR AND OR ADD SUB SHL SHR CMP TEST BT PUSH POP CPUID RET JE JNE JB JL SETNE"
 USUAL = {getattr(Mnemonic, name) for name in USUAL_NAMES.split()}
 
@@ -33,7 +33,7 @@ EM_X86_64 = 62
 SHF_EXECINSTR = 4
 DT_FLAGS_1 = 0x6FFFFFFB
 DF_1_PIE = 0x08000000
-SORTED_TABLE = b"\x01\x1b\x03\x3b"  # the start of an .eh_frame_hdr that has the usual sorted table of functions
+SORTED_TABLE = b"\x01\x1b\x03\x3b"
 
 
 class ElfFile:

@@ -19,7 +19,7 @@ import cbor2
 import numpy as np
 
 SEED = 1
-ONLY_FATAL = 4  # a log level of onnxruntime
+ONLY_FATAL = 4
 
 
 def read_arrays(stream: BinaryIO) -> dict[str, Any]:

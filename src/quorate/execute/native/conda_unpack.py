@@ -23,7 +23,7 @@ MIB, BLOCK_BYTES = 1 << 20, 4096
 ENTRIES_MAX, DEPTH_MAX, PATH_BYTES_MAX, NAME_BYTES_MAX = 200_000, 48, 1024, 255
 UNPACKED_BYTES_MAX, GROWTH_MAX, SMALL_BYTES = 8192 * MIB, 100, 64 * MIB
 """A package may unpack to SMALL_BYTES plus GROWTH_MAX times its size. Files that are left out count too."""
-ATTRIBUTES_MAX = 64  # the most pax headers of one tar member
+ATTRIBUTES_MAX = 64
 AR_HEADER_BYTES = 60
 INDEX, PATHS, HAS_PREFIX, LINK = "info/index.json", "info/paths.json", "info/has_prefix", "info/link.json"
 INFO_BYTES_MAX = {INDEX: MIB, PATHS: 64 * MIB, HAS_PREFIX: 16 * MIB, LINK: MIB}

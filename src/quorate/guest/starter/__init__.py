@@ -23,7 +23,7 @@ PACKAGES = "/tmp/.packages"
 """Where the packages of the job lie while it runs: a script that lists its folder must not find them."""
 FOLDER = "/"
 """The working folder, whose new files come back. The script may leave it."""
-OWN_FILE = "<starter>"  # the prefix of the file names under which the starter's parts are compiled
+OWN_FILE = "<starter>"
 sources: "dict[str, str]" = {}
 """The text of each other module of this folder. Those that few runs need lie packed under the empty name."""
 compiled: "dict[str, bytes]" = {}

@@ -35,7 +35,7 @@ NOT_TAKEN = ("PWD", "OLDPWD", "SHLVL", "_", "CONDA_PREFIX", "_CONDA_PYTHON_SYSCO
 """With CONDA_PREFIX, tools would try to install into the job. Old compilers set the last one for their own Python."""
 ACTIVATE = 'for script; do . "$script"; done < /dev/null > /dev/null 2>&1; env -0'
 RENDER = "rmarkdown::render(Sys.getenv('_JOB_DOCUMENT'), quiet = TRUE)"
-NOT_FOUND = 127  # the shell's exit code for a missing command
+NOT_FOUND = 127
 
 
 def prepare(file_times: "dict[str, int] | None", has_commands: bool) -> None:

@@ -31,11 +31,11 @@ class BrokenProcessPool(BrokenExecutor):
 
 
 class ThreadPoolExecutor(Executor):
-    _broken: Any = BrokenThreadPool  # the exception class for a pool that has failed
-    _pack: Any = staticmethod(lambda value: value)  # applied to each call and result that passes to or from a worker
+    _broken: Any = BrokenThreadPool
+    _pack: Any = staticmethod(lambda value: value)
     _unpack: Any = _pack
     _method = ""
-    _tasks_max: int | None = None  # per worker
+    _tasks_max: int | None = None
 
     def __init__(
         self, max_workers: int | None = None, thread_name_prefix: str = "", initializer: Any = None, initargs: Any = ()

@@ -11,8 +11,8 @@ from .wide_types import as_operands, replace, script_computes
 _OPERATORS = {"add": "add", "sub": "subtract", "mul": "multiply", "truediv": "divide", "floordiv": "floor_divide"}
 _OPERATORS |= {"mod": "remainder", "pow": "power"}
 _DIVISIONS = ("divide", "floor_divide", "remainder", "fmod")
-_WITH_POLES = ("log", "log2", "log10", "log1p", "arctanh")  # an infinite result counts as division by zero
-_SHRINKING = ("multiply", "divide", "power", "square", "exp", "exp2")  # the functions checked for underflow
+_WITH_POLES = ("log", "log2", "log10", "log1p", "arctanh")
+_SHRINKING = ("multiply", "divide", "power", "square", "exp", "exp2")
 _NOT_BY_ELEMENT = ("matmul", "matvec", "vecmat", "vecdot", "outer")
 _WORDS = {"divide": "divide by zero", "over": "overflow", "under": "underflow", "invalid": "invalid value"}
 

@@ -10,7 +10,7 @@ from typing import Any
 
 from . import IS_NATIVE, figures
 
-WINDOWS = f"module://{__package__}.matplotlib_backend"  # the backend that replaces those with windows
+WINDOWS = f"module://{__package__}.matplotlib_backend"
 _OF_EDITORS = (
     "inline",
     "module://matplotlib_inline.backend_inline",

@@ -7,8 +7,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_TRUE = sys.maxsize  # the interpreter's real value
-_WIDE = 2**63 - 1  # the value on a 64-bit machine
+_TRUE = sys.maxsize
+_WIDE = 2**63 - 1
 
 
 def adapt(module: "Any") -> None:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _SIGNS = ("sleep", "timeout", "Thread(", "Thread)", "Queue", "Event", "Condition", "Barrier", "Semaphore", "Pipe")
 """The functions of a file without these words run as they are, at their full speed."""
 _WAITING = "sleep get put join wait wait_for acquire result exception recv poll start run map starmap apply shutdown"
-_HERE = "<this module>"  # a placeholder constant, replaced by this module in the compiled generator
+_HERE = "<this module>"
 ROUNDS_S = 0.001
 is_due = cycle([False] * 9999 + [True]).__next__
 """A loop lets the others run after 10,000 rounds, which count as ROUNDS_S."""

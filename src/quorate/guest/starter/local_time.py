@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 _EPOCH, _SECOND = datetime(1970, 1, 1), timedelta(seconds=1)
-_OLD_NAMES = ("EST5EDT", "CST6CDT", "MST7MDT", "PST8PDT")  # zone names that look like POSIX TZ rules
+_OLD_NAMES = ("EST5EDT", "CST6CDT", "MST7MDT", "PST8PDT")
 _MONTH_S = 30 * 86_400
 _zone: "Any" = UTC
 if tzif:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 PATHS_MAX = 5000
-MACHINE = ("/proc/", "/sys/", "/dev/", "/run/", "/resume/", "/.dockerenv/", "/tmp/.")  # prefixes that are not recorded
+MACHINE = ("/proc/", "/sys/", "/dev/", "/run/", "/resume/", "/.dockerenv/", "/tmp/.")
 SYSTEM = (*READ_ONLY, "/bin/", "/sbin/", "/etc/", os.path.expanduser("~/."))
 """What libraries look for there is their own affair."""
 PASSING_ON = (

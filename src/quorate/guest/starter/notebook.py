@@ -15,7 +15,7 @@ from typing import Any
 from . import figures, notebook_display, open_imports, without_own_frames
 from .notebook_display import outputs
 
-_COROUTINE = 0x80  # inspect.CO_COROUTINE
+_COROUTINE = 0x80
 
 
 class _Stream:

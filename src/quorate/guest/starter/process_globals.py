@@ -29,7 +29,7 @@ class Memory:
         self.process: Any = None
 
 
-MAIN = scheduler.memory = Memory({})  # the variables of the main process
+MAIN = scheduler.memory = Memory({})
 
 
 def switch(other: Memory | None) -> None:

@@ -10,9 +10,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-_TOPS = ("/", "/dev/shm")  # the directories from which the search for files starts
+_TOPS = ("/", "/dev/shm")
 _NOT_SAVED = ("/usr", "/proc", "/dev", "/dev/shm/.pins", JOURNAL)
-_STAMP_BYTES = 24  # the size of one file's stamp, which is compared to detect a change
+_STAMP_BYTES = 24
 
 
 def nameless_file() -> int:

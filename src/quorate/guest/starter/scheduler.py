@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     Ready = Callable[[], object] | None
     Steps = Generator[tuple[Ready, float | None], bool, Any]
 
-_UNPAUSED = "a comprehension, a generator, a special method or a library"  # where a thread cannot pause
+_UNPAUSED = "a comprehension, a generator, a special method or a library"
 NEVER = float("inf")
 LATE_S = 0.0001
 """Each timeout ends this much too late, as real ones do: ten sleeps of 0.1 s end after one of 1 s."""

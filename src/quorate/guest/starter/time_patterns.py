@@ -7,9 +7,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_KNOWN = frozenset("aAbBcCdDeFgGhHIjmMnprRsStTuUVwWxXyYzZ")  # the directives that are left to the C library
-_NUMBERS = "CdegGHIjklmMsSuUVwWyY"  # the directives that give a number
-_LIKE = {"k": "H", "l": "I", "P": "p"}  # missing directives, and the known ones from which they are derived
+_KNOWN = frozenset("aAbBcCdDeFgGhHIjmMnprRsStTuUVwWxXyYzZ")
+_NUMBERS = "CdegGHIjklmMsSuUVwWyY"
+_LIKE = {"k": "H", "l": "I", "P": "p"}
 _plain = time.strftime
 
 

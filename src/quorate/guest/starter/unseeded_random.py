@@ -18,7 +18,7 @@ _unseeded: "dict[Any, Any]" = {}
 """For each generator without a seed: the function that reads its state, and the state with which it began."""
 _global_states: "list[Any]" = []
 """The functions that read the states of the generators behind `random.random` and `numpy.random.random`."""
-_BETWEEN = ("random", "secrets", "uuid", __name__)  # modules whose frames are skipped to find the caller
+_BETWEEN = ("random", "secrets", "uuid", __name__)
 CLOCK_SEED_MIN = 10**6
 CLOCK_SEED_AGE_S = 2
 

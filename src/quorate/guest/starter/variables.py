@@ -10,7 +10,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_BETWEEN = ("os", "collections.abc", "_collections_abc", "posixpath")  # frames skipped to find the caller
+_BETWEEN = ("os", "collections.abc", "_collections_abc", "posixpath")
 
 
 def begin(_: None) -> None:

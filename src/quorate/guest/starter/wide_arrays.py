@@ -21,10 +21,10 @@ from .wide_types import (
 )
 
 _SUMMED_AS = {**dict.fromkeys("?bhil", np.int64), **dict.fromkeys("BHIL", np.uint64)}
-_GROWING = ("mul", "pow", "lshift")  # operators whose results can be much larger than their operands
+_GROWING = ("mul", "pow", "lshift")
 _INDICES = {"take": (0, "indices"), "repeat": (0, "repeats"), "put": (0, "indices"), "searchsorted": (2, "sorter")}
 _COUNTS = {"binomial": ("n",), "hypergeometric": ("ngood", "nbad", "nsample")}
-_UNBOUNDED = ("geometric", "negative_binomial")  # distributions whose draws are checked for int32 overflow
+_UNBOUNDED = ("geometric", "negative_binomial")
 _DRAWN = (*_UNBOUNDED, "choice", "permutation", "poisson", "multinomial", "zipf", "logseries", "random_integers")
 
 

@@ -14,11 +14,11 @@ from . import record
 from .wide_arrays import castable, with_sum_type
 from .wide_types import LIBRARIES, WIDER, as_data, as_index, as_operands, meant, widened
 
-_USERS = ("numpy", "pandas", "scipy", "sklearn", "statsmodels", "pylab")  # imports that are intercepted
+_USERS = ("numpy", "pandas", "scipy", "sklearn", "statsmodels", "pylab")
 _TYPES = {"int_": np.int64, "long": np.int64, "uint": np.uint64, "ulong": np.uint64}
 _TYPES |= {"int32": np.intc, "uint32": np.uintc}
 _CLASSES = ("dtype", "iinfo", "matrix", "poly1d")
-_INDEXED = ("r_", "c_", "mgrid", "ogrid")  # objects that are used with [] instead of being called
+_INDEXED = ("r_", "c_", "mgrid", "ogrid")
 _CASTS = ("array", "asarray", "asanyarray", "ascontiguousarray", "astype")
 _TYPE_AT = {
     **dict.fromkeys(("dtype", "iinfo", "result_type"), 0),
@@ -38,7 +38,7 @@ _OPERANDS = {
     "einsum": 32,
 }
 """Functions that compute before they return, and how many of their first arguments are numbers."""
-_AS_STORED = ("load", "memmap", "frombuffer", "fromfile")  # their results are not widened to 64 bits
+_AS_STORED = ("load", "memmap", "frombuffer", "fromfile")
 _FLOATS = {float, np.float64, np.dtypes.Float64DType, np.dtypes.Float32DType}
 watch: list[Callable[..., None]] = []
 """Each is called with a ufunc's name, its operands and its result."""

@@ -14,7 +14,7 @@ import numpy as np
 
 LIBRARIES = ("/usr/", "<frozen", "<starter>")
 """How the file names of code begin that was built for 32 bits."""
-WIDER = {"l": np.int64, "L": np.uint64}  # the 64-bit type for each dtype character of C's `long`
+WIDER = {"l": np.int64, "L": np.uint64}
 _NAMED = {
     **dict.fromkeys(("int", "int_", "long", "l"), np.int64),
     **dict.fromkeys(("uint", "ulong", "L"), np.uint64),

@@ -7,7 +7,7 @@ fit 64 bits. That text is UTF-8 is not looked at. Every item is at least one byt
 
 from mhr import address, buffer, memory, nat, set_u8, shift_right, u8
 
-UNSIGNED = 0  # this and the following, up to SIMPLE, are CBOR's major types
+UNSIGNED = 0
 NEGATIVE = 1
 BYTES = 2
 TEXT = 3
@@ -19,7 +19,7 @@ TRUE = 21
 NULL = 22
 DEPTH_MAX = 16
 
-CUT_OFF = -10  # this and the following are abort codes
+CUT_OFF = -10
 NOT_SHORTEST = -11
 NOT_SUPPORTED = -12
 OUT_OF_ORDER = -13

@@ -24,8 +24,8 @@ BEFORE = 1
 AFTER = 2
 CONCURRENT = 3
 
-BAD_VALUE = -20  # an abort code
-HEAD_ROOM = 9  # bytes reserved for a map's CBOR header, which is written last
+BAD_VALUE = -20
+HEAD_ROOM = 9
 TAG_BYTES = 16
 
 

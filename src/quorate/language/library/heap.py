@@ -7,7 +7,7 @@ keeps bytes from pass to pass.
 from mhr import address, buffer, digest, i64, memory, nat, self_id, sender, set_i64, state, view
 
 ROOM = buffer(0)  # the compiler gives it the size of `limits(heap=...)`
-USED = buffer(8)  # holds the number of allocated bytes of ROOM
+USED = buffer(8)
 SENDER = buffer(16)
 SELF = buffer(16)
 

@@ -7,11 +7,11 @@ such JSON ends the run. Of two equal keys the first one counts. What is not name
 
 from mhr import address, buffer, memory, nat, u8
 
-CUT_OFF = -30  # this and the other negative numbers are abort codes
+CUT_OFF = -30
 BAD_TEXT = -31
 TOO_DEEP = -32
-NO_PLACE = -33  # the path is invalid or leads nowhere
-NO_ROOM = -34  # the output buffer is too small
+NO_PLACE = -33
+NO_ROOM = -34
 DEPTH_MAX = 16
 
 OPEN_OBJECT = 123

@@ -2,7 +2,7 @@
 
 from mhr import address, buffer, i64, nat, set_i64, set_u8, u8
 
-TOO_LONG = -4  # an abort code
+TOO_LONG = -4
 
 
 def copy(target: buffer, source: bytes) -> nat:

@@ -14,7 +14,7 @@ from .host_calls import from_host
 
 PASSWORD_BYTES_MAX, SALT_BYTES, HASH_CHARACTERS = 72, 16, 31
 COSTS = range(4, 32)
-_SETTING = re.compile(rb"\$2[abxy]\$(\d\d)\$([./A-Za-z0-9]{21}[.Oeu])")  # the version, cost and salt that begin a hash
+_SETTING = re.compile(rb"\$2[abxy]\$(\d\d)\$([./A-Za-z0-9]{21}[.Oeu])")
 _LETTERS = (string.ascii_uppercase + string.ascii_lowercase + string.digits).encode()
 
 

@@ -16,7 +16,7 @@ from .failures import Unsupported
 
 TEMPLATES_MAX = 100
 """So many are compiled before the first request."""
-_PLAIN_STATIC = "django.contrib.staticfiles.storage.StaticFilesStorage"  # without hashed file names
+_PLAIN_STATIC = "django.contrib.staticfiles.storage.StaticFilesStorage"
 _LATE_MODULES = ("db.models.sql.compiler", "shortcuts", "contrib.sites.requests", "contrib.staticfiles.storage")
 _LATE_IN_ADMIN = ("contrib.admin.forms", "contrib.admin.views.main", "contrib.auth.views")
 _PASSWORD = "DJANGO_SUPERUSER_PASSWORD"

@@ -20,7 +20,7 @@ from .paths import PROJECT, is_own
 AGAIN = b"\1"
 """Asks for the same call once more, on the present memory and the state from before the call."""
 OUTDATED = PROJECT + ".quorate-outdated"
-ROOM_BYTES = 6 << 20  # allocated and freed in advance, so that the memory has room for a request
+ROOM_BYTES = 6 << 20
 _OK = b"Status: 200\n\n"
 _REGISTRIES = ("django", "sqlmodel", "pydantic", "prometheus_client", "marshmallow", "bottle", "dash", "tortoise")
 """These remember the project's classes or views, so they are imported anew with it."""

@@ -33,7 +33,7 @@ class Database(NamedTuple):
 
     connection: sqlite3.Connection
     path: str
-    changes: int  # the connection's `total_changes` when this record was made
+    changes: int
 
 
 class OpenFiles:

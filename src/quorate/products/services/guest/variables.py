@@ -32,7 +32,7 @@ class Change(NamedTuple):
 class _Place(NamedTuple):
     name: str
     value: Any
-    has_variables: bool = False  # `value` is a dict whose entries count as variables, such as a module's globals
+    has_variables: bool = False
 
 
 class Variables:

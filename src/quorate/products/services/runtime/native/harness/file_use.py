@@ -19,7 +19,7 @@ _SETTINGS = "PRAGMA journal_mode=MEMORY; PRAGMA synchronous=OFF; PRAGMA cache_sp
 """A request is saved whole or not at all, so a journal on disk protects nothing. Without spills, a transaction that
 the app leaves open never reaches the file."""
 _SAME_THREAD_POSITION = 3
-_FACTORY_POSITION = 4  # the index of `factory` among the arguments of `sqlite3.connect` after the path
+_FACTORY_POSITION = 4
 _SESSION_LIBRARIES = ("beaker.session", "django.contrib.sessions.backends", "flask_session", "quart_session")
 connect_plainly = sqlite3.connect
 

@@ -16,7 +16,7 @@ NO_DATABASE = "a service cannot reach a database server, so use SQLite, which th
 DATABASE_TRIES_MAX = 3
 """An app may fall back to SQLite after a failure. One that keeps trying would wait for ever."""
 _DRIVERS = frozenset(("aiomysql", "asyncmy", "asyncpg", "mysql", "pg8000", "psycopg", "pymysql", "redis", "pytds"))
-_PROBES = ("_has_ipv6", "has_dualstack_ipv6")  # functions that only test for IPv6 support
+_PROBES = ("_has_ipv6", "has_dualstack_ipv6")
 denials: list[str] = []
 """The sentences for the attempts of this call."""
 
