@@ -877,7 +877,8 @@ type Caps struct {
 }
 
 // A job that can be disputed until `until_ms`, and the terms of its jury. `job` is the encoded job. `holders` are the
-// nodes that should have its program and input. The two prices are at least those of every possible juror.
+// nodes that should have its program and input. No possible juror charges more than `price_max_micro` for a run, or
+// more than `attempt_max_micro` as its attempt fee.
 type Case struct {
 	Job             []byte   `json:"job"`
 	Dispute         Dispute  `json:"dispute"`
@@ -1382,7 +1383,7 @@ func (DesksRequest) ValueNoun() string { return "desks_request" }
 // The disputed result, as stated in a jury's job. The ledger opens the jury's escrow only if all fields are true.
 // `members` agreed on the result with this `status` and `tag`. A contract sees `sender` as its caller. The accounts in
 // `harmed` get what remains of the bonds after the jury is paid. Each member risks `surety_micro` in addition to the
-// network's bond. For a sealed job, `core` is the digest of the job's core, to which its input is sealed.
+// network's bond. For a sealed job, `core` is the digest of the `JobCore` to which its input is sealed.
 type Dispute struct {
 	Job         Digest   `json:"job"`
 	Agreement   Digest   `json:"agreement"`

@@ -44,8 +44,8 @@ class Stream(msgspec.Struct, frozen=True):
 
 class Mark(msgspec.Struct, frozen=True):
     """The sequencer's state at one save; `position` counts its saves. Each recovery starts a higher `generation`. The
-    sequencer responds to a transaction only after `keepers` have saved it. Each maps to a position; if its copy is
-    behind that position, it may lack an acknowledged block. A *notice* is a mark without a stream."""
+    sequencer responds to a transaction only after `keepers` have saved it. That field has a position for each keeper:
+    a copy that is older may lack an acknowledged block. A *notice* is a mark without a stream."""
 
     generation: int
     position: int

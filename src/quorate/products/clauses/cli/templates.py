@@ -67,7 +67,7 @@ def template_named(name: str) -> Template:
 
 
 def template_files(name: str, names: Mapping[str, str], values: Mapping[str, str] = {}) -> dict[str, bytes]:
-    """Return a template's files, the clause first, with `values` substituted and the `names` that they use defined."""
+    """Return a template's files, the clause first, with `values` substituted. Those `names` that occur are defined."""
     first = example(template_named(name).folder, f"{name}.toml")
     paths = (first, *sorted(first.parent.iterdir()))
     files = {path.name: filled(path.read_bytes(), name, values) for path in paths if path.is_file()}

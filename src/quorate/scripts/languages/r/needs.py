@@ -100,7 +100,7 @@ class RNeeds(InterpreterNeeds):
         return pins
 
     def _list_environment_pins(self, library: Library) -> Iterable[Requirement]:
-        """Return the environment's requirements, without installed ones that `install.packages` has replaced."""
+        """Return the environment's requirements. An installed package is omitted if `install.packages` replaced it."""
         if not self._is_activated:
             return self._in_environment
         installed = {f"r-{name.lower()}": spec.version.replace("-", "_") for name, spec in library.packages.items()}
@@ -115,6 +115,7 @@ class RNeeds(InterpreterNeeds):
         return {f"r-{name.lower()}": spec for name, spec in (self._usage.wishes | self._declared.wishes).items()}
 
     def add_sought(self, packages: Sequence[str]) -> None:
+        """Require the R packages that an earlier run tried to load."""
         for sought in packages:
             name = sought.removesuffix(OPTIONAL_MARK)
             if PACKAGE_NAME.fullmatch(name):
@@ -145,6 +146,7 @@ class RNeeds(InterpreterNeeds):
         return requirements
 
     def give_way(self, error: QuorateError) -> bool:
+        """Stop requiring the installed versions that may have caused the error. Return whether to retry."""
         return self._library is not None and self._library.give_way(error)
 
     def list_differences(self, versions: Mapping[str, str]) -> list[tuple[str, str, str]]:

@@ -40,7 +40,7 @@ WEIGH_EVERY_MS = 200
 ASK_SOON_MS = 100
 COUNT_EVERY_MS = 200
 FEW_PLACES = 16
-"""Up to this many unfinished assignments, they are recounted for each job. With more, that would be too slow."""
+"""Unfinished assignments are recounted for each job only while there are at most this many, because it is slow."""
 
 
 class LoadBalancer:
@@ -216,7 +216,7 @@ class MarketState:
     def match(
         self, state: JobState, jobs: Iterable[JobState], now_ms: Millis, panel: tuple[Prices, ...] = ()
     ) -> Matched | Unmatched:
-        """Match a job, and return the event for its state machine. `panel` has the prices of a contract's members."""
+        """Match a job, and return the event for its state machine. `panel` has a contract's providers' prices."""
         found = match(
             self._request(state.value, state.job_id, state.audit_seed, now_ms)._replace(panel=panel),
             self._live(now_ms),
