@@ -141,7 +141,7 @@ def test_only_a_typed_option_sends_a_project_and_never_with_withheld_files(autho
     for options, words in {
         "--replication 4": "quorate run --away",
         "--away --public": "--public cannot be used",
-        "--away --here": "--here cannot be used",
+        "--away --here": "--away cannot be used with --here",
         f"--away --bundle {BUNDLE}": "quorate receipt --bundle",
         "--away --withhold p.csv": "--withhold",
     }.items():

@@ -53,7 +53,7 @@ def run(command: str, **variables: str) -> str:
 
 def test_values_receipts_and_the_sealed_job_equal_those_of_python(tmp_path: Path) -> None:
     (proved := tmp_path / "receipt.json").write_bytes(proved_receipt()[0])
-    assert run(f"{GO_TEST} ./...", QUORATE_PROVED_RECEIPT=str(proved)).count("ok  ") == 4
+    assert run(f"{GO_TEST} ./...", QUORATE_PROVED_RECEIPT=str(proved)).count("ok  ") == 5
     assert run(f"{run('go env GOROOT').strip()}/bin/gofmt -l .") == ""
     assert [path.name for path in SDK.rglob("*.go") if path.read_text().count("\n") > 500] == ["types.go"]
 

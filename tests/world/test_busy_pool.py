@@ -11,6 +11,7 @@ pytestmark = pytest.mark.slow
 SEEDS = (1, 2, 3, 4, 5) if LARGE else (1 + FRESH % 5,)
 
 
+@pytest.mark.timeout(2_400)  # a full CI run traces it, and gives it a lower priority than the tests with real nodes
 @pytest.mark.parametrize("seed", SEEDS)
 def test_colluders_win_at_most_one_job_in_twenty(seed):
     """A fair draw gives them 1.8 %."""
