@@ -177,6 +177,8 @@ def test_it_stays_valid_when_its_members_make_new_offers(network: Network, clien
     network.respawn("node")
     assert check_json(to_json(network.client().receipt(job)), network=network_id).outcome == "valid"
     assert check_json(to_json(network.client().receipt(later)), network=network_id).outcome == "valid"
+    # Three providers were enough for the jobs above, but the next tests need the fourth too.
+    until(lambda: len(client.quote(DRAFTS["private trust"]).offers) == len(network.providers), 60, 0.1)
 
 
 def test_a_channel_moves_by_exactly_the_quoted_sum(network: Network, client: Quorate, network_id: Digest) -> None:
