@@ -40,7 +40,7 @@ UNIX_MODULES = frozenset({"fcntl", "grp", "posix", "pty", "pwd", "resource", "sy
 RUNNING_MODULES = frozenset({"asyncio", "multiprocessing", "socket", "sqlite3", "ssl", "subprocess"})
 """A reader starts no process and opens no connection."""
 NODE_PARTS = re.compile(
-    r"quorate\.(access|adapters|api\.(?!error_codes)\w+|cli|client|dashboard|enclave|guest|jobs|messaging|node|products"
+    r"quorate\.(access|adapters|api\.(?!error_codes)\w+|cli|client|dashboard|enclave|guest|home|jobs|messaging|node|products"
     r"|execute\.(functions|native|parties|pins))\b"
 )
 DESCRIPTION = "Check a Quorate bundle or receipt offline, without running anything."
