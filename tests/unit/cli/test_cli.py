@@ -285,9 +285,9 @@ def test_help_loads_nothing_heavy() -> None:
 
 def test_help_is_fast() -> None:
     """In processor time, beside that of the library which reads the command line: a machine may be slow. Best of
-    five, in turns, so that both meet the same load."""
+    fifteen, in turns, so that both meet the same load. A busy neighbouring core can double a single figure."""
     commands = ([sys.executable, "-m", "quorate", "--help"], [sys.executable, "-c", "import cyclopts"])
-    ours, library = map(min, zip(*([*map(_cpu_seconds, commands)] for _ in range(5)), strict=True))
+    ours, library = map(min, zip(*([*map(_cpu_seconds, commands)] for _ in range(15)), strict=True))
     assert ours <= HELP_TO_LIBRARY_MAX * library
 
 
